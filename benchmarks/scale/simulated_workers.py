@@ -1,4 +1,4 @@
-"""A process with many workers, for `benchmarks.scale.workers`. Each is a real `Worker` with its own TLS connection.
+"""A process with many workers, for `worker_fleet.py`. Each is a real `Worker` with its own TLS connection.
 
     python -m benchmarks.scale.simulated_workers FIRST_NUMBER COUNT URL,URL,URL CACERT TOKEN_FILE
 
@@ -65,6 +65,7 @@ class NoProcesses:
     def __init__(self, events: Counter[str], on_started: OnStarted, on_finished: OnFinished) -> None:
         self._events, self._on_started, self._on_finished = events, on_started, on_finished
         self.running: dict[tuple[str, int], AttemptSpec] = {}
+        self._lost_after_s: dict[tuple[str, int], float] = {}
         #: When the lease ends, and when it was last extended, in monotonic seconds.
         self._stop_at_s = self.renewed_s = 0.0
 
@@ -87,25 +88,26 @@ class NoProcesses:
 
     def set_lease(self, stop_at_s: float, kill_at_s: float) -> None:
         self.renewed_s = time.monotonic()
-        if self.renewed_s > self._stop_at_s:
-            self._lose_all()
+        self._lose(self.renewed_s - self._stop_at_s)
         self._stop_at_s = stop_at_s
 
     def extend(self, run_id: str, token: int, lost_after_s: float) -> None:
-        """Every attempt ends with the lease here, as a young one does."""
+        self._lost_after_s[run_id, token] = lost_after_s
 
     def forget(self, run_id: str, token: int) -> None:
-        """Nothing is kept of an attempt that has ended."""
+        self._lost_after_s.pop((run_id, token), None)
 
     def log_path(self, run_id: str, token: int) -> None:
         """An attempt has no output."""
 
     async def end_unextended(self, reason: str) -> None:
-        self._lose_all()
+        self._lose(max(0.0, time.monotonic() - self._stop_at_s))
 
-    def _lose_all(self) -> None:
+    def _lose(self, overdue_s: float) -> None:
+        """End the attempts that do not outlive their lease by this time."""
         for key in tuple(self.running):
-            self._finish(key, AttemptState.LOST)
+            if self._lost_after_s.get(key, 0.0) <= overdue_s:
+                self._finish(key, AttemptState.LOST)
 
     def _finish(self, key: tuple[str, int], outcome: AttemptState) -> None:
         if self.running.pop(key, None) is not None:
@@ -148,6 +150,9 @@ class Host(WorkerDependencies):
 
     def data_dir(self) -> LockedDirectory:
         return NoDirectory(self.settings.data_dir)
+
+    def disk_fault(self, data_dir: Path, *, tries_writing: bool) -> str:
+        return ""
 
     def connector(self) -> Connector:
         return self._connector

@@ -1,15 +1,21 @@
-"""Starts the real and the simulated workers of `benchmarks.scale.workers`, and asks them what they have done."""
+"""Starts the real and the simulated workers of a benchmark, gives them work, and asks them what they have done."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import re
+import shlex
 import sys
+import time
 from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
+from typing import Any
+from urllib.parse import quote
 
-from benchmarks.support.cluster import BenchmarkFailed, Node, wait_until
+from benchmarks.support.cluster import THIS_CHECKOUT, BenchmarkFailed, Node, stop_nodes, wait_until
 from benchmarks.support.process_usage import with_descendants
 from benchmarks.support.tls_cluster import TIMEOUT_S, TlsCluster
 
@@ -34,11 +40,12 @@ class Fleet:
         cluster, token_file = self._cluster, self._cluster.folder / "worker.token"
         await cluster.command("token", "create", GROUP, "--scope=worker", f"--group={GROUP}", f"--out={token_file}")
         urls, simulated = ",".join(cluster.urls), self.size - REAL_WORKERS
+        checkout = cluster.checkout or THIS_CHECKOUT
         for number in range(REAL_WORKERS):
             folder = cluster.folder / f"real-{number}"
             command = [sys.executable, "-m", "peercron", "worker", f"--addr={urls}", f"--cacert={cluster.cacert}"]
             command += [f"--token-file={token_file}", f"--data-dir={folder}", f"--name={folder.name}"]
-            self._real.append(Node(folder.name, ("", 0), command, folder.with_suffix(".log")))
+            self._real.append(Node(folder.name, ("", 0), command, folder.with_suffix(".log"), checkout=checkout))
             self._real[-1].spawn()
         for part in range(SIMULATING_PROCESSES):
             first, end = (simulated * at // SIMULATING_PROCESSES for at in (part, part + 1))
@@ -46,7 +53,7 @@ class Fleet:
             pipe, module = asyncio.subprocess.PIPE, "benchmarks.scale.simulated_workers"
             self._simulating.append(
                 await asyncio.create_subprocess_exec(
-                    sys.executable, "-m", module, *arguments, stdin=pipe, stdout=pipe, cwd=Path(__file__).parents[2]
+                    sys.executable, "-m", module, *arguments, stdin=pipe, stdout=pipe, cwd=checkout
                 )
             )
         await self.wait_until_served(cluster.urls, REAL_WORKERS)
@@ -70,11 +77,54 @@ class Fleet:
 
         await wait_until(are_served, TIMEOUT_S, f"{number} workers to connect", every=0.1)
 
-    async def wait_until_started(self, number: int) -> None:
+    async def add_job(self, name: str, then: str) -> None:
+        """Add a job that runs on every worker. A real worker runs the shell command `then`."""
+        shell = f"echo >> {shlex.quote(str(self.starts))}; {then}"
+        flags = (f"--workers={GROUP}", "--mode=parallel", "--timeout=1h", f"--shell={shell}")
+        await self._cluster.command("job", "add", name, *flags)
+
+    async def start_everywhere(self, job: str) -> tuple[str, float]:
+        """Run the job. Return the id of the run, and the seconds until every worker had started its attempt.
+
+        Returns only when every voter has applied all reports of these starts. The cluster must have no other work.
+        """
+        cluster, number = self._cluster, (await self.counts())["started"] + self.size
+        voters = [node for node in cluster.nodes if node.alive]
+        # Each grant and each report of a start takes one index. Polling the shards would cost more than their start.
+        index = max([(await cluster.status(node))["index"] for node in voters]) + 2 * self.size
+
         async def have_started() -> bool:
             return (await self.counts())["started"] >= number
 
-        await wait_until(have_started, TIMEOUT_S, f"{number} attempts to start", every=0.1)
+        async def are_recorded() -> bool:
+            return all([(await cluster.status(node)).get("index", 0) >= index for node in voters])
+
+        began_s, run = time.monotonic(), await cluster.call("POST", f"/v1/jobs/{job}:run", {})
+        await wait_until(have_started, TIMEOUT_S, f"{self.size} attempts to start", every=0.05)
+        started_s = time.monotonic() - began_s
+        await wait_until(are_recorded, TIMEOUT_S, f"{self.size} reports of a start", every=0.05)
+        return str(run["id"]), started_s
+
+    async def run(self, run_id: str) -> Any:
+        return await self._cluster.call("GET", f"/v1/runs/{quote(run_id, safe='')}")
+
+    async def shard_states(self, run_id: str) -> dict[str, int]:
+        return dict((await self.run(run_id))["shard_summary"]["states"])
+
+    async def cancel(self, run_id: str) -> None:
+        await self._cluster.call("POST", f"/v1/runs/{quote(run_id, safe='')}:cancel", {})
+        await self.wait_for_shards(run_id, "cancelled", "lost")
+
+    async def wait_for_shards(self, run_id: str, *expected: str) -> None:
+        """Wait for the end of the run. Raises BenchmarkFailed if a shard has another outcome than these."""
+
+        async def has_ended() -> bool:
+            return (await self.run(run_id))["state"] not in ("queued", "running")
+
+        await wait_until(has_ended, TIMEOUT_S, f"the end of {run_id}", every=0.25)
+        states = await self.shard_states(run_id)
+        if sum(states.get(state, 0) for state in expected) != self.size:
+            raise BenchmarkFailed(f"the shards of {run_id} have ended as {states}")
 
     def real_processes(self) -> list[list[int]]:
         """Return the process ids of each real worker: its own, and its guardian's."""
@@ -101,3 +151,18 @@ class Fleet:
             return Counter(json.loads(answer))
 
         return sum(await asyncio.gather(*map(ask, self._simulating)), Counter())
+
+
+@asynccontextmanager
+async def cluster_and_fleet(
+    folder: Path, size: int, checkout: Path | None = None
+) -> AsyncIterator[tuple[TlsCluster, Fleet]]:
+    """Start three voters, and yield them with a fleet that is not started yet. For `checkout`, see `TlsCluster`."""
+    async with AsyncExitStack() as stack:
+        cluster = TlsCluster(folder, checkout)
+        await stack.enter_async_context(cluster.session)
+        stack.push_async_callback(stop_nodes, cluster)
+        await cluster.start()
+        fleet = Fleet(cluster, size)
+        stack.push_async_callback(fleet.stop)
+        yield cluster, fleet

@@ -22,6 +22,7 @@ from benchmarks.support.http_client import call_api, encode_request
 
 START_S = 30.0
 STOP_S = 15.0
+THIS_CHECKOUT = Path(__file__).resolve().parents[2]
 
 
 class BenchmarkFailed(Exception):
@@ -37,6 +38,8 @@ class Node:
     command: list[str]
     log: Path
     process: subprocess.Popen[bytes] | None = None
+    #: The working directory. `python -m peercron` runs the code that it finds there.
+    checkout: Path | None = None
 
     @property
     def alive(self) -> bool:
@@ -45,7 +48,9 @@ class Node:
     def spawn(self) -> None:
         assert not self.alive, f"{self.name} is already running"
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.checkout
+            )
 
     def signal(self, number: signal.Signals) -> int:
         """Send a signal to the process. Return the value of time.monotonic_ns() just before the signal."""
@@ -163,6 +168,8 @@ class Peercron:
     size: int = 3
     flags: Sequence[str] = ()
     label: str = "peercron"
+    #: The folder with the code that the nodes run. None: the installed one.
+    checkout: Path | None = None
     nodes: list[Node] = field(init=False)
     write_request: bytes = field(init=False)
 
@@ -179,6 +186,7 @@ class Peercron:
                     *self.flags,
                 ],
                 log=self.folder / f"{name}.log",
+                checkout=self.checkout,
             )
             for i, peer in enumerate(peers)
         ]

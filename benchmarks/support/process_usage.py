@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import time
 from pathlib import Path
@@ -10,6 +11,13 @@ from pathlib import Path
 def cpu_s(pid: int) -> float:
     """Return the processor time of all threads of a process."""
     return time.clock_gettime(~pid << 3 | 2)  # the id that clock_getcpuclockid returns on Linux
+
+
+async def core_percents(pids: list[int], seconds: float) -> list[float]:
+    """Wait, and return the percentage of a core that each process has used meanwhile."""
+    began_s, before = time.monotonic(), list(map(cpu_s, pids))
+    await asyncio.sleep(seconds)
+    return [100 * (cpu_s(pid) - old) / (time.monotonic() - began_s) for pid, old in zip(pids, before, strict=True)]
 
 
 def ended_children_cpu_s(pid: int) -> float:

@@ -1,4 +1,4 @@
-"""Three nodes with certificates and an access token, which record the turns of their event loops."""
+"""Three nodes with certificates and an access token."""
 
 from __future__ import annotations
 
@@ -24,9 +24,12 @@ def url_of(node: Node) -> str:
 
 
 class TlsCluster(Peercron):
-    """The certificates have RSA keys of 2,048 bits. The caller closes `session`."""
+    """The certificates have RSA keys of 2,048 bits. The caller closes `session`.
 
-    def __init__(self, folder: Path) -> None:
+    The nodes run the code in `checkout`. Without one, they run the installed code and record the turns of their loops.
+    """
+
+    def __init__(self, folder: Path, checkout: Path | None = None) -> None:
         folder.mkdir()
         authority = trustme.CA(key_type=trustme.KeyType.RSA)
         issued = authority.issue_cert("127.0.0.1", key_type=trustme.KeyType.RSA)
@@ -39,10 +42,11 @@ class TlsCluster(Peercron):
         for name, content in files.items():
             (folder / name).touch(0o600)
             (folder / name).write_bytes(content)
-        super().__init__(folder, flags=[f"--{name}={folder / name}" for name in files])
+        super().__init__(folder, flags=[f"--{name}={folder / name}" for name in files], checkout=checkout)
         program = str(Path(__file__).with_name("node_with_turn_timing.py"))
         for node in self.nodes:
-            node.command[1:3] = ["-I", program, str(node.log.with_suffix(".turns"))]
+            if checkout is None:
+                node.command[1:3] = ["-I", program, str(node.log.with_suffix(".turns"))]
             node.command.append(f"--first-token={node.log.with_suffix('.token')}")
         self.cacert, self.token = folder / "tls-ca", ""
         self.urls = [url_of(node) for node in self.nodes]
@@ -78,7 +82,14 @@ class TlsCluster(Peercron):
         own = {"PEERCRON_ADDR": ",".join(self.urls), "PEERCRON_CACERT": str(self.cacert), "PEERCRON_TOKEN": self.token}
         pipe, merged = asyncio.subprocess.PIPE, asyncio.subprocess.STDOUT
         process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "peercron", *arguments, env=os.environ | own, stdout=pipe, stderr=merged
+            sys.executable,
+            "-m",
+            "peercron",
+            *arguments,
+            env=os.environ | own,
+            stdout=pipe,
+            stderr=merged,
+            cwd=self.checkout,
         )
         output = (await process.communicate())[0].decode()
         if process.returncode:
@@ -90,6 +101,10 @@ class TlsCluster(Peercron):
 
     async def caught_up(self) -> bool:
         return all([await self.get(node, "/readyz") for node in self.nodes])
+
+    def pids(self) -> list[int]:
+        """Return the process ids of the living nodes."""
+        return [node.process.pid for node in self.nodes if node.process is not None and node.alive]
 
     def longest_turn_ms(self, since_s: float) -> tuple[float, float]:
         """Return the longest turn of any node on the clock, and the longest in processor time."""

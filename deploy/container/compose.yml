@@ -7,6 +7,8 @@
 # The cluster needs an access token from the beginning. Commands in the containers use the first token. The dashboard
 # asks for a token. To print the first one:
 #   docker compose -f deploy/container/compose.yml exec a cat /data/first.token
+#
+# With PEERCRON_TLS=auto in the file .env beside this one, the nodes issue their own certificates, and use TLS.
 
 name: peercron
 
@@ -18,6 +20,7 @@ x-node: &node
   environment: &environment
     PEERCRON_PEERS: a:7400,b:7400,c:7400
     PEERCRON_SECRET_FILE: /run/secrets/peercron
+    PEERCRON_TLS: ${PEERCRON_TLS:-off}
     PEERCRON_FIRST_TOKEN: /data/first.token
     PEERCRON_TOKEN_FILE: /data/first.token
   secrets: [peercron]

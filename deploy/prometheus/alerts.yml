@@ -11,6 +11,14 @@ groups:
           summary: "{{ $labels.job }} has no leader: no job starts, except in mode slice."
           action: Run peercron status and start the missing voters. If they are lost for good, use peercron recover.
 
+      - alert: PeercronPlansNoSlots
+        expr: max by (job) (peercron_has_leader - peercron_planning) == 1
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has a leader that cannot plan: no job starts, except in mode slice."
+          action: Run peercron doctor. It names the cause for each member.
+
       - alert: PeercronNodeDown
         expr: up{job="peercron"} == 0
         for: 2m

@@ -6,6 +6,7 @@ import os
 from getpass import getuser
 
 from peercron.core.model.task_kinds import CommandTask, Task
+from peercron.system.text.scripts import script_summary
 
 
 def cron_subject(task: Task, node_name: str) -> str:
@@ -26,6 +27,8 @@ def _command_of(task: Task) -> str:
     """Return the first line of the task's command for the subject of a mail, or "" if the task is not a command."""
     if not isinstance(task, CommandTask):
         return ""
+    if task.script:
+        return script_summary(task.script)
     words = task.argv
     if container := task.container:
         words = (container.image, *filter(None, [container.entrypoint]), *container.command)

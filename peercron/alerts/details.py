@@ -10,7 +10,7 @@ from urllib.parse import quote
 from peercron.alerts.wording import OVER, local_time, sentence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.model.alerts import OF_JOBS, OF_NODES, Notice, Problem, ProblemKind
+from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_NODES, Notice, Problem, ProblemKind
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.jobs import Job
@@ -25,6 +25,7 @@ from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import workers_of
+from peercron.core.struct_rows import as_struct
 from peercron.system.text.control_characters import printable
 from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted, format_duration, span
@@ -37,6 +38,7 @@ from peercron.views.problems.repairs import Look, Repair, repair_view
 from peercron.views.repair_texts import repair_text
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
 from peercron.views.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
+from peercron.views.worker_faults import fault_lines
 from peercron.views.workers import missed_workers
 
 #: A message quotes at most this many lines of the output of a failed run.
@@ -44,6 +46,8 @@ OUTPUT_LINES: Final = 20
 #: A message lists at most this many runs that may still be alive on a lost node.
 DISCONNECTED_MAX: Final = 20
 _OF_FLOWS: Final = frozenset({ProblemKind.FLOW, ProblemKind.FLOW_LATE, ProblemKind.UNFINISHED})
+#: The cause of these problems is in a run that has ended. So a message points there, whatever the repair is now.
+_OF_ENDED_RUNS: Final = frozenset({ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.UNFINISHED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +80,7 @@ class Timing(NamedTuple):
         return self.text + (f"; the limit is {format_duration(self.limit_ms)} ({self.key})" if self.limit_ms else "")
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Details:
     """The lines that follow the title of a notice."""
 
@@ -106,7 +110,7 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     """Return the details of a notice. Times are given in `timezone`, slots in the zone of their job."""
     problem = notice.problem
     since, reason = local_time(problem.since_ms, timezone), f": {sentence(problem.reason)}" * bool(problem.reason)
-    reason *= problem.kind is not ProblemKind.WORKERS_LOST  # its number has changed since
+    reason *= problem.kind not in OF_GROUPS  # its number has changed since
     if notice.kind in OVER:
         lasted = span(notice.at_ms - problem.since_ms)
         return Details((f"the problem lasted {lasted}, from {since} to {local_time(notice.at_ms, timezone)}{reason}",))
@@ -116,8 +120,9 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     timing = _timing(state, context.now_ms or state.now_ms, problem, run, row, success_ms)
     repair = repair_of_alert(state, problem.kind, problem.subject, context.now_ms or state.now_ms)
     steps, url = _next_steps(context, problem, row, repair)
-    if problem.kind is ProblemKind.WORKERS_LOST:
-        lines = (f"since {since}", *_lost_worker_lines(state, problem.subject))
+    if problem.kind in OF_GROUPS:
+        lines_of = _lost_worker_lines if problem.kind is ProblemKind.WORKERS_LOST else fault_lines
+        lines = (f"since {since}", *lines_of(state, problem.subject))
         return Details(lines, closing=steps, url=url, repair=repair)
     ago = f" ({span(notice.at_ms - problem.since_ms)} ago)" * (notice.at_ms - problem.since_ms >= 60_000)
     facts = [f"since {since}{ago}{reason}", *([timing.line] if timing else [])]
@@ -292,7 +297,8 @@ def _next_steps(
 ) -> tuple[tuple[str, ...], str]:
     """Return the lines with the repair and with the place to read on, and the link in the last of them."""
     more, url = _read_on(context, problem, row)
-    if isinstance(repair, Look) and not repair.node:
+    may_differ = problem.kind not in _OF_ENDED_RUNS
+    if isinstance(repair, Look) and not repair.node and (may_differ or repair.command == more.command):
         more, repair = repair, None
     lines = [f"repair: {repair_text(repair_view(repair))}"] if repair is not None else []
     return (*lines, f"more: {more.command}", *([url] if url else [])), url

@@ -6,18 +6,20 @@ from __future__ import annotations
 class NotSent(Exception):
     """The receiver has not confirmed the whole message. The error says why.
 
-    `retry_after_s`: the pause that the receiver has asked for. 0: none.
+    `retry_after_s`: the pause that the receiver has asked for. 0: none. `is_temporary`: a mail server has asked for a
+    later try, as greylisting does.
     """
 
-    def __init__(self, why: str, retry_after_s: float = 0.0) -> None:
+    def __init__(self, why: str, retry_after_s: float = 0.0, *, is_temporary: bool = False) -> None:
         super().__init__(why)
-        self.retry_after_s = retry_after_s
+        self.retry_after_s, self.is_temporary = retry_after_s, is_temporary
 
 
 class Rejected(NotSent):
-    """The receiver refuses this message for good, but may accept others.
+    """The receiver refuses this message, and repeating it alone cannot help.
 
-    A wrong URL, login or address is no such case: it stops all messages alike, and they arrive once it is corrected.
+    Services give the same answers for a wrong key or sender, which stops all messages until it is corrected. So a
+    message is given up only after the receiver has accepted a plain notice in its place.
     """
 
 

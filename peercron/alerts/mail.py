@@ -20,6 +20,7 @@ from peercron.alerts import sendmail_socket
 from peercron.alerts.failures import NotSent, Rejected
 from peercron.alerts.smtp import Receipt, submit
 from peercron.system.config.mail_server import ascii_domain, parse_mail_server, read_password
+from peercron.system.text.mail_addresses import invalid_address
 
 if TYPE_CHECKING:  # a worker sends mail without the modules of alerts
     from peercron.alerts.message import Message
@@ -32,8 +33,6 @@ SENDMAIL: Final = ("sendmail", "/usr/sbin/sendmail", "/usr/lib/sendmail")
 #: At most this much of an error of sendmail is kept.
 ERROR_BYTES_MAX: Final = 1_000
 
-#: An address, or the name of a local user.
-_ADDRESS: Final = re.compile(r"[^\s@,<>\"]+@(?:[^\s@,<>\"\[\]]+|\[[\w.:]+\])|[\w.-]+")
 #: A sender: `NAME <ADDRESS>` or `ADDRESS`, and perhaps `(COMMENT)`.
 _SENDER: Final = re.compile(r"(?:(?P<name>.*)<(?P<enclosed>[^<>]*)>|(?P<bare>[^(]*))\s*(?:\((?P<comment>.*)\))?")
 #: The address of a sender. It may be empty, as in `<>`, which asks for no bounces.
@@ -62,18 +61,6 @@ def mail_settings(settings: Settings | WorkerSettings, sender: str = "") -> Mail
     """Return how a node sends mail. `sender` replaces the node's own address."""
     sender = sender or settings.mail_from or f"peercron@{socket.gethostname()}"
     return MailSettings(settings.smtp, sender, settings.smtp_password_file)
-
-
-def invalid_address(addresses: str) -> str | None:
-    """Return the first invalid address in a comma-separated list, or None if all addresses are valid.
-
-    A list without any address is invalid too. In that case the whole text is returned.
-
-    >>> invalid_address("ops@example.org, root,"), invalid_address("ops at example.org"), invalid_address(",")
-    (None, 'ops at example.org', ',')
-    """
-    given = [stripped for address in addresses.split(",") if (stripped := address.strip())]
-    return next((each for each in given if not _ADDRESS.fullmatch(each)), None if given else addresses)
 
 
 def send_mail(
@@ -161,5 +148,6 @@ def _through_sendmail(sender: str, addresses: Sequence[str], mail: bytes) -> Rec
         output.seek(0)
         why = output.read(ERROR_BYTES_MAX).decode(errors="replace").strip()
     if code:
-        raise (Rejected if code == os.EX_DATAERR else NotSent)(f"sendmail: exit code {code}: {why}")
+        failure = Rejected if code == os.EX_DATAERR else NotSent
+        raise failure(f"sendmail: exit code {code}: {why}", is_temporary=code == os.EX_TEMPFAIL)
     return Receipt("accepted by sendmail")

@@ -13,6 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, REPORTED, Notice, NoticeKind, ProblemKind
 from peercron.core.names import short_name
 from peercron.core.reasons import coded
+from peercron.core.struct_rows import as_struct
 from peercron.formats.api.history import Report
 from peercron.system.text.control_characters import printable
 from peercron.system.text.credentials import without_run_tokens
@@ -40,7 +41,7 @@ class Entry(NamedTuple):
         return "\n".join([title_of(notice), *why, *self.details.lines(with_output=with_output)])
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Subject:
     """All that a message says about one job, node or queue, or about the cluster. `entries`: the oldest first."""
 
@@ -105,7 +106,7 @@ class Message:
         return tuple([entry.notice for entry in self.entries])
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Digest:
     """The content of a daily digest, which was due at `due_ms`. `report` is the response of GET /v1/report."""
 
@@ -243,3 +244,10 @@ def example(cluster: str, channel: str, now_ms: int, dashboard_url: str = "") ->
     text = f"This is a test of channel {channel}. Nothing is wrong." + f"\n{url}" * bool(url)
     title = f"[{cluster}] test of channel {channel}"
     return Message(f"{cluster}-{channel}-test-{now_ms}", title, text, url=url, cluster=cluster)
+
+
+def in_place_of(refused: Message) -> Message:
+    """Return the notice that a message was refused. It has nothing of that message to which a receiver could object."""
+    title = f"[{refused.cluster}] an alert was refused"
+    text = "The receiver of this channel has refused an alert. To see the open problems, run: peercron alert list"
+    return Message(f"{refused.id}-refused", title, text, cluster=refused.cluster)

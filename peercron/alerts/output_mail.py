@@ -7,10 +7,13 @@ from typing import Final, NamedTuple
 from peercron.alerts.daemon_threads import in_daemon_thread
 from peercron.alerts.failures import NotSent, Rejected
 from peercron.alerts.mail import Letter, MailSettings, send_mail
+from peercron.alerts.smtp import Receipt
 from peercron.system.text.credentials import without_run_tokens
 
 #: A mail that cannot be sent is tried again for this long. A restart of the node restarts this period.
 TRIED_S_MAX: Final = 24 * 3_600.0
+#: Temporary refusals count as a failure after this time. Greylisting usually ends within 15 minutes.
+POSTPONED_S_MAX: Final = 1_800.0
 
 
 class Tried(NamedTuple):
@@ -23,6 +26,8 @@ class Tried(NamedTuple):
     #: The addresses that still lack the mail, if others have it.
     deferred: frozenset[str]
     server_is_down: bool = False
+    #: True: the server has asked for a later try, and has not done so for long. This is no failure yet.
+    is_postponed: bool = False
 
 
 def letter_of(prefix: str, attempt: tuple[str, int], subject: str, output: bytes) -> Letter:
@@ -36,10 +41,28 @@ async def try_mail(
     settings: MailSettings, mailto: str, letter: Letter, deferred: frozenset[str], tried_s: float
 ) -> Tried:
     """Send a mail. `deferred` is that of the last try, and `tried_s` the time since the first."""
-    is_late = tried_s >= TRIED_S_MAX
+    is_late, is_early = tried_s >= TRIED_S_MAX, tried_s < POSTPONED_S_MAX
     try:
-        receipt = await in_daemon_thread(send_mail, settings, mailto.split(","), letter, deferred or None)
+        receipt = await in_daemon_thread(_send, settings, mailto.split(","), letter, deferred or None)
     except (OSError, ValueError, NotSent) as error:
-        return Tried(is_late or isinstance(error, Rejected), str(error), deferred, isinstance(error, OSError))
+        is_done, is_temporary = (
+            is_late or isinstance(error, Rejected),
+            isinstance(error, NotSent) and error.is_temporary,
+        )
+        return Tried(is_done, str(error), deferred, isinstance(error, OSError), is_postponed=is_early and is_temporary)
     reason = receipt.text if receipt.deferred or receipt.refused else ""
-    return Tried(is_late or not receipt.deferred, reason, frozenset(receipt.deferred))
+    is_postponed = is_early and bool(receipt.deferred) and not receipt.refused
+    return Tried(is_late or not receipt.deferred, reason, frozenset(receipt.deferred), is_postponed=is_postponed)
+
+
+def _send(settings: MailSettings, addresses: list[str], letter: Letter, only: frozenset[str] | None) -> Receipt:
+    """Send a mail. Raises Rejected only if the server has accepted a plain notice in its place."""
+    try:
+        return send_mail(settings, addresses, letter, only)
+    except Rejected as rejection:
+        text = "The mail server has refused the output of a run. To see which, run: peercron doctor"
+        try:
+            send_mail(settings, addresses, Letter(f"{letter.id}-refused", "A mail of peercron was refused", text), only)
+        except Rejected:
+            raise NotSent(str(rejection)) from None
+        raise

@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from email.utils import parsedate_to_datetime
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,7 @@ import aiohttp
 from peercron.alerts.daemon_threads import in_daemon_thread
 from peercron.alerts.failures import NotSent, Rejected, TooLarge
 from peercron.alerts.mail import MailSettings, send_mail
-from peercron.alerts.message import Message
+from peercron.alerts.message import Message, in_place_of
 from peercron.alerts.run_command import run_command
 from peercron.alerts.services import discord, ntfy, pagerduty, slack, teams, webhook
 from peercron.alerts.smtp import Receipt
@@ -51,7 +51,7 @@ PAUSE_S: Final = 1.0
 ANSWER_CHARS_MAX: Final = 300
 #: A receiver can ask for a pause of at most this length.
 RETRY_AFTER_S_MAX: Final = 3_600.0
-#: The statuses that refuse the content of a request, so that repeating it cannot help.
+#: The statuses that refuse a request as it is, so that repeating it cannot help.
 _REJECTIONS: Final[Mapping[int, type[NotSent]]] = {400: Rejected, 413: TooLarge, 422: Rejected}
 _JSON: Final = {"Content-Type": "application/json"}
 
@@ -73,9 +73,8 @@ class Delivery:
 
     channel: Channel
     message: Message
-    #: If a message takes several requests: those that need not be sent again. Each has the answer with which it was
-    #: rejected, or "" if it was accepted. A request that is no notice has a text as its key.
-    settled: dict[NoticeId | str, str] = field(default_factory=dict)
+    #: If a message takes several requests: those that were accepted. A request that is no notice is a text.
+    accepted: set[NoticeId | str] = field(default_factory=set)
     #: For a mail that was accepted: which addresses have not got it.
     receipt: Receipt | None = None
 
@@ -89,14 +88,26 @@ class Outbox(NamedTuple):
 
 async def send(outbox: Outbox, channel: Channel, message: Message) -> str:
     """Send a message to a channel. Returns the receiver's answer with the secret hidden. Raises NotSent on failure."""
-    return await deliver(outbox, Delivery(channel, message))
+    return await _try_message(outbox, Delivery(channel, message))
 
 
 async def deliver(outbox: Outbox, delivery: Delivery) -> str:
-    """Send the parts of a message that are not settled. Returns and raises as `send`.
+    """Send the parts of a message that were not yet accepted. Returns and raises as `send`.
 
-    Rejected means that all is settled, and that the message or some of its parts were refused for good.
+    Rejected means that the channel works, but has refused the rest of the message for good.
     """
+    try:
+        return await _try_message(outbox, delivery)
+    except Rejected as rejection:
+        if not delivery.accepted:
+            try:
+                await _try_message(outbox, replace(delivery, message=in_place_of(delivery.message), accepted=set()))
+            except NotSent as failure:
+                raise NotSent(str(rejection), failure.retry_after_s) from None
+        raise
+
+
+async def _try_message(outbox: Outbox, delivery: Delivery) -> str:
     channel = delivery.channel
     limit_s = SEND_S + NOTICE_S * len(delivery.message.entries)
     try:
@@ -172,28 +183,34 @@ async def _webhook(outbox: Outbox, delivery: Delivery) -> str:
 
 
 async def _pagerduty(outbox: Outbox, delivery: Delivery) -> str:
-    """Send one event after the other. An event that is rejected does not stop the others."""
-    channel, message, settled = delivery.channel, delivery.message, delivery.settled
+    """Send one event after the other. An incident whose details are rejected goes without them."""
+    channel, message, accepted = delivery.channel, delivery.message, delivery.accepted
     key, url, answer = await _read(channel.file), channel.target or pagerduty.URL, ""
-    requests: dict[NoticeId | str, tuple[str, dict[str, Any]]] = {
-        notice_id(entry.notice): (url, pagerduty.event_of(key, message, entry)) for entry in message.entries
-    }
-    if message.digest or not message.subjects:
-        others = pagerduty.requests_without_problem(key, url, message)
-        requests |= {f"{message.id} {number}": each for number, each in enumerate(others)}
-    for part, request in requests.items():
-        if part not in settled:
+    for entry in [each for each in message.entries if notice_id(each.notice) not in accepted]:
+        event = pagerduty.event_of(key, message, entry)
+        try:
+            answer = await _post(outbox, url, event)
+        except Rejected:
+            answer = await _post_plain_event(outbox, url, pagerduty.without_details(event))
+        accepted.add(notice_id(entry.notice))
+    others = pagerduty.requests_without_problem(key, url, message) if message.digest or not message.subjects else []
+    for number, (other_url, event) in enumerate(others):
+        if (part := f"{message.id} {number}") not in accepted:
             try:
-                answer, settled[part] = await _post(outbox, *request), ""
-            except Rejected as error:
-                settled[part] = str(error)
+                answer = await _post(outbox, other_url, event)
             except NotSent as error:
-                if isinstance(part, str) and request[1].get("event_action") == "resolve":
+                if event.get("event_action") == "resolve":
                     raise NotSent(f"the incident was opened, but not resolved: {error}", error.retry_after_s) from None
                 raise
-    if rejection := next(filter(None, map(settled.get, requests)), ""):
-        raise Rejected(rejection)
+            accepted.add(part)
     return answer
+
+
+async def _post_plain_event(outbox: Outbox, url: str, event: dict[str, Any]) -> str:
+    try:
+        return await _post(outbox, url, event)
+    except Rejected as error:  # only the key or the URL is left to be wrong
+        raise NotSent(str(error)) from None
 
 
 async def _command(_: Outbox, delivery: Delivery) -> str:

@@ -47,7 +47,7 @@ def submit(server: MailServer, sender: str, addresses: Sequence[str], mail: byte
         advice = "; a port with STARTTLS, such as 587, needs smtp://" * server.has_implicit_tls
         raise ConnectionError(f"{server.address}: TLS failed: {error.reason or error}{advice}") from None
     except smtplib.SMTPResponseException as error:
-        raise NotSent(_text((error.smtp_code, error.smtp_error))) from None
+        raise _not_sent((error.smtp_code, error.smtp_error)) from None
     except OSError as error:
         advice = "; port 465 needs smtps://" * (server.port == smtplib.SMTP_SSL_PORT and not server.has_implicit_tls)
         raise ConnectionError(f"{server.address}: {error.strerror or error}{advice}") from None
@@ -110,15 +110,20 @@ def _transfer(client: smtplib.SMTP, sender: str, addresses: Sequence[str], mail:
         raise NotSent("the server lacks SMTPUTF8, so an address must be ASCII before its @")
     options = ["SMTPUTF8", *["BODY=8BITMIME"] * client.has_extn("8bitmime")] if is_international else []
     if (answer := client.mail(sender, options))[0] >= 400:
-        raise NotSent(_text(answer))
+        raise _not_sent(answer)
     answers = {address: client.rcpt(address) for address in addresses}
     deferred = {address: _text(each) for address, each in answers.items() if 400 <= each[0] < 500}
     refused = {address: _text(each) for address, each in answers.items() if each[0] >= 500}
     if len(deferred) + len(refused) == len(answers):
-        raise NotSent("; ".join(f"{address}: {_text(each)}" for address, each in answers.items()))
+        why = "; ".join(f"{address}: {_text(each)}" for address, each in answers.items())
+        raise NotSent(why, is_temporary=not refused)
     if (answer := client.data(mail))[0] != 250:
-        raise (Rejected if answer[0] >= 500 and answer[0] not in _NOT_OF_THE_MAIL else NotSent)(_text(answer))
+        raise Rejected(_text(answer)) if answer[0] >= 500 and answer[0] not in _NOT_OF_THE_MAIL else _not_sent(answer)
     return Receipt(_text(answer), deferred, refused)
+
+
+def _not_sent(answer: tuple[int, bytes | str]) -> NotSent:
+    return NotSent(_text(answer), is_temporary=400 <= answer[0] < 500)
 
 
 def _text(answer: tuple[int, bytes | str]) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from peercron.core.model.alerts import COUNTED, OF_JOBS, OF_NODES, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import COUNTED, OF_GROUPS, OF_JOBS, OF_NODES, Notice, NoticeKind, ProblemKind
 from peercron.core.names import short_name
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
@@ -40,6 +40,7 @@ _WORDS: Final = {
     ProblemKind.FLAPPING: _Words("is flapping", "flapping"),
     ProblemKind.NODE_LOST: _Words("is lost", "its loss"),
     ProblemKind.WORKERS_LOST: _Words("has lost workers", "lost workers", "has its workers back"),
+    ProblemKind.WORKERS_FAULTY: _Words("has faulty workers", "faulty workers", "has no faulty worker any more"),
     ProblemKind.CLOCK: _Words("has a clock that differs from the others", "its clock"),
     ProblemKind.DISK: _Words("has a disk problem", "its disk"),
     ProblemKind.CERTIFICATE: _Words("has a problem with its TLS certificate", "its TLS certificate"),
@@ -47,6 +48,7 @@ _WORDS: Final = {
     # The cluster gets no all-clear, because its nodes and jobs can still have problems.
     ProblemKind.NO_SPARE: _Words("stops if one more voter is lost", "no spare voter", "has a voter to spare again"),
     ProblemKind.NO_LEADER: _Words("has no leader", "no leader", "has a leader again"),
+    ProblemKind.NOT_PLANNING: _Words("plans no slots", "no planning", "plans slots again"),
 }
 
 
@@ -54,7 +56,7 @@ def thing_of(kind: ProblemKind) -> str:
     """Return the sort of subject that has problems of this kind."""
     if kind is ProblemKind.DEAD_LETTERS:
         return "queue"
-    if kind is ProblemKind.WORKERS_LOST:
+    if kind in OF_GROUPS:
         return "group"
     return "job" if kind in OF_JOBS else "node" if kind in OF_NODES else "cluster"
 

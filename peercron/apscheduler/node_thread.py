@@ -16,11 +16,13 @@ from peercron.apscheduler.function_call import END, PARAM, START
 from peercron.apscheduler.successor import warn
 from peercron.client import SyncClient
 from peercron.client.json_types import JobView
+from peercron.client.launcher import server_processes
 from peercron.client.leases import TRANSIENT
 from peercron.client.node_directory import DEFAULT_FOLDER, try_lock
+from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.core.limits import PAUSE_MS_MAX
-from peercron.embedded import NodeInThread, server_processes, start_in_thread
+from peercron.embedded import NodeInThread, start_in_thread
 from peercron.embedded.node_for_threads import call_at_exit
 from peercron.errors import PeercronError, Refused
 from peercron.system.host.systems import is_linux
@@ -125,7 +127,7 @@ class NodeThread:
         # Exit handlers run in reverse order, and the node has already registered its own. So `self.stop` sends the
         # last changes while the node is still running.
         call_at_exit(self.stop)
-        folder = Path(self._arguments.get("data_dir", DEFAULT_FOLDER)).absolute()
+        folder = Path(lasting_path(self._arguments.get("data_dir", DEFAULT_FOLDER)))
         # On other systems the jobs run in this process, and print by themselves.
         output = _OutputPrinter(node, folder) if self._show_output and is_linux() else None
         try:

@@ -89,6 +89,10 @@ def _advice(error: PeercronError, options: Options) -> str | None:
         return error.advice
     if error.code == "unreachable" and not options.given_addresses and os.path.exists("peercron-data/node.json"):
         return "start the application: its node runs only with it; or name another node with --addr or PEERCRON_ADDR"
+    if error.code in ("unreachable", "unauthenticated") and not options.given_addresses:
+        from peercron.cli.service.installed_node import advice_on_this_host
+
+        return advice_on_this_host(error.code) or _ADVICE[error.code]
     return _ADVICE.get(error.code)
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from peercron.client.default_addresses import HTTP_PORT, default_addresses
+from peercron.client.release_folders import lasting_path
 from peercron.errors import Unreachable
 from peercron.system.host.systems import is_linux
 from peercron.system.text.decoding import TextError, decode_text
@@ -18,6 +19,7 @@ from peercron.system.text.decoding import TextError, decode_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from peercron.cli.service.installed_node import InstalledNode
     from peercron.cli.terminal.time_zones import Zone
     from peercron.client import Connection
     from peercron.client.application import Location
@@ -26,6 +28,9 @@ if TYPE_CHECKING:
 #: The longest duration that an option accepts. A limit is needed because sockets reject timeouts of 300 years or more.
 DURATION_S_MAX = 366 * 86_400.0
 FORMATS = ("table", "wide", "json", "jsonl", "yaml", "name")
+INSTALLED_UNIT = "/etc/systemd/system/peercron.service"
+#: The type of a file or a directory. The shell completes it; the command itself reports a path that it cannot use.
+PATH = click.Path(readable=False, allow_dash=True)
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -34,7 +39,7 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 class Options:
     """The global options. They come from the environment, and from flags before or after the command's name."""
 
-    #: The addresses from --addr. If there are none, the node on this host is used.
+    #: The addresses from --addr, with or without a scheme. If there are none, the node on this host is used.
     given_addresses: tuple[str, ...] = ()
     token_file: str | None = None
     #: If set, this replaces the user's token. `peercron token` puts a new token or a root credential here.
@@ -69,7 +74,7 @@ class Options:
     @property
     def addresses(self) -> tuple[str, ...]:
         """The HTTP addresses of nodes, tried in order."""
-        return self.given_addresses or _addresses_here()
+        return tuple(self.connection().addresses)
 
     @property
     def for_people(self) -> bool:
@@ -83,14 +88,23 @@ class Options:
 
     def connection(self) -> Connection:
         """Return a connection to the cluster."""
-        from peercron.client import Connection  # imported here, because --help and completion do not need it
+        from peercron.client import Connection, pins  # imported here, because --help and completion do not need them
 
-        token = self._access_token()
+        token = self.access_token()
         if not self.given_addresses and (found := _development_scheduler()) is not None:
             return Connection(found.addresses, self.timeout_s, token or found.credential, self.cacert)
-        return Connection(self.addresses, self.timeout_s, token, self.cacert)
+        if self.given_addresses:
+            urls = tuple(pins.given_url(address, pins.pin_in(token)) for address in self.given_addresses)
+        else:
+            addresses, pin = _application_here()
+            if not addresses and (installed := _installed_node()) is not None:
+                return installed.connection(self.timeout_s, token, self.cacert)
+            token = pins.or_pin(token, pin)
+            urls = tuple(pins.found_url(address, pins.pin_in(token)) for address in addresses or default_addresses())
+        return Connection(urls, self.timeout_s, token, self.cacert)
 
-    def _access_token(self) -> str:
+    def access_token(self) -> str:
+        """Return the token that the user has given, or ""."""
         if self.token:
             return self.token
         if self.token_file is None:
@@ -145,8 +159,7 @@ def _store_as(field: str, convert: Callable[[Any], Any] = lambda value: value) -
 
 
 def _addresses(text: str) -> tuple[str, ...]:
-    parts = [part.strip() for part in text.split(",") if part.strip()]
-    return tuple(part if "://" in part else f"http://{part}" for part in parts)
+    return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
 def seconds(text: str) -> float:
@@ -218,12 +231,13 @@ def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Co
             f"[default: the node on this host, port {HTTP_PORT}]",
         ),
         "token-file": option(
-            "token_file", "--token-file", variable="PEERCRON_TOKEN_FILE", metavar="FILE",
+            "token_file", "--token-file", variable="PEERCRON_TOKEN_FILE", type=PATH, metavar="FILE",
             help="File with the access token.  [default: the token in PEERCRON_TOKEN, if any]",
         ),
         "cacert": option(
-            "cacert", "--cacert", variable="PEERCRON_CACERT", metavar="FILE",
-            help="Certificate authority (PEM) for https addresses.  [default: those of the system]",
+            "cacert", "--cacert", variable="PEERCRON_CACERT", type=PATH, metavar="FILE",
+            help="Certificate authority (PEM) for https addresses.  "
+            "[default: the one with the token's pin, or those of the system]",
         ),
         "output": option(
             "output", "-o", "--output", variable="PEERCRON_OUTPUT", type=click.Choice(FORMATS),
@@ -267,21 +281,29 @@ def _development_scheduler() -> Location | None:
     return found if found.addresses else None
 
 
-def _addresses_here() -> tuple[str, ...]:
-    """Return the addresses of the application that runs in the working directory, or else of a node on this host.
+def _installed_node() -> InstalledNode | None:
+    if not os.path.exists(INSTALLED_UNIT):  # checked first, so that commands on other hosts start without the import
+        return None
+    from peercron.cli.service.installed_node import installed_node
 
+    return installed_node()
+
+
+def _application_here() -> tuple[tuple[str, ...], str]:
+    """Return the addresses of the application that runs in the working directory, if one does.
+
+    The second value is the pin of the application's authority, or "".
     Raises Unreachable if the application is down, and the node on this host is that of another application.
     """
-    if (found := _development_scheduler()) is not None:
-        return found.addresses
-    if os.path.exists("peercron-data/node.json"):  # checked first, so that other commands start without these imports
+    folder = lasting_path("peercron-data")
+    if os.path.exists(f"{folder}/node.json"):  # checked first, so that other commands start without these imports
         from pathlib import Path
 
-        from peercron.client.node_directory import DEFAULT_FOLDER, is_reserved, read_record
+        from peercron.client.node_directory import is_reserved, read_record
 
-        record, serves = read_record(Path(DEFAULT_FOLDER))
+        record, serves = read_record(Path(folder))
         if record is not None and serves:
-            return record.urls
+            return record.urls, record.pin
         if record is not None and is_reserved(HTTP_PORT, "127.0.0.1"):
             raise Unreachable("the node of the application in this directory does not run")
-    return default_addresses()
+    return (), ""

@@ -284,6 +284,7 @@ _BAD = (
     "halted",
     "degraded",
     "no leader",
+    "plans no slots",
 )
 _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
 _CLICK_STYLES: Final[Mapping[str, Mapping[str, Any]]] = {
@@ -295,7 +296,13 @@ _CLICK_STYLES: Final[Mapping[str, Mapping[str, Any]]] = {
 
 
 def style_of(text: str) -> str:
-    """Return the color for a text, chosen by how the text begins, or "" for no color."""
+    """Return the color for a text, chosen by how the text begins, or "" for no color.
+
+    >>> style_of("online"), style_of("online, drained, faulty")
+    ('green', 'red')
+    """
+    if text.endswith(", faulty"):
+        return "red"
     for words, style in ((_GOOD, "green"), (_BAD, "red"), (_DIM, "dim")):
         if text.startswith(words):
             return style

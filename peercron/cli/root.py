@@ -14,6 +14,7 @@ import click
 from peercron.cli.errors import FAILED, INTERRUPTED, NOT_FOUND, OK, USAGE, exit_code, print_error
 from peercron.cli.lazy_commands import HELP_FLAGS, LazyCommand, LazyGroup, commands_of
 from peercron.cli.options import Options, common
+from peercron.cli.repeated_options import check_repeated_options
 from peercron.errors import PeercronError
 from peercron.version import __version__
 
@@ -23,6 +24,9 @@ SECTIONS = {
         "demo": LazyCommand("peercron.cli.cluster.demo:demo", "Run a cluster with sample jobs on this machine."),
         "node": LazyCommand(
             "peercron.cli.cluster.run_node:node", "Run a node in the foreground. Short form: peercron --peers …"
+        ),
+        "service": LazyCommand(
+            "peercron.cli.service.commands:service", "Install a node or a worker as a service of systemd."
         ),
         "member": LazyCommand(
             "peercron.cli.cluster.members:member", "Add, remove and drain members; transfer leadership."
@@ -42,6 +46,7 @@ SECTIONS = {
         "plan": LazyCommand(
             "peercron.cli.jobs.jobs_toml:plan", "Short for `job plan`: show what `apply` would change."
         ),
+        "exec": LazyCommand("peercron.cli.jobs.run_on_hosts:run_on_hosts", "Run a command on all hosts, once."),
         "crontab": LazyCommand(
             "peercron.cli.jobs.crontab.commands:crontab", "Check crontab files, and import them as jobs."
         ),
@@ -94,6 +99,9 @@ SECTIONS = {
     },
     "Administer": {
         "token": LazyCommand("peercron.cli.administration.tokens:token", "Create, list and revoke access tokens."),
+        "authority": LazyCommand(
+            "peercron.cli.administration.authority:authority", "Print the certificate or the pin of --tls auto."
+        ),
         "snapshot": LazyCommand(
             "peercron.cli.administration.snapshots:snapshot", "Save the whole cluster to a file, or restore it."
         ),
@@ -127,6 +135,14 @@ class RootGroup(LazyGroup):
         if place < len(args) and args[place].startswith("-") and args[place] != "--":
             args = [*args[:place], "node", *args[place:]]
         return super().parse_args(ctx, args)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        name, command, rest = super().resolve_command(ctx, args)
+        if command is not None and not ctx.resilient_parsing:
+            check_repeated_options(ctx, command, args)
+        return name, command, rest
 
     def _end_of_own_options(self, ctx: click.Context, args: Sequence[str]) -> int:
         own = {name: param for param in self.get_params(ctx) for name in param.opts}

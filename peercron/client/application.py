@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from peercron.client import node_directory
 from peercron.client.default_addresses import default_addresses
 from peercron.client.node_directory import DEFAULT_FOLDER, DEVELOPMENT, RECORD, START_LOCK, NodeRecord
+from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import root_credential
@@ -40,6 +41,8 @@ class Location(NamedTuple):
     #: True: a node is starting, so the client should wait and look again.
     is_starting: bool = False
     problem: str = ""
+    #: The pin of the cluster's authority, for a client whose token has none.
+    pin: str = ""
 
 
 class _Directory(Protocol):
@@ -80,18 +83,23 @@ class Application:
         #: The arguments with which a further `Node` shares the node of this one.
         self.arguments: dict[str, Any] = {}
 
+    @property
+    def may_start_for_calls(self) -> bool:
+        """Whether only `enqueue` would start a node for this process."""
+        return not (self.is_attached or self._is_switched_off or self.start_node)
+
     def locate(self) -> Location:
         directory = _directory()
         record, serves = directory.read_record(self.folder)
         is_own = self.is_attached or not self._peers or (record is not None and record.peers == self._peers)
         if record is not None and serves and is_own:
-            return Location(record.urls, _credential(record), record.ca_file)
+            return _location(record)
         if self.start_node is not None:
             self.start_node()
         is_starting = directory.is_starting(self.folder) and (is_own or record is None)
         is_starting = (is_starting or self.is_attached) and not self.has_failed
         if record is not None and is_own and any(not _is_on_loopback(url) for url in record.urls[1:]):
-            return Location(record.urls, _credential(record), record.ca_file)  # other hosts can answer meanwhile
+            return _location(record)  # other hosts can answer meanwhile
         may_guess = self._peers or self._is_switched_off or not (record or self.is_attached)
         urls = tuple(url for url in self._urls if may_guess and not _is_reserved(url))
         advice = "start the application, or name another cluster in PEERCRON_ADDR"
@@ -136,7 +144,7 @@ def find_application() -> Application | None:
         return _current
     main = getattr(sys.modules.get("__main__"), "__file__", None)
     for parent in (".", *([os.path.dirname(main)] if main else [])):
-        folder = Path(parent, DEFAULT_FOLDER)
+        folder = Path(lasting_path(Path(parent, DEFAULT_FOLDER), of_program=True))
         if any(os.path.exists(folder / name) for name in ((RECORD, START_LOCK) if is_linux() else (DEVELOPMENT,))):
             is_switched_off = os.environ.get("PEERCRON_EMBEDDED") == "0"
             return Application(folder.absolute(), urls=default_addresses(), is_switched_off=is_switched_off)
@@ -165,6 +173,10 @@ def token_of_environment() -> str:
     except (OSError, TextError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ConfigError([Problem("PEERCRON_TOKEN_FILE", f"cannot read {path}: {reason}")]) from None
+
+
+def _location(record: NodeRecord) -> Location:
+    return Location(record.urls, _credential(record), record.ca_file, pin=record.pin)
 
 
 def _credential(record: NodeRecord) -> str:

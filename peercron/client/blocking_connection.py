@@ -11,8 +11,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from threading import Event
 from typing import Any, TypeVar
-from urllib.parse import SplitResult, urlencode, urlsplit
+from urllib.parse import urlencode, urlsplit
 
+from peercron.client import pins
 from peercron.client.errors import (
     NODE_HEADER,
     SAFE,
@@ -37,6 +38,7 @@ from peercron.errors import (
     Refused,
     Unreachable,
 )
+from peercron.system.net.tls.pinned_authority import fetch
 from peercron.system.text.credentials import shown_address
 
 T = TypeVar("T")
@@ -70,14 +72,15 @@ class Upload:
 class Connection:
     """Sends requests to the nodes of a cluster until one of them answers.
 
-    Addresses are base URLs, tried in order. `timeout_s` limits a request with all its attempts.
+    Addresses are base URLs, tried in order. `timeout_s` limits a request with all its attempts. `token` may be a
+    function, for a credential that expires. Without `ca_file`, a token with a pin names the authority to trust.
 
     >>> Connection(["http://127.0.0.1:8400"]).request("GET", "/v1/status").json      # doctest: +SKIP
     """
 
     addresses: Sequence[str]
     timeout_s: float = 5.0
-    token: str = field(default="", repr=False)
+    token: str | Callable[[], str] = field(default="", repr=False)
     ca_file: str | None = None
     clock: Clock = field(default_factory=SystemClock)
     #: Called before all addresses are tried again, with the number of seconds to sleep.
@@ -153,9 +156,10 @@ class Connection:
         Returns the addresses, rotated so that this node comes first, and the headers for retrying a write. If the
         headers are empty, the caller must not retry a write that may have arrived: it might be carried out twice.
         """
+        probe = probe_path(self._token())
         for place, (address, share_s) in enumerate(retries.search(self.addresses)):
             try:
-                retry = retry_header(self._send(address, Request("GET", probe_path(self.token)), share_s).headers)
+                retry = retry_header(self._send(address, Request("GET", probe), share_s).headers)
             except Unreachable as error:
                 retries.record(error)
                 continue
@@ -245,16 +249,12 @@ class Connection:
             raise ConfigError(
                 [Problem("--addr", f"must be a URL like http://host:8400, got {shown_address(address)!r}")]
             )
-        url, method = urlsplit(address), request.method
+        pin = pins.pin_in(token := self._token())
+        url, method = urlsplit(pins.given_url(address, pin)), request.method
         content, content_headers = _content(request.body)
-        headers = {**content_headers, **authorization(self.token), **request.headers}
+        headers = {**content_headers, **authorization(token), **request.headers}
         headers |= path_header(address, request.path)
-        link = self._new_http_connection(url, timeout_s)
-        try:
-            link.connect()
-        except OSError as error:
-            link.close()
-            raise Unreachable(f"cannot reach {shown_address(url.netloc)}: {reason_of(error)}") from None
+        link = self._connect(address, pin if self.ca_file is None else "", timeout_s)
         target = f"{request.path}?{urlencode(request.params)}" if request.params else request.path
         sent_whole = not isinstance(request.body, Upload)
         try:
@@ -286,15 +286,37 @@ class Connection:
         link.close()
         raise foreign or self.to_error(response.status, received, shown_address(url.netloc), method)
 
-    def _new_http_connection(self, url: SplitResult, timeout_s: float) -> http.client.HTTPConnection:
-        host, port = url.hostname or "", url.port
-        if url.scheme == "http":
-            return http.client.HTTPConnection(host, port, timeout=timeout_s)
+    def _token(self) -> str:
+        return self.token if isinstance(self.token, str) else self.token()
+
+    def _connect(self, address: str, pin: str, timeout_s: float) -> http.client.HTTPConnection:
+        """Return an open connection to a node, which is verified if it has TLS. Raises Unreachable."""
+        url, link = urlsplit(address), None
         try:
-            tls = ssl.create_default_context(cafile=self.ca_file)
+            if url.scheme == "http":
+                link = http.client.HTTPConnection(url.hostname or "", url.port, timeout=timeout_s)
+            else:
+                tls = self._pinned_context(address, pin, timeout_s) if pin else self._context()
+                link = http.client.HTTPSConnection(url.hostname or "", url.port, timeout=timeout_s, context=tls)
+            link.connect()
+        except OSError as error:
+            if link is not None:
+                link.close()
+            reason = pins.explain_failure(error, pin, address) if pin else reason_of(error)
+            raise Unreachable(f"cannot reach {shown_address(url.netloc)}: {reason}") from None
+        return link
+
+    def _pinned_context(self, address: str, pin: str, timeout_s: float) -> ssl.SSLContext:
+        until_s = self.clock.monotonic() + timeout_s
+        return pins.known_context(pin, address) or pins.learn_context(
+            pin, address, fetch(address, lambda: until_s - self.clock.monotonic())
+        )
+
+    def _context(self) -> ssl.SSLContext:
+        try:
+            return ssl.create_default_context(cafile=self.ca_file)
         except OSError as error:
             raise ConfigError([Problem("--cacert", f"cannot use {self.ca_file}: {reason_of(error)}")]) from None
-        return http.client.HTTPSConnection(host, port, timeout=timeout_s, context=tls)
 
 
 def _keep_alive(sock: socket.socket) -> None:

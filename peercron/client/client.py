@@ -52,7 +52,7 @@ class Client:
             host/LABEL-pid. Default: host/pid.
         timeout: time limit for a request with all its attempts.
         ca_file: file with the certificate authority (PEM) for https addresses. Default: PEERCRON_CACERT, or the
-            certificate authorities of the system.
+            authority whose pin ends the token, or the certificate authorities of the system.
         attempt: run id and fencing token, if this program is an attempt of a run. Its locks end with the attempt.
         session_ttl: how long the cluster keeps the session when it gets no renewal from this program.
         on_lost: called with the reason when the session is lost. It runs in the event loop and must not block.

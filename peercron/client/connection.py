@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import ssl
+from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -14,6 +15,7 @@ from typing import Any, Final, NamedTuple
 import aiohttp
 from yarl import URL
 
+from peercron.client import pins
 from peercron.client.application import KEPT_S, POLL_S, START_S, Location
 from peercron.client.blocking_connection import Answer, is_base_url
 from peercron.client.errors import (
@@ -35,6 +37,7 @@ from peercron.client.request_encoding import Request, authorization, encode_body
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.frames import PATH as FRAMES_PATH
+from peercron.system.net.tls.pinned_authority import fetch_async
 from peercron.system.text.credentials import shown_address, without_passwords
 
 #: Timeout for connecting to a node.
@@ -65,7 +68,7 @@ class AsyncConnection:
     Args:
         addresses: base URLs of the nodes. The node that answered last is asked first.
         token: access token. Empty: none.
-        ca_file: certificate authority (PEM) for https addresses.
+        ca_file: certificate authority (PEM) for https addresses. Default: the one with the token's pin, if it has one.
         timeout_s: time limit for a request with all its attempts.
         finder: if given, its addresses replace `addresses` before each request.
     """
@@ -83,7 +86,9 @@ class AsyncConnection:
         self._is_root = finder is not None and finder.may_be_root and not token
         #: The result of the last search is valid until this time of the event loop.
         self._located_until_s = 0.0
-        self.addresses: tuple[str, ...] = tuple(map(_base_url, addresses))
+        self._pin = self._pin_of_token = pins.pin_in(token)
+        to_url = pins.given_url if finder is None else pins.found_url
+        self.addresses: tuple[str, ...] = tuple(_base_url(to_url(each.strip(), self._pin), each) for each in addresses)
         if not self.addresses:
             raise ConfigError([Problem("addresses", "at least one address is required, like http://host:8400")])
         self._headers = authorization(token)
@@ -91,6 +96,8 @@ class AsyncConnection:
         #: True: a request goes on beyond its timeout while no node answers or there is no leader.
         self.waits_for_cluster = False
         self._session: aiohttp.ClientSession | None = None
+        #: Address -> the lock of the request that fetches its authority.
+        self._fetching: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._frames = FrameConnections(self._open_socket, self._record_progress)
         #: Number of unanswered requests that were sent as normal HTTP requests, not over a frame connection.
         self._separate_count = 0
@@ -171,8 +178,9 @@ class AsyncConnection:
             await asyncio.sleep(POLL_S)
         if not location.addresses:
             raise Unreachable(location.problem)
-        if location.addresses != self.addresses:
-            self.addresses, self._first = location.addresses, 0
+        self._pin = self._pin_of_token or location.pin
+        if (found := tuple(pins.found_url(each, self._pin) for each in location.addresses)) != self.addresses:
+            self.addresses, self._first = found, 0
         if self._is_root:
             self._headers = authorization(location.credential)
         self._ca_file = self._ca_file or location.ca_file or None
@@ -247,9 +255,11 @@ class AsyncConnection:
                     headers=self._headers | path_header(address, path),
                     timeout=timeout,
                     read_bufsize=LINE_BYTES_MAX,
+                    ssl=await self._pinned_context(address, CONNECT_S),
+                    allow_redirects=False,
                 )
             except (aiohttp.ClientError, OSError, TimeoutError) as error:
-                last = more_informative(last, Unreachable(f"cannot reach {shown_address(address)}: {_reason(error)}"))
+                last = more_informative(last, self._unreachable(address, error))
                 continue
             async with response:
                 try:
@@ -319,12 +329,17 @@ class AsyncConnection:
         method = request.method
         content, content_type = encode_body(request.body)
         params: Any = request.params
+        until_s = asyncio.get_running_loop().time() + timeout_s
+        try:
+            tls = await self._pinned_context(address, timeout_s)
+        except OSError as error:
+            raise self._unreachable(address, error) from None
         # `asyncio.timeout` limits the whole request, because `total` has a defect: if the caller is cancelled just when
         # `total` expires, aiohttp loses the cancellation.
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=min(CONNECT_S, timeout_s))
         try:
             async with (
-                asyncio.timeout(timeout_s),
+                asyncio.timeout_at(until_s),
                 self._http_session().request(
                     method,
                     _url(address, request.path),
@@ -332,12 +347,13 @@ class AsyncConnection:
                     params=params,
                     headers={**content_type, **request.headers, **path_header(address, request.path)},
                     timeout=timeout,
+                    ssl=tls,
                     allow_redirects=False,  # a redirected write could be repeated as a GET
                 ) as response,
             ):
                 received = await response.read()
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-            raise Unreachable(f"cannot reach {shown_address(address)}: {_reason(error)}") from None
+            raise self._unreachable(address, error) from None
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             raise no_response_error(shown_address(address), method, _reason(error)) from None
         self._record_headers(response)
@@ -345,9 +361,30 @@ class AsyncConnection:
         return Answer(response.status, {name.lower(): value for name, value in response.headers.items()}, received)
 
     async def _open_socket(self, address: str) -> aiohttp.ClientWebSocketResponse:
+        tls = await self._pinned_context(address, CONNECT_S)
         return await self._http_session().ws_connect(
-            address + FRAMES_PATH, headers=self._headers, heartbeat=HEARTBEAT_S, max_msg_size=0
+            address + FRAMES_PATH, headers=self._headers, heartbeat=HEARTBEAT_S, max_msg_size=0, ssl=tls
         )
+
+    @property
+    def _trusts_pin(self) -> bool:
+        return bool(self._pin) and self._ca_file is None
+
+    async def _pinned_context(self, address: str, timeout_s: float) -> ssl.SSLContext | bool:
+        """Return the context that the pin demands, or True for that of the session. Raises OSError."""
+        if not self._trusts_pin:
+            return True
+        self._raise_if_closed()
+        pin = self._pin
+        if (context := pins.known_context(pin, address)) is not None:
+            return context
+        async with asyncio.timeout(timeout_s), self._fetching[address]:  # one fetch serves a burst of requests
+            return pins.known_context(pin, address) or pins.learn_context(pin, address, await fetch_async(address))
+
+    def _unreachable(self, address: str, error: BaseException) -> Unreachable:
+        is_pinned = self._trusts_pin and not isinstance(error, aiohttp.ClientResponseError)
+        reason = without_passwords(pins.explain_failure(error, self._pin, address)) if is_pinned else _reason(error)
+        return Unreachable(f"cannot reach {shown_address(address)}: {reason}")
 
     def _in_order(self) -> tuple[str, ...]:
         return self.addresses[self._first :] + self.addresses[: self._first]
@@ -414,9 +451,7 @@ def _raise_if_foreign(response: aiohttp.ClientResponse, address: str, method: st
         raise foreign
 
 
-def _base_url(address: str) -> str:
-    url = address.strip()
-    url = url if "://" in url else f"http://{url}"
+def _base_url(url: str, address: str) -> str:
     if not is_base_url(url):
         raise ConfigError([Problem("addresses", f"must be URLs like http://host:8400, got {shown_address(address)!r}")])
     return url.rstrip("/")

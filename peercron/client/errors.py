@@ -7,6 +7,7 @@ import json
 import ssl
 from typing import Any, Final
 
+from peercron.clock import SystemClock
 from peercron.errors import (
     Busy,
     Compacted,
@@ -18,17 +19,28 @@ from peercron.errors import (
     Refused,
     Unreachable,
 )
+from peercron.units import format_instant
 
 #: Methods that may be sent again after an attempt with an unknown outcome.
 SAFE = frozenset({"GET", "HEAD"})
 #: Every response of a node has this header, whatever its status is.
 NODE_HEADER: Final = "Peercron-Index"
 NOT_HTTP: Final = "it is not an HTTP server; by default, the HTTP port of a node is its --peers port + 1000"
+PEER_PORT: Final = (
+    "it asks for a client certificate, like the --peers port of a node; give the HTTP port in --addr, by default 8400"
+)
 CUT_OFF: Final = "the response was cut off"
 TIMED_OUT: Final = "timed out"
 CERTIFICATE_REFUSED: Final = "certificate is refused"
+#: Without the name of the cluster, the command prints the pin of another authority.
+PRINTS_PIN: Final = (
+    "`peercron authority --pin --secret-file FILE` prints (add --cluster NAME if the cluster has a name)"
+)
+_NEEDS_PIN: Final = f"with --tls auto, the token must end with the pin, which {PRINTS_PIN}"
 #: Nodes send a heartbeat on a stream every five seconds. A stream that is silent for this long is dead.
 STREAM_SILENCE_S: Final = 15.0
+#: OpenSSL's codes for a certificate that is not valid yet, or has expired.
+_OUT_OF_TIME: Final = (9, 10)
 _SIGN_IN: Final = "it must let requests with a token through without asking them to sign in"
 #: The likely cause of a status that a reverse proxy sends instead of the response of its node.
 _PROXY_ADVICE: Final = {
@@ -45,12 +57,12 @@ def more_informative(first: PeercronError, second: PeercronError) -> PeercronErr
     """Return the error that tells more about the request.
 
     Prefers OutcomeUnknown to all other errors, because the request may have been carried out. Prefers any other error
-    to Unreachable, and a refused certificate to a timeout, because the deadline cuts off the last try. Otherwise
+    to Unreachable, and a refused certificate to a node that is down or slow, because it needs an operator. Otherwise
     returns `second`, because it is newer.
     """
     if isinstance(first, OutcomeUnknown):
         return first
-    if CERTIFICATE_REFUSED in str(first) and isinstance(second, Unreachable) and str(second).endswith(TIMED_OUT):
+    if CERTIFICATE_REFUSED in str(first) and isinstance(second, Unreachable) and CERTIFICATE_REFUSED not in str(second):
         return first
     return first if isinstance(second, Unreachable) and not isinstance(first, Unreachable) else second
 
@@ -129,9 +141,8 @@ def reason_of(error: BaseException) -> str:
     """Describe an error of the network or of `http.client` in a few words."""
     if isinstance(error, TimeoutError):
         return TIMED_OUT
-    certificate_error = getattr(error, "certificate_error", error)  # aiohttp keeps the error of ssl in this attribute
-    if isinstance(certificate_error, ssl.SSLCertVerificationError):
-        return _certificate_reason(certificate_error)
+    if (refused := verification_error(error)) is not None:
+        return _certificate_reason(refused)
     if isinstance(error, http.client.BadStatusLine) and not isinstance(error, http.client.RemoteDisconnected):
         return NOT_HTTP  # the error's own text has bytes from the server, which may harm a terminal
     if isinstance(error, http.client.IncompleteRead):
@@ -139,8 +150,24 @@ def reason_of(error: BaseException) -> str:
     return getattr(error, "strerror", None) or str(error) or type(error).__name__
 
 
+def verification_error(error: BaseException) -> ssl.SSLCertVerificationError | None:
+    """Return the error of `ssl` if a server's certificate was refused."""
+    cause = getattr(error, "certificate_error", error)  # aiohttp keeps the error of ssl in this attribute
+    return cause if isinstance(cause, ssl.SSLCertVerificationError) else None
+
+
+def is_unknown_issuer(error: ssl.SSLCertVerificationError) -> bool:
+    return "issuer" in error.verify_message or "self-signed" in error.verify_message
+
+
 def _certificate_reason(error: ssl.SSLCertVerificationError) -> str:
     reason = f"its TLS {CERTIFICATE_REFUSED}: {error.verify_message.rstrip('.')}"
-    is_unknown = "issuer" in error.verify_message or "self-signed" in error.verify_message
-    advice = "; name the file of the cluster's certificate authority with --cacert or PEERCRON_CACERT"
-    return reason + advice if is_unknown else reason
+    if is_unknown_issuer(error):
+        return (
+            f"{reason}; name the file of the cluster's certificate authority with --cacert or PEERCRON_CACERT; "
+            f"{_NEEDS_PIN}"
+        )
+    if getattr(error, "verify_code", 0) in _OUT_OF_TIME:
+        today = format_instant(SystemClock().wall_ms())[:10]
+        return f"{reason}; this host's date is {today}: correct its clock or that of the node, if one is wrong"
+    return reason

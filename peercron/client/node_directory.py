@@ -43,6 +43,8 @@ class NodeRecord:
     #: The file with the secret that signs root credentials. Empty: the secret is in PEERCRON_SECRET.
     secret_file: str = ""
     ca_file: str = ""
+    #: The pin of the authority of `--tls auto`, or "".
+    pin: str = ""
 
 
 def read_record(folder: Path) -> tuple[NodeRecord | None, bool]:

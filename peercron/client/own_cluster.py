@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from threading import Event
 from typing import Any
 
-from peercron.client import application
+from peercron.client import application, pins
 from peercron.client.application import POLL_S, START_S, Location
 from peercron.client.blocking_connection import Connection
 from peercron.clock import SystemClock
@@ -31,10 +31,9 @@ def request(
     `Connection.request` describes the other arguments and the errors.
     """
     given, clock = application.addresses_of_environment(), SystemClock()
-    locate: Callable[[], Location] = (lambda: Location(tuple(given.split(",")))) if given else application.locate
     began_s = ready_s = clock.monotonic()
     while True:
-        location = locate()
+        location = _given_location(given) if given else application.locate()
         if location.is_starting and clock.monotonic() < began_s + START_S:
             ready_s = clock.monotonic()
         else:
@@ -50,10 +49,15 @@ def request(
         Event().wait(POLL_S)
 
 
+def _given_location(addresses: str) -> Location:
+    pin = pins.pin_in(application.token_of_environment())
+    return Location(tuple(pins.given_url(address.strip(), pin) for address in addresses.split(",")))
+
+
 def connect(location: Location, timeout_s: float) -> Connection:
     """Return a connection to this location. Raises Unreachable if it has no address."""
     if not location.addresses:
         raise Unreachable(location.problem)
-    urls = [url if "://" in url else f"http://{url}" for url in map(str.strip, location.addresses)]
-    token = application.token_of_environment() or location.credential
+    token = pins.or_pin(application.token_of_environment() or location.credential, location.pin)
+    urls = [pins.found_url(url, pins.pin_in(token)) for url in location.addresses]
     return Connection(urls, timeout_s, token, os.environ.get("PEERCRON_CACERT") or location.ca_file or None)

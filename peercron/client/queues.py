@@ -21,7 +21,7 @@ from peercron.core.item_pauses import default_item_pause_ms
 from peercron.errors import LeaseLost, PeercronError, Refused
 from peercron.formats.api import queues as api
 from peercron.formats.api.endpoint import Endpoint, In, NoQuery, Out
-from peercron.system.text.json_conversion import JsonValue, StoredValue, from_json
+from peercron.system.text.json_conversion import JsonValue, StoredValue, from_json, to_json
 from peercron.units import Duration
 
 T = TypeVar("T")
@@ -75,6 +75,16 @@ class Queue:
         else:
             body.payload = payload
         return (await call(self._connection, api.PUT_ITEM, body, self._path))["id"]
+
+    async def cancel(self, item: int | str, /) -> bool:
+        """Delete a waiting item or call, given by its id or its key. Returns False if no such item waits."""
+        body = api.WaitingItemBody(*_id_and_key(item))
+        return (await call(self._connection, api.CANCEL_ITEM, body, self._path))["id"] is not None
+
+    async def reschedule(self, item: int | str, /, *, delay: Duration | None = None) -> bool:
+        """Let a waiting item become ready after `delay` from now. Otherwise like `cancel`."""
+        body = api.RescheduleBody(*_id_and_key(item), delay=_delay(delay))
+        return (await call(self._connection, api.RESCHEDULE_ITEM, body, self._path))["id"] is not None
 
     async def receive(
         self,
@@ -317,6 +327,12 @@ class Item:
     ) -> None:
         await self.end(error)
         self.settle(error)
+
+
+def _id_and_key(item: int | str) -> tuple[int, str | None]:
+    """Return an id or a key. A UUID is a key, although `int` would make an id of it."""
+    sent = to_json(item)
+    return (0, sent) if isinstance(sent, str) else (int(item), None)
 
 
 def _delay(delay: Duration | None) -> str:

@@ -11,6 +11,7 @@ from datetime import timedelta
 from urllib.parse import quote
 
 from peercron.errors import ConfigError, Problem
+from peercron.formats.api.credentials import split_pin
 from peercron.system.text.json_conversion import to_json
 from peercron.units import DURATION_FORM, Duration, parse_duration_ms
 
@@ -78,7 +79,7 @@ def path_header(base_url: str, path: str) -> dict[str, str]:
 
 
 def authorization(token: str) -> dict[str, str]:
-    """Return the header with the access token, or no header if the token is empty.
+    """Return the header with the access token, or no header if the token is empty. The pin stays with the client.
 
     Raises ConfigError unless the token is printable ASCII, because a header cannot contain other characters.
 
@@ -87,7 +88,8 @@ def authorization(token: str) -> dict[str, str]:
     """
     if not (token.isascii() and token.isprintable()):
         raise ConfigError([Problem("token", "must be one line of ASCII characters, like pcr_…")])
-    return {"Authorization": f"Bearer {token}"} if token else {}
+    bare, _ = split_pin(token)
+    return {"Authorization": f"Bearer {bare}"} if bare else {}
 
 
 def encode_body(body: object) -> tuple[bytes | None, dict[str, str]]:
@@ -112,7 +114,10 @@ def as_json(value: object, what: str = "") -> bytes:
     b'{"n": 1}'
     """
     try:
-        return json.dumps(value, allow_nan=False, default=to_json).encode()
+        try:
+            return json.dumps(value, allow_nan=False, default=to_json).encode()
+        except TypeError:  # `default` is not called for keys, such as UUIDs
+            return json.dumps(to_json(value), allow_nan=False).encode()
     except ValueError as error:
         problems = [
             Problem(where, f"must be a finite number, got {number}: JSON has neither nan nor inf")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
@@ -83,10 +83,14 @@ class Driver:
         self.transport: PeerTransport | None = None
         self.halt_reason: str | None = None
         self.halt_error: Exception | None = None
+        #: The last exception of the listener after a turn. Its reader resets it.
+        self.listener_error = ""
         self.connected: set[str] = set()
         #: Connected peer -> when its last message arrived, in monotonic seconds.
         self.heard_s: dict[str, float] = {}
         self.turns = 0
+        #: Called for each turn and each message, so at least once in each heartbeat interval while there is a leader.
+        self.on_activity: Callable[[], None] = lambda: None
         self._loop = asyncio.get_running_loop()
         self._turn_scheduled = self._in_turn = False
         self._timer: asyncio.TimerHandle | None = None
@@ -100,6 +104,7 @@ class Driver:
 
     def start(self, transport: PeerTransport) -> None:
         self.transport = transport
+        self.replica.start(self._clock.monotonic())
         self.schedule_turn()
 
     async def close(self) -> None:
@@ -169,6 +174,7 @@ class Driver:
     def peer_message(self, peer: str, message: Any) -> None:
         if self.halt_reason is not None:
             return
+        self.on_activity()
         now_s = self._clock.monotonic()
         if peer in self.heard_s:
             self.heard_s[peer] = now_s
@@ -198,6 +204,7 @@ class Driver:
         self._turn_scheduled = False
         if self.halt_reason is not None or self.transport is None:
             return
+        self.on_activity()
         self._in_turn = True
         try:
             self._run_turn(self.transport)
@@ -216,9 +223,10 @@ class Driver:
         self._start_timer()
         try:
             self._deliver(out)
-        except Exception:
+        except Exception as error:
             # The listener has failed, but the consensus is intact. Do not halt, because the peers need this member.
             log.exception("turn_listener_failed")
+            self.listener_error = f"{type(error).__name__}: {error}"
         self._snapshot_if_due()
 
     def _step(self, transport: PeerTransport) -> Output:
@@ -270,7 +278,10 @@ class Driver:
         self._timer = None
         self.counters.lag_s.observe(max(0.0, self._clock.monotonic() - self._timer_due_s))
         if self.replica.next_due_s() <= self._clock.monotonic() + 0.001:
-            self.schedule_turn()
+            if self.replica.kernel.is_leader and not self._turn_scheduled:
+                self._turn()  # a heartbeat is due, and a further turn of the event loop would only cost time
+            else:
+                self.schedule_turn()
         else:
             self._start_timer()
 

@@ -57,6 +57,9 @@ DEFERRED_PREVOTE_S = 0.25
 #: the copy connects to all reachable peers, and they disconnect the original.
 #: The time is limited because a rebooted member looks like a copy too, and its vote may be needed for a majority.
 COPY_S = 5.0
+#: A member that is unfit to lead waits this many of the longest election time-outs, so that another member wins. Then
+#: it campaigns too, because it may be the only one with the newest log.
+ABSTAIN_TIMEOUTS = 2
 
 
 @dataclass(slots=True)
@@ -81,6 +84,10 @@ class ElectionRules:
     retry_at_s: float = float("-inf")
     #: Until this time, this member votes as if its journal were incomplete; see COPY_S.
     may_be_copy_until_s: float = float("-inf")
+    #: True: this member could not do the work of a leader.
+    is_unfit: bool = False
+    #: When an unfit member begins to campaign. None: it has not missed a leader yet.
+    _abstains_until_s: float | None = None
     _round: int = 0
     #: When the current pre-vote round began.
     _round_began_s: float = float("-inf")
@@ -102,6 +109,7 @@ class ElectionRules:
             self.leader, self._leader_term = leader, term
             self.detector.disconnected()  # the gap between two leaders must not count as a late heartbeat
         self.detector.heard(now_s)
+        self._abstains_until_s = None
         self._end_round()
 
     def lost_leader(self, me: str, leader: str, now_s: float, connected: Collection[str]) -> tuple[float, str]:
@@ -137,6 +145,18 @@ class ElectionRules:
         return now_s < self.detector.silent_at_s
 
     # Campaigning.
+
+    def abstains(self, now_s: float) -> bool:
+        """Return whether this member still leaves the election to others. Call it when its time-out has passed."""
+        if not self.is_unfit or not self.peers:
+            return False
+        if self._abstains_until_s is None:
+            self._abstains_until_s = now_s + ABSTAIN_TIMEOUTS * self.detector.max_timeout_s
+        if now_s >= self._abstains_until_s:
+            return False
+        self._end_round()
+        self.retry_at_s = self._abstains_until_s
+        return True
 
     def may_campaign(self, now_s: float, *, transferring: bool) -> tuple[bool, int | None]:
         """Decide what to do when the election time-out has passed.
@@ -207,7 +227,7 @@ class ElectionRules:
         Call this only if the peer's log is at least as new as this member's.
         """
         competes = self._won_prevote or now_s - self._round_began_s < YIELD_S
-        if competes and own == theirs and self._precedes(me, peer):
+        if competes and not self.is_unfit and own == theirs and self._precedes(me, peer):
             return False
         self._end_round()
         self._round_began_s = float("-inf")

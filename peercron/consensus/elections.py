@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from peercron.consensus.election_rules import ElectionRules, LogPosition
+from peercron.consensus.election_rules import EMPTY_LOG, ElectionRules, LogPosition
 from peercron.consensus.messages import Message
 from peercron.consensus.own_membership import Membership
 from peercron.consensus.raft import Kernel
@@ -23,12 +23,26 @@ class Elections:
         #: How often this member has campaigned since it started.
         self.campaigns = 0
 
+    def start(self) -> None:
+        """Campaign in the first step if this member is the only voter, because no other member can be the leader.
+
+        A member whose journal may be a copy, or may have lost entries, waits as usual: it may not know all voters.
+        """
+        kernel = self._kernel
+        may_be_copy = kernel.now_s < self._rules.may_be_copy_until_s
+        has_lost_entries = kernel.journal.incomplete and self._position() != EMPTY_LOG
+        if self._membership.votes and not kernel.voters and not may_be_copy and not has_lost_entries:
+            kernel.campaign_by(kernel.now_s)
+
     def may_campaign(self) -> bool:
         """Return whether to request votes now. Starts a pre-vote round if one is needed first."""
         if not self._membership.votes:
             return False
         kernel = self._kernel
         if not kernel.transferring and self._grant_deferred_prevote():
+            return False
+        if not kernel.transferring and self._rules.abstains(kernel.now_s):
+            kernel.forget_leader()
             return False
         ready, round_number = self._rules.may_campaign(kernel.now_s, transferring=kernel.transferring)
         if round_number is not None:

@@ -3,10 +3,11 @@
 During the transfer, the leader appends no proposals. When the other voter has the whole log, the leader asks it to
 campaign.
 
-Two kinds of leaders transfer the leadership without being asked:
+Three kinds of leaders transfer the leadership without being asked:
 
 - A witness, as soon as another voter can take over. A witness may be elected because it alone has the newest log, but
   it must not stay the leader.
+- A member that is unfit, as soon as a fit one can take over. The node decides who is unfit: see `node.planning`.
 - A member with only one peer, if their clocks have been far apart since this member started. This member cannot tell
   which of the two clocks is wrong, and a wrong time in the log cannot be taken back. The peer may know which clock is
   wrong, because it may have seen that clock jump. This transfer is tried only once.
@@ -22,9 +23,9 @@ from peercron.consensus.raft import Kernel
 from peercron.consensus.step_output import Outbox
 from peercron.core.model.members import Role
 
-#: Maximum time for which a leading witness holds back proposals while it transfers the leadership.
+#: Maximum time for which a leading witness or unfit member holds back proposals while it transfers the leadership.
 WITNESS_HOLD_S: Final = 0.5
-#: Pause between a witness's failed transfer and its next try. Meanwhile the witness accepts proposals.
+#: Pause between its failed transfer and its next try. Meanwhile it accepts proposals.
 WITNESS_PAUSE_S: Final = 0.5
 #: A leader whose clock may be wrong transfers the leadership. Meanwhile it holds back proposals for at most this long.
 CLOCK_HOLD_S: Final = 1.0
@@ -38,6 +39,8 @@ class LeadershipTransfer:
         self._until_s = float("-inf")
         self._target: str | None = None
         self._offered_for_clock = False
+        #: Ids of the members that could not do the work of a leader. This member may be among them.
+        self.unfit: frozenset[str] = frozenset()
 
     def start(self, target: str | None, until_s: float) -> None:
         """Transfer the leadership to `target`, or to any other voter that runs jobs if `target` is None.
@@ -58,7 +61,7 @@ class LeadershipTransfer:
         now_s = self._kernel.now_s
         if not self._kernel.is_leader:
             self._until_s = float("-inf")
-        elif self._is_witness_among_voters() and now_s > self._until_s + WITNESS_PAUSE_S:
+        elif self._has_better_leader() and now_s > self._until_s + WITNESS_PAUSE_S:
             self.start(None, now_s + WITNESS_HOLD_S)
         elif not self._offered_for_clock and self._clocks.moved() is MovedClock.NEVER_AGREED:
             self._offered_for_clock = True
@@ -68,7 +71,7 @@ class LeadershipTransfer:
         last = self._kernel.journal.last[0]
         ready = [
             peer
-            for peer in self._candidates()
+            for peer in self._candidates(self._target)
             if peer in self._outbox.connected and self._kernel.match_index(peer) == last
         ]
         target = self._target if self._target in ready else None
@@ -77,10 +80,19 @@ class LeadershipTransfer:
         if target is not None:
             self._outbox.send(target, {"type": "timeout_now", "term": self._kernel.term})
 
-    def _is_witness_among_voters(self) -> bool:
-        return self._membership.is_witness and any(peer in self._outbox.connected for peer in self._candidates())
+    def _has_better_leader(self) -> bool:
+        if self._kernel.me in self.unfit:
+            return bool(self._fit(Role.VOTER) or self._fit(Role.WITNESS))
+        return self._membership.is_witness and bool(self._fit(Role.VOTER))
 
-    def _candidates(self) -> list[str]:
-        """Return the other voters that run jobs."""
-        seats = self._membership.acting.seats
-        return [seat.id for seat in seats if seat.role is Role.VOTER and seat.id != self._kernel.me]
+    def _candidates(self, target: str | None) -> list[str]:
+        """Return the members that may take over. An unfit voter is the last choice, as for a leader that stops."""
+        if target is None and (fit := self._fit(Role.VOTER) or (self._fit(Role.WITNESS) if self.unfit else [])):
+            return fit
+        return self._others(Role.VOTER)
+
+    def _fit(self, role: Role) -> list[str]:
+        return [peer for peer in self._others(role) if peer in self._outbox.connected and peer not in self.unfit]
+
+    def _others(self, role: Role) -> list[str]:
+        return [seat.id for seat in self._membership.acting.seats if seat.role is role and seat.id != self._kernel.me]

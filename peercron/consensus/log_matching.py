@@ -9,10 +9,10 @@ AppendEntries 3 and 4).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from peercron.consensus.log_entry import Entry
+from peercron.core.struct_rows import as_struct
 
 
 class SafetyViolation(Exception):
@@ -29,7 +29,7 @@ class Log(Protocol):
     def term_at(self, index: int) -> int | None: ...
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Accept:
     """Result of `reconcile`: the kernel must append the new `entries` after index `previous` and acknowledge them."""
 
@@ -39,7 +39,7 @@ class Accept:
     commit: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Answer:
     """Result of `reconcile` if there is nothing to append: pass `commit` to the kernel, then answer the leader.
 

@@ -22,7 +22,8 @@ from peercron.formats.wire.codec import pack_proposal
 
 #: Maximum number of proposals of one node that wait for their verdict. Further ones are refused as busy.
 PENDING_MAX: Final = 4_096
-#: A proposal without a verdict is sent again after this time.
+#: A proposal without a verdict is sent again after this time. The time counts from the last verdict, unless a later
+#: proposal has had one: a slow leader works through its queue in order, and copies would only make it slower.
 RESEND_S: Final = 1.0
 
 
@@ -63,6 +64,9 @@ class Proposer:
         self._seq = 0
         self._pending: dict[int, _Pending] = {}
         self._unsent: list[int] = []
+        #: The highest sequence number with a verdict, that number at the last `check`, and when it was seen to grow.
+        self._decided_seq = self._checked_seq = 0
+        self._progress_s = float("-inf")
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -126,12 +130,16 @@ class Proposer:
         self._send_seqs(list(self._pending), now_s)
 
     def check(self, now_s: float) -> None:
-        """End the proposals whose deadline has passed. Repeat those that were last sent more than RESEND_S ago."""
+        """End the proposals whose deadline has passed. Repeat those that seem lost; see RESEND_S."""
         for seq, pending in list(self._pending.items()):
             if now_s >= pending.deadline_s:
                 del self._pending[seq]
                 _fail(pending, OutcomeUnknown() if pending.sent else NoLeader())
+        if self._decided_seq != self._checked_seq:
+            self._checked_seq, self._progress_s = self._decided_seq, now_s
         stale = [s for s, p in self._pending.items() if p.sent and not p.here and now_s - p.sent_s > RESEND_S]
+        if now_s - self._progress_s <= RESEND_S:
+            stale = [seq for seq in stale if seq < self._decided_seq]
         if stale:
             self._send_seqs(stale, now_s)
 
@@ -139,6 +147,7 @@ class Proposer:
         """End a proposal with its verdict, because this member has applied the proposal."""
         if session != self.session:
             return
+        self._decided_seq = max(self._decided_seq, seq)
         pending = self._pending.pop(seq, None)
         if pending is None or pending.verdict.done():
             return

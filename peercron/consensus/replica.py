@@ -117,10 +117,15 @@ class Replica:
 
     # Methods to call between two calls of `step`.
 
+    def start(self, now_s: float) -> None:
+        """Prepare the first step, in which an only voter elects itself."""
+        self.kernel.set_time(now_s)
+        self._elections.start()
+
     def start_as_possible_copy(self, now_s: float) -> None:
         """For the next COPY_S seconds, vote as if the journal were incomplete.
 
-        Call this if the data directory may have been copied from a member that is still running.
+        Call this before `start` if the data directory may have been copied from a member that is still running.
         """
         self._election_rules.may_be_copy_until_s = now_s + COPY_S
 
@@ -177,6 +182,11 @@ class Replica:
     def transfer_leadership(self, to: str | None, until_s: float) -> None:
         """Make another member the leader; see `LeadershipTransfer.start`."""
         self._transfer.start(to, until_s)
+
+    def set_unfit(self, members: Iterable[str]) -> None:
+        """Name all members that could not do the work of a leader. They lead only while no other member can."""
+        self._transfer.unfit = frozenset(members)
+        self._election_rules.is_unfit = self.me in self._transfer.unfit
 
     def change(self, seats: tuple[Seat, ...]) -> str | None:
         """Change the members. Returns None on success, or why the change is refused; see `MembershipChanges.change`."""

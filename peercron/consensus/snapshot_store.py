@@ -11,11 +11,11 @@ import hashlib
 import re
 import struct
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from itertools import chain
 from typing import Final
 
 from peercron.consensus.file_operations import Disk
+from peercron.core.struct_rows import as_struct
 
 #: The store keeps this many snapshots.
 GENERATIONS: Final = 2
@@ -32,7 +32,7 @@ class SnapshotDamaged(Exception):
     """A snapshot is damaged, or a snapshot that is needed is missing."""
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class SnapshotInfo:
     """A snapshot: the last index and term that it covers, the size of its file in bytes, and its digest."""
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from peercron.core.command_result import Verdict
 from peercron.core.copy_on_write_table import Table
+from peercron.core.expressions.patterns import Matcher
 from peercron.core.model.alerts import Channel, Notice, Problem, Silence, Streak
 from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.call_results import CallResult, CallResultIndex
@@ -303,6 +304,11 @@ class ClusterState:
     repair_flows: dict[str, Repair] = since(5, default_factory=dict)
     #: Id -> backfill: the live ones, and the last BACKFILLS_KEPT that have ended.
     backfills: dict[str, BackfillRow] = since(5, default_factory=dict)
+    #: While the cluster waits for its workers after a recovery or a restore: how long one that has returned may need to
+    #: end its attempts. 0: the cluster does not wait. See `apply.awaited_workers`.
+    awaited_grace_ms: int = since(5, default=0)
+    #: Token -> session, of the attempts that the last restore has left disconnected. See `apply.old_cluster_nodes`.
+    restored_attempts: dict[int, int] = since(5, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})
@@ -364,6 +370,8 @@ class ClusterState:
     steps_at_risk: dict[str, tuple[str, list[str]]] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}
     )
+    #: Transient: the index of the last command that has checked declared params, and its matcher.
+    matcher: tuple[int, Matcher] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: which jobs belong to which flows, computed when needed. None: not computed yet.
     flow_graph: FlowGraph | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: uids of jobs that changed since the planner last looked, in order. None: there is no planner here.

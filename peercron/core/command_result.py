@@ -33,7 +33,6 @@ class Refusal(StrEnum):
 
 @tagged("done", since=1)
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Done:
     """The command was applied.
 

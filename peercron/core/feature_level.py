@@ -101,6 +101,9 @@ def _level_function(annotation: Any) -> LevelOf | None:
     if typing.get_origin(annotation) is tuple and options[-1] is Ellipsis:
         item_level = _level_function(options[0])
         return None if item_level is None else lambda items: max(map(item_level, items), default=1)
+    if typing.get_origin(annotation) is tuple:
+        inner = [(place, level) for place, each in enumerate(options) if (level := _level_function(each)) is not None]
+        return (lambda items: max([level(items[place]) for place, level in inner])) if inner else None
     if typing.get_origin(annotation) in {typing.Union, types.UnionType}:
         if len(options) > 1:
             return level_of if any(map(_level_function, options)) else None

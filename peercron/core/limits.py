@@ -70,6 +70,10 @@ JOBS_PER_APPLY_MAX = 5_000
 #: Maximum number of jobs in a job file that is uploaded in parts. Each part is checked when it arrives, but all jobs
 #: are stored in one step. If all of them are new, that blocks the event loop for several hundred milliseconds.
 JOBS_PER_FILE_MAX = 20_000
+#: Maximum number of owners whose jobs one change prunes.
+PRUNED_OWNERS_MAX = 1_000
+#: Maximum number of former names of one job in a file.
+MOVED_FROM_MAX = 8
 #: Maximum number of job files that are being uploaded in parts at the same time.
 STAGED_FILES_MAX = 4
 #: An incomplete job file that has received nothing for this long is dropped when a part of another file arrives.
@@ -92,6 +96,11 @@ GAP_SLOTS_MAX = LEDGER_KEPT_PER_JOB - 1
 MISFIRE_REPLAY_MAX = 100
 
 OUTPUT_TAIL_BYTES_MAX = 2_048
+#: An output is kept in segments of this size: the first one, and the newest ones.
+OUTPUT_SEGMENT_BYTES = 1 << 20
+#: How much of an attempt's output is kept by default, and the most that a job may ask for.
+ATTEMPT_OUTPUT_BYTES = 16 << 20
+ATTEMPT_OUTPUT_BYTES_MAX = 1 << 30
 REASON_LENGTH_MAX = 512
 #: Size of a checkpoint. Each checkpoint is an entry of the log, and the next attempt of the run gets the last one.
 CHECKPOINT_BYTES_MAX = 64 * 1024
@@ -119,6 +128,12 @@ INSTANT_MS_MAX = 253_402_300_799_999
 #: free again.
 FIRES_PER_PLAN_MAX = 64
 PLACEMENTS_PER_PLAN_MAX = 64
+#: One PlaceRun places at most this many shards, which takes a few milliseconds.
+SHARDS_PER_PLACEMENT_MAX = 64
+#: Shards that share the PlaceRun of another one: in one planning turn, and in all commands without a result. A member
+#: may apply all of the latter in one turn.
+MORE_SHARDS_PER_PLAN_MAX = 4 * (SHARDS_PER_PLACEMENT_MAX - 1)
+MORE_SHARDS_IN_FLIGHT_MAX = 2 * MORE_SHARDS_PER_PLAN_MAX
 #: One planning turn resumes at most this many jobs whose timed pause has ended.
 RESUMED_PER_PLAN_MAX = 64
 #: One planning turn computes the next slot of at most this many new or edited jobs. Jobs with due slots have their own
@@ -202,6 +217,17 @@ CONTAINER_MOUNTS_MAX = 64
 #: Parameters of one run: their number, and the bytes of their names and values together.
 PARAMS_MAX = 64
 PARAMS_BYTES_MAX = 16 * 1024
+#: The descriptions, choices and patterns of one job's params together, and the choices of one param.
+DECLARED_PARAMS_BYTES_MAX = 16 * 1024
+CHOICES_MAX = 256
+#: The patterns of one job together, as `expressions.patterns.size_of` counts them, and the characters of a value that
+#: has a pattern. Their product bounds the steps in which `apply` checks the params of a run.
+PATTERNS_SIZE_MAX = 1_024
+PATTERN_VALUE_LENGTH_MAX = 512
+#: Groups within groups of a pattern.
+PATTERN_DEPTH_MAX = 16
+#: The steps, as `expressions.patterns.Matcher` counts them, for the params of all runs that one command starts.
+PATTERN_STEPS_MAX = 2_000_000
 #: Total size of the texts of one task, such as a command and its variables, or an HTTP body and its headers.
 ARGUMENT_BYTES_MAX = 64 * 1024
 #: Size of the body of a webhook call, and of one part of it. All parts but the last go through the log before the
@@ -345,6 +371,8 @@ CALL_RESULT_OVERHEAD_BYTES = 1_024
 CALL_RESULTS_EXPIRED_AT_ONCE = 100
 #: How many attempts of a call are kept, each as the name of its node.
 CALL_NODES_KEPT = 100
+#: A job runs the calls of this many earlier names of its function.
+FORMER_TARGETS_KEPT = 8
 #: One planning turn starts runs for at most this many queue items: for one job, and for all jobs together.
 TAKEN_PER_JOB_MAX = 32
 TAKEN_PER_PLAN_MAX = 256

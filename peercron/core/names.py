@@ -17,7 +17,8 @@ LETTERS: Final = (
     "\u00aa\u00b5\u00ba\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u034e\u0350-\u061b\u061d-\u115e\u1161-\u167f\u1681-\u180a"
     "\u1810-\u1fff\u2c00-\u2dff\u3005-\u3007\u3021-\u3163\u3165-\ud7ff\uf900-\ufdff\ufe70-\ufefc\uff10-\uff9f\uffa1-\uffdc"
 )
-_JOB_NAME = re.compile(f"[A-Za-z0-9_{LETTERS}][A-Za-z0-9._{LETTERS}-]*")
+#: This pattern takes 5 ms to compile, so only a name beyond ASCII compiles it.
+_JOB_NAME: Final = f"[A-Za-z0-9_{LETTERS}][A-Za-z0-9._{LETTERS}-]*"
 #: The variable that tells a step of a flow which results of earlier steps it does not get, and why.
 RESULTS_MISSING: Final = "PEERCRON_RESULTS_MISSING"
 
@@ -48,9 +49,9 @@ def is_valid_job_name(name: str, level: int = JOB_NAMES_LEVEL) -> bool:
     >>> [is_valid_job_name("täglich"), is_valid_job_name("日次レポート"), is_valid_job_name("two words")]
     [True, True, False]
     """
-    if level < JOB_NAMES_LEVEL:
+    if level < JOB_NAMES_LEVEL or name.isascii():
         return is_valid_name(name)
-    return len(name) <= NAME_LENGTH_MAX and _JOB_NAME.fullmatch(name) is not None
+    return len(name) <= NAME_LENGTH_MAX and re.fullmatch(_JOB_NAME, name) is not None
 
 
 def matches(pattern: str, key: str) -> bool:

@@ -1,13 +1,13 @@
 """Rows as `msgspec.Struct`s, which are created and copied many times faster than frozen dataclasses.
 
-Such a row is still written as a dataclass. So mypy checks the fields in calls of `replace`, a field can declare its
-feature level, and `dataclasses.fields` describes all rows alike.
+Such a row is still a dataclass, but compiles no methods at import. So mypy checks the fields in calls of `replace`, a
+field can declare its feature level, and `dataclasses.fields` describes all rows alike.
 """
 
 from __future__ import annotations
 
-from dataclasses import MISSING, fields
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from dataclasses import MISSING, dataclass, fields
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, dataclass_transform
 
 import msgspec
 
@@ -23,25 +23,26 @@ _GENERATED: Final = frozenset(
     f"__{name}__"
     for name in (
         *("init", "repr", "eq", "hash", "setattr", "delattr", "getstate", "setstate", "replace"),
-        *("slots", "match_args", "annotations", "module"),
+        *("slots", "match_args", "annotations", "module", "dict", "weakref"),
     )
 )
 
 
-def as_struct(row: type[Row]) -> type[Row]:
-    """Return a frozen Struct with the fields, defaults and methods of a frozen dataclass that has slots.
+@dataclass_transform(frozen_default=True)
+def as_struct(plain: type[Row]) -> type[Row]:
+    """Return a frozen Struct with the fields, defaults and methods of a class that is written like a dataclass.
 
-    Use it for rows that are made for each run or each write. Write it directly above `@dataclass`.
+    A module that applications or the guardian import uses `dataclass` instead, because they do not load msgspec.
 
-    >>> from dataclasses import dataclass
     >>> @as_struct
-    ... @dataclass(frozen=True, slots=True)
     ... class Point:
     ...     x: int
     ...     y: int = 0
     >>> replace(Point(1), y=2)
     Point(x=1, y=2)
     """
+    assert "__dataclass_fields__" not in vars(plain), f"{plain.__name__}: `as_struct` replaces `dataclass`"
+    row = dataclass(init=False, repr=False, eq=False)(plain)
     declared: dict[str, Any] = {}
     for field in fields(row):  # type: ignore[arg-type]  # `row` is a dataclass
         assert field.default_factory is MISSING, f"{row.__name__}.{field.name}: only plain defaults are supported"

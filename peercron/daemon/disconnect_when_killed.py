@@ -15,7 +15,7 @@ import signal
 import threading
 from typing import Final
 
-from peercron.execution.linux import close_all_but, unshare_files
+from peercron.system.linux import close_all_but, unshare_files
 
 THREAD_NAME: Final = "frees-memory"
 LOWEST_PRIORITY: Final = 19

@@ -33,7 +33,8 @@ def check(path: str, environ: Mapping[str, str]) -> str:
         host = "::1" if ":" in host else "127.0.0.1"
     # This process does not see the flags of the node, which can turn TLS on. So it tries the other protocol, too.
     failures = []
-    for scheme in ("https", "http") if values["tls_cert"].value else ("http", "https"):
+    uses_tls = values["tls_cert"].value or values["tls"].value == "auto"
+    for scheme in ("https", "http") if uses_tls else ("http", "https"):
         url = f"{scheme}://{join_address(host, port)}{path}"
         try:
             with closing(_connection(scheme, host, port)) as connection:

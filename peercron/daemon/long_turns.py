@@ -3,12 +3,16 @@
 A timer of the loop notes the time. If the timer is overdue, a thread looks at the stack of the loop's thread. When the
 timer fires at last, it logs what the thread has seen most often. This costs nothing for each callback, and needs no
 hook in the event loop, so it also works with uvloop.
+
+Waking up is most of what an idle node costs. So the node calls `beat` when it is awake anyway, and the timer fires only
+if those calls stop.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import os
 import sys
 import threading
@@ -25,13 +29,16 @@ log = logging.getLogger(__name__)
 LONG_S: Final = 0.25
 #: Interval of the timer, and of the looks at the stack during a long turn.
 TICK_S: Final = 0.05
-#: The thread begins to look at the stack when the timer has not fired for this long.
-OVERDUE_S: Final = 0.15
+#: The thread begins to look at the stack when the loop has given no sign of life for this long.
+OVERDUE_S: Final = 0.2
+#: A beat postpones the timer by POSTPONED_S, but at most once in POSTPONE_EVERY_S.
+POSTPONED_S: Final = 0.18
+POSTPONE_EVERY_S: Final = 0.12
 #: Minimum time between two lines in the log.
 LOG_EVERY_S: Final = 10.0
 #: Maximum number of different stack positions that are counted during one turn.
 POSITIONS_MAX: Final = 100
-assert TICK_S < OVERDUE_S < LONG_S
+assert TICK_S < POSTPONE_EVERY_S < POSTPONED_S < OVERDUE_S < LONG_S
 
 
 class Position(NamedTuple):
@@ -71,11 +78,15 @@ class LongTurnLog:
         self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
         self._stopped = threading.Event()
         self._timer: asyncio.Handle | None = None
+        #: From when a beat postpones the timer. Before the first tick and after `stop`, none does.
+        self._postpones_s = math.inf
         #: File descriptor of the kernel's scheduling statistics for the loop's thread. None: the system has none.
         self._schedstat: int | None = None
         #: The functions that call the callbacks of the loop. They are at the bottom of every stack.
         self._base: frozenset[CodeType] = frozenset()
         self._last = self._times()
+        #: The time of the last tick or beat. The other times of `_last` may be up to POSTPONE_EVERY_S older.
+        self._alive_s = self._last.elapsed_s
         self._seen: Counter[Position] = Counter()
         #: The longest turn that is not logged yet, and the number of such turns.
         self._longest: tuple[Times, Position] | None = None
@@ -87,8 +98,19 @@ class LongTurnLog:
             self._schedstat = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
         self._timer = self._loop.call_soon(self._begin)
 
+    def beat(self) -> None:
+        """Note that the event loop runs."""
+        now_s = self._clock.monotonic()
+        if now_s < self._postpones_s:
+            self._alive_s = now_s
+        elif self._timer is not None:
+            self._timer.cancel()
+            self._tick(POSTPONED_S)
+            self._postpones_s = now_s + POSTPONE_EVERY_S
+
     def stop(self) -> None:
         self._stopped.set()
+        self._postpones_s = math.inf
         if self._timer is not None:
             self._timer.cancel()
         if self._schedstat is not None:
@@ -98,6 +120,7 @@ class LongTurnLog:
     def _begin(self) -> None:
         self._base = frozenset(frame.f_code for frame in _stack(self._loop_thread)) - {_stack.__code__}
         self._last = self._times()
+        self._alive_s = self._last.elapsed_s
         self._timer = self._loop.call_later(TICK_S, self._tick)
         with suppress(RuntimeError):  # the system allows no more threads; turns are then logged without a cause
             threading.Thread(target=self._watch, name="long-turns", daemon=True).start()
@@ -109,13 +132,16 @@ class LongTurnLog:
                 queued_ns = int(os.pread(self._schedstat, 100, 0).split()[1])
         return Times(self._clock.monotonic(), thread_seconds(), queued_ns / 1e9)
 
-    def _tick(self) -> None:
-        self._timer = self._loop.call_later(TICK_S, self._tick)
+    def _tick(self, next_s: float = 0.0) -> None:
+        self._timer = self._loop.call_later(next_s or TICK_S, self._tick)
         before, now = self._last, self._times()
+        took_s, seen = now.elapsed_s - self._alive_s, self._seen
         self._last = now
-        seen, self._seen = self._seen, Counter()
-        if now.elapsed_s - before.elapsed_s > LONG_S:
-            turn = Times(*(after - earlier for after, earlier in zip(now, before, strict=True)))
+        self._alive_s = self._postpones_s = now.elapsed_s
+        if seen:
+            self._seen = Counter()
+        if took_s > LONG_S:
+            turn = Times(took_s, min(took_s, now.cpu_s - before.cpu_s), now.queued_s - before.queued_s)
             self._turns += 1
             if self._longest is None or turn > self._longest[0]:
                 self._longest = turn, _most_seen(dict(seen))
@@ -130,7 +156,7 @@ class LongTurnLog:
         wait_s = OVERDUE_S
         while not self._stopped.wait(max(wait_s, TICK_S)):
             seen = self._seen
-            wait_s = self._last.elapsed_s + OVERDUE_S - self._clock.monotonic()
+            wait_s = self._alive_s + OVERDUE_S - self._clock.monotonic()
             if wait_s <= 0 and len(seen) < POSITIONS_MAX:
                 seen[self._position()] += 1
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 import os
 import random
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +23,7 @@ from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
 from peercron.core.model.members import Configuration, Role
+from peercron.core.struct_rows import as_struct
 from peercron.errors import DataDirError
 from peercron.node.data_dir import RETIRED, DataDir, Identity, cluster_name
 from peercron.node.state_machine import StateMachine
@@ -36,7 +37,7 @@ ID_DIGITS: Final = 12
 MAJORITY_LOST, RECOVERY_REQUESTED = "majority-lost", "recovery-requested"
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Findings:
     """Summary of a data directory, so that the operator can choose among several survivors.
 

@@ -56,8 +56,11 @@ def _as_founder(settings: Settings) -> Settings:
     if settings.bootstrap:
         # One of several listed founders may be late, and the cluster may exist already.
         if settings.expect or (settings.has_parent and len(settings.peers) == 1):
-            reason = f"{settings.data_dir} has no data, so this node starts a new, empty cluster"
-            advice = "if there was one before, its queued calls and stored jobs are not here; keep the data on a volume"
+            reason = f"peercron has created a new, empty cluster in {settings.data_dir}, as it does at its first start"
+            advice = (
+                "if this is not the first start, the earlier data was not found, and its waiting calls, stored jobs "
+                "and history are missing: keep this folder across deployments, in a container on a volume"
+            )
             log.warning("cluster_founded", extra={"reason": reason, "advice": advice})
         return settings
     if not (others := tuple(peer for peer in settings.peers if peer != settings.self_address)):

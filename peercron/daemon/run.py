@@ -227,6 +227,7 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     gc_tuning.start()
     long_turns = LongTurnLog(route_names())
     long_turns.start()
+    node.driver.on_activity = long_turns.beat
     free_memory_last()
     rename_node(api.name)
     log.info("node_started", extra={"node": api.name, "address": node.settings.self_address, "http": server.url})

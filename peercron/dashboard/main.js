@@ -1,6 +1,14 @@
 // Starts the page: opens the view for the address, and draws it with the parts that all views share.
 
-import { address, href, rememberScrolling, restoreScrolling } from "./lib/address.js";
+import {
+  address,
+  href,
+  isAddressOpen,
+  markAddressOpen,
+  rememberScrolling,
+  restoreScrolling,
+  returnToOpenAddress,
+} from "./lib/address.js";
 import { orProblem, Problem, read } from "./lib/api.js";
 import { byId, draw, h } from "./lib/dom.js";
 import { live } from "./lib/live.js";
@@ -22,7 +30,7 @@ const SKELETON_MS = 300;
 const PRELOAD_MS = 2000;
 
 /** The entry of the history that is open. */
-let shown = { hash: "", path: "", entry: 0, openedAt: 0, isDrawn: false };
+let shown = { path: "", entry: 0, openedAt: 0, isDrawn: false };
 /** The view whose elements are in the page. @type {unknown} */
 let drawnView = null;
 let isAsking = false;
@@ -33,10 +41,14 @@ async function openAddress() {
   rememberScrolling(shown.entry);
   if (!history.state) history.replaceState(Math.random(), "");
   const isSameView = path === shown.path;
-  shown = { hash: location.hash, path, entry: history.state, openedAt: performance.now(), isDrawn: false };
-  if (isSameView) return live.reload();
+  shown = { path, entry: history.state, openedAt: performance.now(), isDrawn: false };
+  if (isSameView) {
+    markAddressOpen();
+    return live.reload();
+  }
   const view = await viewOf(word, name);
   if (path !== shown.path) return;
+  markAddressOpen();
   live.show(view);
   setTimeout(redraw, SKELETON_MS);
   redraw();
@@ -51,7 +63,8 @@ async function mayDropDraft() {
   const answer = await ask({ title: "Discard your changes?", text, verb: "Discard", danger: true });
   isAsking = false;
   if (answer || !live.view?.hasDraft?.()) return true;
-  history.pushState(shown.entry, "", shown.hash);
+  returnToOpenAddress(shown.entry);
+  redraw();
   return false;
 }
 
@@ -103,7 +116,8 @@ function drawView() {
   const container = byId("view");
   // Without the status, it is not known which buttons the token may use.
   const hasData = data !== undefined && Boolean(live.status ?? live.problem);
-  if (!view || (hasData && live.isOutdated)) return;
+  // A view reads its params from the address, which changes before the next view is there.
+  if (!view || !isAddressOpen() || (hasData && live.isOutdated)) return;
   if (!hasData && !viewProblem && performance.now() < shown.openedAt + SKELETON_MS) return;
   if (view !== drawnView) {
     container.replaceChildren();

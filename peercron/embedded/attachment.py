@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import socket
 import sys
 from collections.abc import Callable
@@ -11,10 +12,11 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from peercron.client.application import Application
-from peercron.embedded import node_socket, server_processes
-from peercron.embedded.node_process import NodeStarter, closed_in_children
-from peercron.embedded.node_socket import LINE_BYTES_MAX
-from peercron.embedded.node_spec import NodeSpec
+from peercron.client.launcher import node_socket, server_processes
+from peercron.client.launcher.node_enabled import VARIABLE
+from peercron.client.launcher.node_process import NodeStarter, closed_in_children
+from peercron.client.launcher.node_socket import LINE_BYTES_MAX
+from peercron.client.launcher.node_spec import NodeSpec
 from peercron.execution.attached import messages
 from peercron.execution.attached.messages import Message
 from peercron.system.background_tasks import start_task
@@ -47,13 +49,20 @@ class Jobs(Protocol):
 class Attachment:
     """Keeps this process attached, and starts a node whenever there is none.
 
-    `on_node` gets the node's address and the URLs of the cluster.
+    `on_node` gets the node's address and the URLs of the cluster. `shutdown_s` is that of `messages.Hello`.
     """
 
     def __init__(
-        self, application: Application, spec: NodeSpec, jobs: Jobs, on_node: Callable[[str, list[str]], None]
+        self,
+        application: Application,
+        spec: NodeSpec,
+        jobs: Jobs,
+        on_node: Callable[[str, list[str]], None],
+        shutdown_s: float,
     ) -> None:
         self._application, self._spec, self._jobs, self._on_node = application, spec, jobs, on_node
+        self._shutdown_s = shutdown_s
+        self._is_script = os.environ.get(VARIABLE) != "1" and server_processes.is_imported_by_script()
         self._starter = NodeStarter(application.folder, spec)
         self._loop = asyncio.get_running_loop()
         self._task: asyncio.Task[None] | None = None
@@ -143,7 +152,7 @@ class Attachment:
         self._writer = writer
         try:
             identity, is_worker = self._spec["identity"], server_processes.is_worker()
-            self._send(messages.Hello(identity, may_replace=self._may_replace, is_server_worker=is_worker))
+            self._send(messages.Hello(identity, self._may_replace, is_worker, self._shutdown_s, self._is_script))
             self._jobs.connected(self._send)
             with suppress(OSError, ValueError):
                 while (line := await reader.readline()).endswith(b"\n"):

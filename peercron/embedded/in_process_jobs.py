@@ -32,8 +32,11 @@ from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.text.exception_json import exception_json
 from peercron.system.text.masking import NO_MASK
 
-#: If this process has had no node for this long, it cancels its attempts: the cluster may have given them away.
+#: If no node has confirmed an attempt for this long, the process cancels it: the cluster may have given it away. A
+#: connection proves nothing, because its node may be frozen, or may never get through its start.
 NODE_AWAY_S: Final = 30.0
+#: The last part of that time has a timer of its own. So an event loop that was blocked first reads what has arrived.
+UNREAD_S: Final = 1.0
 #: When the application stops, a cancelled job gets this long to end.
 CANCEL_S: Final = 1.0
 #: Timeout for closing the connections of a job's client.
@@ -62,7 +65,7 @@ class _Attempt:
     """An attempt that this process holds: it runs, or its result waits for the node."""
 
     def __init__(self, message: messages.Run) -> None:
-        self.key = message.key
+        self.key, self.variables = message.key, message.launch["variables"]
         self.run: JobRun | None = None
         #: The messages `Begun` and `Ended`, which the next node may ask for.
         self.reports: list[Message] = []
@@ -70,6 +73,8 @@ class _Attempt:
         #: The outcome and the reason with which the attempt was cancelled.
         self.cancelled: tuple[str, str] | None = None
         self.is_over = self.is_forgotten = False
+        #: Cancels the attempt unless a node confirms it.
+        self.expiry: asyncio.TimerHandle | None = None
         self._output, self._lock, self._pid = Output(message.output), threading.RLock(), os.getpid()
         self._record = -1
 
@@ -112,6 +117,31 @@ class _Attempt:
             self.cancelled = outcome, reason
             self.run.cancel(reason, is_failure=outcome == "timed_out")
 
+    def expect_renewal(self) -> None:
+        """Start the time within which a node must confirm the attempt, unless that time runs already."""
+        if self.expiry is None and not self.is_over:
+            self.expiry = asyncio.get_running_loop().call_later(NODE_AWAY_S - UNREAD_S, self._expire_soon)
+
+    def stop_expiry(self) -> None:
+        if self.expiry is not None:
+            self.expiry.cancel()
+            self.expiry = None
+
+    def _expire_soon(self) -> None:
+        self.expiry = asyncio.get_running_loop().call_later(UNREAD_S, self._expire)
+
+    def _expire(self) -> None:
+        if self.cancelled is None:
+            reason = f"its node has not confirmed the run for {NODE_AWAY_S:g} s, so another host may take it over"
+            self.warn_cancelled(reason)
+            self.cancel("lost", reasons.NODE_DIED)
+
+    def warn_cancelled(self, reason: str) -> None:
+        job, run_id, attempt = (self.variables[f"PEERCRON_{name}"] for name in ("JOB", "RUN_ID", "ATTEMPT"))
+        log.warning(
+            "job %s is cancelled (run %s, attempt %s): %s", job.removeprefix("default/"), run_id, attempt, reason
+        )
+
 
 class ApplicationJobs:
     """The jobs of one process. Use it only in the event loop that is to run them. `JobModules` has the arguments."""
@@ -124,7 +154,6 @@ class ApplicationJobs:
         self._attempts: dict[str, _Attempt] = {}
         self._tasks = Tasks()
         self._loading: asyncio.Task[None] | None = None
-        self._node_away: asyncio.TimerHandle | None = None
         self._is_leaving = False
 
     async def start(self) -> None:
@@ -134,15 +163,13 @@ class ApplicationJobs:
     def connected(self, send: Callable[[Message], None]) -> None:
         """Use a new connection to the node."""
         self._connection = send
-        if self._node_away is not None:
-            self._node_away.cancel()
         self._declare()
 
     def disconnected(self) -> None:
         """Note that the connection has closed. The attempts go on."""
-        was_connected, self._connection = self._connection is not None, None
-        if was_connected and self._attempts and not self._is_leaving:
-            self._node_away = asyncio.get_running_loop().call_later(NODE_AWAY_S, self._cancel_all, reasons.NODE_DIED)
+        self._connection = None
+        for attempt in self._attempts.values():
+            attempt.expect_renewal()
 
     def receive(self, message: Message) -> None:
         """Handle a message of the node."""
@@ -151,7 +178,12 @@ class ApplicationJobs:
                 self._start(message)
             case messages.Cancel(key) if attempt := self._attempts.get(key):
                 attempt.cancel(message.outcome, message.reason)
+            case messages.Renew(key) if attempt := self._attempts.get(key):
+                attempt.stop_expiry()
+                attempt.expect_renewal()
             case messages.Report(key) if attempt := self._attempts.get(key):
+                if not message.renews:
+                    attempt.stop_expiry()
                 for report in attempt.reports:
                     self._send(report)
             case messages.Forget(key) if attempt := self._attempts.get(key):
@@ -172,11 +204,11 @@ class ApplicationJobs:
         """
         self._is_leaving = True
         self._send(messages.Leaving())
-        for pending in (self._loading, self._node_away):
-            if pending is not None:
-                pending.cancel()
+        if self._loading is not None:
+            self._loading.cancel()
         try:
             await self._tasks.wait(wait_s)
+            self._warn_unfinished(wait_s)
             self._cancel_all(reasons.APPLICATION_STOPPED)
             await self._tasks.wait(CANCEL_S)
             for _ in range(round(FORGET_S / POLL_S)):
@@ -225,6 +257,12 @@ class ApplicationJobs:
         for attempt in self._attempts.values():
             attempt.cancel("lost", reason)
 
+    def _warn_unfinished(self, wait_s: float) -> None:
+        reason = f"it has not ended within the {wait_s:g} s that it gets when its process stops"
+        for attempt in self._attempts.values():
+            if attempt.run is not None and not attempt.run.task.done() and attempt.cancelled is None:
+                attempt.warn_cancelled(f"{reason}; {_advice(int(attempt.variables['PEERCRON_ATTEMPT']))}")
+
     def _drop_if_done(self, attempt: _Attempt) -> None:
         if attempt.is_over and attempt.is_forgotten:
             attempt.unlock()
@@ -250,6 +288,8 @@ class ApplicationJobs:
         started_ms = SystemClock().wall_ms()
         self._report(attempt, messages.Begun(attempt.key, started_ms))
         attempt.run = self._runner.start(kind, context, attempt.write, tuple(launch.get("success_codes", ())))
+        if message.renews:
+            attempt.expect_renewal()
         self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms))
 
     def _refusal(self, attempt: _Attempt, message: messages.Run) -> tuple[str, str] | None:
@@ -295,6 +335,7 @@ class ApplicationJobs:
         self._end(attempt, ended)
 
     def _end(self, attempt: _Attempt, ended: Ended) -> None:
+        attempt.stop_expiry()
         tail, error = attempt.finish_output(has_failed=ended.outcome != "succeeded")
         # The node closes a connection with too long a message, and would get the same one on each new connection.
         reason = attempt.mask.text(ended.reason)[:REASON_CHARS_MAX]
@@ -303,11 +344,22 @@ class ApplicationJobs:
         self._drop_if_done(attempt)
 
 
+def _advice(attempt: int) -> str:
+    """Return the remedy for a job that lasts longer than its process."""
+    again = f"it has now begun {attempt} times, and may never end: " if attempt > 1 else "to let it finish, "
+    return (
+        f"{again}raise shutdown_timeout of the Node, and with it the timeouts of the server, or give the job a process "
+        "of its own with in_process=False; Gunicorn's --max-requests stops processes often"
+    )
+
+
 def _log_report(failed: messages.Failed) -> None:
     """Log the end of an attempt that this process has not seen. After a loss or a refusal, another one may follow."""
     job, run_id, attempt, reason = failed.job, failed.run_id, failed.attempt, failed.reason
     if failed.outcome in ("lost", "refused"):
         name, outcome = job.removeprefix("default/"), failed.outcome
+        if reason.startswith(reasons.APPLICATION_ENDED) and attempt > 1:  # a killed process could not say so itself
+            reason = f"{reason}; {_advice(attempt)}"
         logger = logging.getLogger(f"peercron.job.{job}")
         logger.warning("job %s was %s (run %s, attempt %d): %s", name, outcome, run_id, attempt, reason)
     else:

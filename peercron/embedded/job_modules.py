@@ -11,8 +11,8 @@ from operator import attrgetter
 from types import ModuleType
 from typing import Any, Final
 
+from peercron.client.launcher.node_process import interpreter
 from peercron.clock import SystemClock
-from peercron.embedded.node_process import interpreter
 from peercron.execution.attached.declarations import Declaration, InProcessJob
 from peercron.jobs import class_loader
 from peercron.jobs.job_class import Job, is_coroutine, runs_in_application

@@ -17,13 +17,13 @@ import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import Any, Final, NamedTuple
 
 from peercron.embedded.loop_watch import Watched
 from peercron.embedded.run_output import RunOutput
 from peercron.jobs.context import RunContext
-from peercron.jobs.job_class import Job, describe_error, perform
+from peercron.jobs.job_class import Job, describe_error, is_coroutine, perform
 from peercron.jobs.tracebacks import IS_LOGGED, format_traceback, own_frames
 from peercron.system.text.exception_json import class_path
 
@@ -102,7 +102,7 @@ class JobRun:
             return Ending(exit_code=None, was_cancelled=True)
         try:
             with output.sent_to(self._write):
-                returned = await Watched(perform(kind, self._context, self._call_in_thread), self._warn_blocked)
+                returned = await self._perform(kind)
         except GeneratorExit:  # the event loop has closed
             raise
         except BaseException as error:
@@ -114,6 +114,32 @@ class JobRun:
         if self._failure:
             self._log_failure(self._failure, None)
         return Ending(returned, was_cancelled=is_cancelled(), is_logged=bool(self._failure))
+
+    async def _perform(self, kind: type[Job]) -> object:
+        """Run the job. With Django, a coroutine gets a thread for its queries, and so connections, of its own."""
+        work = Watched(perform(kind, self._context, self._call_in_thread), self._warn_blocked)
+        if "django.db" not in sys.modules or not is_coroutine(kind.run):
+            return await work
+        asgiref = sys.modules["asgiref.sync"]  # Django has imported it
+        returned, failure = None, None
+        async with AsyncExitStack() as stack:
+            await stack.enter_async_context(asgiref.ThreadSensitiveContext())
+            stack.push_async_callback(asgiref.sync_to_async(_close_django_connections))
+            try:
+                returned = await work
+            except GeneratorExit:  # the event loop has closed, so nothing can be awaited
+                stack.pop_all()
+                raise
+            except BaseException as error:  # noqa: BLE001 - it is raised again below
+                failure = error
+            self._exit_if_forked(failure)  # a child does not have that thread
+        # Only now: `sync_to_async` raises an exception that is under way once more, which adds its frames.
+        if failure is not None:
+            try:
+                raise failure
+            finally:
+                del failure  # the traceback refers to this frame: a cycle would keep the job's objects alive
+        return returned
 
     def _exit_if_forked(self, error: BaseException | None) -> None:
         """End a child that the job has forked. In the event loop, it would be a second copy of the application."""

@@ -7,7 +7,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterable, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -15,16 +15,19 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from peercron.client import own_cluster
 from peercron.client.application import Application, ApplicationUrls, set_application
+from peercron.client.launcher.node_enabled import VARIABLE, log_once, why_not_attached
+from peercron.client.launcher.node_process import NodeStarter
+from peercron.client.launcher.node_spec import NodeSpec, node_spec
+from peercron.client.launcher.server_processes import as_user_of_workers
 from peercron.client.node_directory import DEFAULT_FOLDER, read_record
+from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
-from peercron.embedded.node_enabled import VARIABLE, is_enabled
-from peercron.embedded.node_process import NodeStarter
-from peercron.embedded.node_spec import NodeSpec, node_spec
-from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, worker_urls
+from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.jobs import AnyJob, Job
 from peercron.system.host.systems import is_linux, require_linux
 from peercron.system.net.address import beside
+from peercron.units import DURATION_FORM, parse_duration_ms
 
 if TYPE_CHECKING:
     from peercron.client import Client
@@ -32,10 +35,9 @@ if TYPE_CHECKING:
     from peercron.embedded.development.attachment import DevelopmentAttachment
     from peercron.embedded.in_process_jobs import ApplicationJobs
 
-#: How long an ending process waits for the jobs that run in it, before it cancels them.
-JOBS_END_S: Final = 5.0
-#: How long the shutdown of a process may take. The last one also waits for the end of its node.
-STOP_S: Final = 40.0
+#: How long the shutdown of a process may take after `shutdown_timeout`. The last one waits for the end of its node.
+STOP_S: Final = 35.0
+SHUTDOWN_MAX: Final = timedelta(days=1)
 #: Pause between two checks whether the cluster has a leader, and the timeout of one check.
 POLL_S, STATUS_S = 0.1, 2.0
 FOUNDERS_MISSING: Final = "start the founders that have not joined"
@@ -71,6 +73,7 @@ class Node:
             `expect` and for a worker, else False.
         recover_after: with `expect`, recover the cluster when most of its voters have been absent from DNS this long,
             such as "2m". This can lose calls, and run slots twice. Default: PEERCRON_RECOVER_AFTER, or else never.
+        shutdown_timeout: how long the jobs in this process get to finish when it stops. It then cancels them.
         data_dir: folder for the data of the node. It must survive a restart, unless `leave` is true.
         options: further options of `peercron node`, such as ["--secret-file", "/run/secrets/peercron"].
         enabled: if False, do not attach; `client` still works. Default: PEERCRON_EMBEDDED, or else False in tests, in
@@ -87,6 +90,7 @@ class Node:
         expect: int | None = None,
         leave: bool | None = None,
         recover_after: str | timedelta | None = None,
+        shutdown_timeout: str | timedelta = "5s",
         data_dir: str | os.PathLike[str] = DEFAULT_FOLDER,
         options: Sequence[str] = (),
         enabled: bool | None = None,
@@ -96,18 +100,19 @@ class Node:
                 [Problem("options", f"must be a list of words, like ['--log-level', 'info']; got {options!r}")]
             )
         self._modules, self._in_process = _modules_of(jobs), in_process
-        self.enabled: bool = is_enabled(enabled)
+        self._shutdown_s = _shutdown_seconds(shutdown_timeout)
+        self._reason = why_not_attached(enabled)
+        self.enabled: bool = self._reason is None
         self._peers = read = read_peers(peers, expect, os.environ)
         self._is_worker = is_worker(role, read, os.environ, is_enabled=self.enabled)
         self._leaves = bool(read.expect or self._is_worker) if leave is None else leave
         self._options = [*map(str, options), *_recovery_options(recover_after, read.expect)]
-        uses_tls = any(option.partition("=")[0] == "--tls-cert" for option in self._options)
-        scheme = "https" if uses_tls or os.environ.get("PEERCRON_TLS_CERT") else "http"
+        scheme = url_scheme(self._options, os.environ)
         urls = [f"{scheme}://{beside(peer, HTTP_OFFSET)}" for peer in read.addresses]
         if self._is_worker:
             urls = worker_urls(os.environ) or urls
         self._application = Application(
-            Path(data_dir).absolute(),
+            Path(lasting_path(data_dir)),
             read.addresses if read.is_given else (),
             urls,
             is_switched_off=enabled is False or os.environ.get(VARIABLE) == "0",
@@ -115,6 +120,7 @@ class Node:
         set_application(self._application)
         self._application.arguments.update(peers=peers, role=role, expect=expect, leave=leave, options=list(options))
         self._application.arguments.update(recover_after=recover_after, data_dir=self._application.folder)
+        self._application.arguments.update(shutdown_timeout=shutdown_timeout)
         #: The addresses at which the nodes reach each other. Without the argument `peers`, that of this host's node.
         self.peers: tuple[str, ...] = read.addresses
         #: HTTP addresses of the cluster.
@@ -164,6 +170,8 @@ class Node:
         try:
             if self.enabled:
                 await self._attach(self._exit)
+            elif self._reason is not None:
+                log_once(self._reason)
         except BaseException:  # Python calls `__aexit__` only after a successful `__aenter__`
             await self.__aexit__()
             raise
@@ -190,14 +198,14 @@ class Node:
         # These run in reverse order. The client releases its locks while the node still answers.
         undo.push_async_callback(attachment.close)
         undo.push_async_callback(self._close_client)
-        undo.push_async_callback(jobs.stop, wait_s=JOBS_END_S)
+        undo.push_async_callback(jobs.stop, wait_s=self._shutdown_s)
         await attachment.start()
 
     def _attachment(self, jobs: ApplicationJobs) -> Attachment | DevelopmentAttachment:
         if is_linux():
             from peercron.embedded.attachment import Attachment
 
-            return Attachment(self._application, self._spec(), jobs, self._on_node)
+            return Attachment(self._application, self._spec(), jobs, self._on_node, self._shutdown_s)
         if self._peers.is_given or self._is_worker:
             client_only = f"set {VARIABLE}=0 to be only a client of that cluster"
             what, variable = ("role", "PEERCRON_ROLE") if self._is_worker else ("peers", PEERS)
@@ -240,7 +248,12 @@ class Node:
     def _start_on_request(self) -> None:
         """Let the first request of this process start the node. The master of a server does not attach."""
         starter = NodeStarter(self._application.folder, self._spec())
-        self._application.start_node = starter.try_start
+
+        def start_node() -> None:
+            with as_user_of_workers():  # they could not attach to a node of root
+                starter.try_start()
+
+        self._application.start_node = start_node
 
     async def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until there is a leader, the node has caught up, and all founders of a new cluster have joined.
@@ -280,6 +293,16 @@ class Node:
         # A new cluster stays at feature level 1, which has no queues, until it knows the level of each founder.
         missing = [member["name"] for member in status["members"] if member.get("level", 1) is None]
         return f"{FOUNDERS_MISSING}: {', '.join(missing)}" if missing and status["level"] == 1 else ""
+
+
+def _shutdown_seconds(timeout: str | timedelta) -> float:
+    """Return the seconds of the argument `shutdown_timeout`. Raises ConfigError."""
+    if isinstance(timeout, timedelta) and timedelta() <= timeout <= SHUTDOWN_MAX:
+        return timeout.total_seconds()
+    with suppress(ValueError):
+        if isinstance(timeout, str) and (seconds := parse_duration_ms(timeout) / 1_000) <= SHUTDOWN_MAX.total_seconds():
+            return seconds
+    raise ConfigError([Problem("shutdown_timeout", f"must be {DURATION_FORM}, at most 24h; got {timeout!r}")])
 
 
 def _recovery_options(recover_after: str | timedelta | None, expect: int) -> list[str]:

@@ -9,13 +9,15 @@ import concurrent.futures.thread  # noqa: F401 - see `call_at_exit`
 import logging
 import os
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, ParamSpec
 
-from peercron.embedded import server_processes
+from peercron.client.launcher import server_processes
+from peercron.client.launcher.node_enabled import log_once, why_not_attached
 from peercron.embedded.node import STOP_S, Node
 from peercron.errors import ConfigError, Problem
 from peercron.system.host.systems import is_linux
@@ -28,6 +30,8 @@ P = ParamSpec("P")
 WORKER_S, POLL_S = 60.0, 0.05
 #: How long the thread may take to end after the node has ended.
 END_S: Final = 5.0
+#: A forked process checks this often, and with this pause, whether it has become a daemon.
+DAEMON_CHECKS, DAEMON_CHECK_S = 120, 0.5
 
 log = logging.getLogger(__name__)
 
@@ -51,6 +55,8 @@ class NodeInThread:
         #: In a forked process: the node, thread and client of the parent. They are kept referenced, because finalizing
         #: them in the child would disturb the parent.
         self._inherited: list[object] = []
+        #: In a forked process that may be a daemon: the id of the ancestor that was attached. Otherwise 0.
+        self._attached_pid = 0
 
     @property
     def peers(self) -> tuple[str, ...]:
@@ -113,6 +119,8 @@ class NodeInThread:
 
     def after_fork(self) -> None:
         """Replace the objects that this process inherited in a fork."""
+        attached_pid = self._pid if self._thread is not None else self._attached_pid
+        self._attached_pid = attached_pid if attached_pid and server_processes.may_be_daemon() else 0
         self._inherited += [self._node, self._thread, self._client]
         self._node, self._thread, self._client, self._lock = self._create(), None, None, threading.Lock()
         self._pid = os.getpid()
@@ -152,7 +160,7 @@ class _NodeThread:
     def stop(self) -> None:
         if self._thread.is_alive():
             self._loop.call_soon_threadsafe(self._stopping.set)
-            self._thread.join(STOP_S + END_S)
+            self._thread.join(self.node._shutdown_s + STOP_S + END_S)  # noqa: SLF001 - not for users
 
     def _serve(self) -> None:
         try:
@@ -187,6 +195,27 @@ call_at_exit: Callable[[Callable[[], None]], object] = getattr(threading, "_regi
 def _after_fork() -> None:
     for handle in _handles:
         handle.after_fork()
+    if pid := max((handle._attached_pid for handle in _handles), default=0):  # noqa: SLF001 - of this module
+        threading.Thread(target=_warn_if_daemon, args=(pid,), name="peercron-parent", daemon=True).start()
+
+
+def _warn_if_daemon(attached_pid: int) -> None:
+    """Log a warning if this forked process outlives the attached one, and does not attach itself."""
+    has_ended = False
+    for _ in range(DAEMON_CHECKS):
+        time.sleep(DAEMON_CHECK_S)  # noqa: TID251 - this thread has no event loop
+        if any(handle._thread is not None for handle in _handles):  # noqa: SLF001 - of this module
+            return
+        if has_ended:  # one pause later, so that the middle process of a double fork is gone
+            log.warning(
+                "this process takes no runs from peercron, because it was forked from the attached process, which has"
+                " ended: in a daemon, call peercron.start_in_thread after the fork"
+            )
+            return
+        try:
+            os.kill(attached_pid, 0)
+        except OSError as error:
+            has_ended = isinstance(error, ProcessLookupError)
 
 
 if hasattr(os, "register_at_fork"):
@@ -204,7 +233,8 @@ def start_in_thread(*args: Any, **keys: Any) -> NodeInThread:
     Takes the arguments of `Node`. Under Gunicorn and uWSGI the workers attach, also if the master calls this function.
     """
     handle = NodeInThread(partial(Node, *args, **keys))
-    if keys.get("enabled") is None and server_processes.is_helper():
+    if (reason := why_not_attached(keys.get("enabled"), is_starting=True)) is not None:
         handle.enabled = False
+        log_once(reason)
     handle.start()
     return handle

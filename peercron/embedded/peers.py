@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
+from peercron.client.launcher.node_spec import Peers
 from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, Problem
 from peercron.system.net.address import is_loopback, join_address, split_address
@@ -16,20 +17,6 @@ DEFAULT: Final = ("127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402")
 HTTP_OFFSET: Final = 1_000
 PEERS: Final = "PEERCRON_PEERS"
 EXPECT: Final = "PEERCRON_EXPECT"
-
-
-@dataclass(frozen=True, slots=True)
-class Peers:
-    """The founders of the cluster, or DNS names that resolve to them."""
-
-    addresses: tuple[str, ...]
-    #: Number of nodes that start a new cluster together, if `addresses` are DNS names. It is 0 if `addresses` lists the
-    #: founders themselves.
-    expect: int = 0
-    #: True: all addresses are on loopback. The cluster then has one node, at the first address.
-    is_one_host: bool = False
-    #: False: the addresses are DEFAULT, and the node may take other ports.
-    is_given: bool = True
 
 
 def read_peers(peers: str | Sequence[str] | None, expect: int | None, environ: Mapping[str, str]) -> Peers:
@@ -92,3 +79,15 @@ def is_worker(role: str | None, peers: Peers, environ: Mapping[str, str], *, is_
 
 def worker_urls(environ: Mapping[str, str]) -> list[str]:
     return [url.strip() for url in environ.get("PEERCRON_ADDR", "").split(",") if url.strip()]
+
+
+def url_scheme(options: Sequence[str], environ: Mapping[str, str]) -> str:
+    """Return the scheme of the URLs of nodes that have these options and variables.
+
+    >>> url_scheme(["--tls=auto"], {}), url_scheme(["--tls", "off"], {"PEERCRON_TLS": "auto"})
+    ('https', 'http')
+    """
+    words = [word for option in options for word in option.split("=", 1)]
+    given = dict(pairwise(words))
+    is_auto = given.get("--tls", environ.get("PEERCRON_TLS")) == "auto"
+    return "https" if is_auto or given.get("--tls-cert", environ.get("PEERCRON_TLS_CERT")) else "http"

@@ -10,7 +10,8 @@ import logging
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from contextvars import Context, ContextVar
+from contextvars import ContextVar
+from functools import cache
 from typing import Any, Final
 
 #: Receives what the current task or thread prints. None: the task belongs to no run.
@@ -50,7 +51,7 @@ class _Stream:
 
 
 class _LogHandler(logging.Handler):
-    """Adds the log records of a run to the run's output. The records reach the log of the application, too."""
+    """Adds the log records of a run to the run's output."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -62,20 +63,35 @@ class _LogHandler(logging.Handler):
                 receive(f"{self.format(record)}\n")
             except Exception:  # noqa: BLE001 - as in the standard handlers, a bad logging call must not end the job
                 self.handleError(record)
-        # Without this handler, the record of an application that has none would go to the handler of last resort.
-        last_resort = logging.lastResort
-        if last_resort is not None and record.levelno >= last_resort.level and not _has_own_handler(record):
-            Context().run(last_resort.handle, record)
 
 
-def _has_own_handler(record: logging.LogRecord) -> bool:
-    """Return whether a record that has reached the root logger has met a handler of the application."""
-    logger: logging.Logger | None = logging.getLogger(record.name)
-    while logger is not None:
-        if any(not isinstance(handler, _LogHandler) for handler in logger.handlers):
-            return True
+@cache
+def _collect_log_records() -> None:
+    """Give each run the records that it sends to the root logger, from now on.
+
+    A handler at the root logger would make the application's log look configured, and `logging.basicConfig` would do
+    nothing. So this wraps `Logger.callHandlers`, as Sentry does.
+    """
+    handler, call_handlers = _LogHandler(), logging.Logger.callHandlers
+
+    def call_all_handlers(self: logging.Logger, record: logging.LogRecord) -> None:
+        if _RECEIVER.get() is None or not _reaches_root(self):
+            call_handlers(self, record)
+            return
+        handler.emit(record)
+        token = _RECEIVER.set(None)  # a handler that writes to sys.stderr must not add the record again
+        try:
+            call_handlers(self, record)
+        finally:
+            _RECEIVER.reset(token)
+
+    logging.Logger.callHandlers = call_all_handlers  # type: ignore[method-assign]
+
+
+def _reaches_root(logger: logging.Logger) -> bool:
+    while logger.propagate and logger.parent is not None:
         logger = logger.parent
-    return False
+    return logger is logging.root
 
 
 class RunOutput:
@@ -86,7 +102,6 @@ class RunOutput:
 
     def __init__(self, *, echo: bool = False) -> None:
         self._runs, self._echo = 0, echo
-        self._handler = _LogHandler()
 
     @contextmanager
     def sent_to(self, receive: Callable[[str], None]) -> Iterator[None]:
@@ -109,7 +124,7 @@ class RunOutput:
 
     def _begin(self) -> None:
         sys.stdout, sys.stderr = _Stream(sys.stdout, echo=self._echo), _Stream(sys.stderr, echo=self._echo)
-        logging.getLogger().addHandler(self._handler)
+        _collect_log_records()
         logger = logging.getLogger(_JOB_LOGGER)
         if logger.level == logging.NOTSET:
             logger.setLevel(logging.INFO)
@@ -120,4 +135,3 @@ class RunOutput:
             sys.stdout = sys.stdout.original
         if isinstance(sys.stderr, _Stream):
             sys.stderr = sys.stderr.original
-        logging.getLogger().removeHandler(self._handler)

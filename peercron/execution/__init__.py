@@ -24,11 +24,11 @@ If one of these processes hangs or dies, the others still end the attempts:
 | guardian killed             | each shepherd ends its own attempt at once; the node starts a new guardian             |
 | guardian hangs              | each shepherd at `kill_at`: it reads the lease from shared memory, and adds its value  |
 | old guardian hangs          | the next node kills it, and waits until its attempts are dead                          |
-| shepherd killed             | the kernel kills the command (`death_signal.py`); the guardian kills all other         |
-|                             | processes of the attempt                                                               |
+| shepherd killed             | the kernel kills the process groups that the shepherd has found (`death_signal.py`);   |
+|                             | the guardian kills all other processes of the attempt                                  |
 | disk hangs                  | the guardian, which does not use the disk; only the attempts that write are affected   |
-| node, guardian and shepherd | the node at its next start, by the records in `attempts/`, before it runs anything     |
-| killed together             |                                                                                        |
+| node, guardian and shepherd | the kernel, likewise; systemd kills the rest (`guardian/activation.py`), or else the   |
+| killed together             | node at its next start, by the records in `attempts/`, before it runs anything         |
 
 Job classes run in *class processes*: Python processes that the guardian starts like commands. Some class processes have
 already imported the classes and wait, without a lease or work. A waiting class process is assigned one attempt, and
@@ -41,8 +41,8 @@ Rules for this package:
 2. The processes of an attempt are found as descendants of its shepherd, not by group, session or environment. The
    shepherd adopts orphans, so a process cannot escape by setsid, a double fork or an empty environment. Processes that
    another service starts (`docker run`, `at`) are not part of the attempt. If guardian and shepherd were both killed,
-   the node has to find the processes with the records in `attempts/`. It then misses a process that was orphaned *and*
-   has emptied its environment. A cgroup would solve this.
+   the node has to find the processes with the records in `attempts/`. It then misses a process that was orphaned, has
+   emptied its environment, *and* is in a group that the shepherd had not found yet.
 3. A signal is sent through a pidfd, after a check of the process's start time. So a process that reuses the pid is
    never hit.
 4. An attempt is reported as ended only when none of its processes is left, except those that the job leaves running in

@@ -4,13 +4,14 @@ An attempt's processes may live on if the processes that supervise them (shepher
 uses the records to find and kill such leftovers before it starts a new guardian.
 
 A record is written before the command runs. It is not synced to disk, because a power failure that loses the record
-also ends the processes.
+also ends the processes. If the disk takes no record, the command runs without one: it may be the job that makes room.
 """
 
 from __future__ import annotations
 
 import json
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -76,5 +77,5 @@ def write_lock_holder(lock: int) -> None:
     """Write this process's identity into the lock file, so that a restarted node can kill this process if it hangs."""
     own = find_process(os.getpid())
     assert own is not None
-    os.ftruncate(lock, 0)
-    os.pwrite(lock, f"{own.pid} {own.start} {boot_id()}\n".encode(), 0)
+    with suppress(OSError):  # the disk may be read-only; on a full one, the old content still has its room
+        os.ftruncate(lock, os.pwrite(lock, f"{own.pid} {own.start} {boot_id()}\n".encode(), 0))

@@ -24,7 +24,6 @@ import time
 import zoneinfo
 from typing import Any, NoReturn
 
-from peercron.execution import linux
 from peercron.execution.constants import IMPORT_BYTES_MAX
 from peercron.execution.guardian.protocol import encode
 from peercron.execution.job_classes.work import result_of
@@ -32,6 +31,7 @@ from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.job_class import Job, describe_error, perform
 from peercron.jobs.tracebacks import format_traceback
+from peercron.system import linux
 from peercron.system.text.exception_json import class_path
 
 #: Exit codes of a class process.

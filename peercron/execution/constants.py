@@ -80,8 +80,8 @@ MESSAGES_PER_TURN_MAX = 8
 #: Maximum length of the text that says why an attempt ended as it did.
 REASON_CHARS_MAX = 500
 
-#: Maximum sizes of an output file and its three parts: the beginning of the output (HEAD), a line that says how many
-#: bytes were dropped (GAP_LINE), and the end of the output (END).
+#: Maximum sizes of the short form of an output and its three parts: the beginning of the output (HEAD), a line that
+#: says how many bytes were dropped (GAP_LINE), and the end of the output (END).
 OUTPUT_FILE_BYTES_MAX = 1024 * 1024
 OUTPUT_END_BYTES_MAX = 64 * 1024
 OUTPUT_GAP_LINE_BYTES_MAX = 256

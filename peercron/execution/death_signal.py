@@ -9,9 +9,11 @@ Python code in a forked child, which is much slower than posix_spawn.
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import signal
+from collections.abc import Collection
 
 
 class DeathSignal:
@@ -50,6 +52,32 @@ class DeathSignal:
         os.close(self.read_end)
         if self.write_end >= 0:
             self.close_write_end()
+
+
+class GroupDeathSignals:
+    """Lets the kernel kill whole process groups when this process dies, even if no other process of peercron is left.
+
+    Each group has a pipe of which only this process holds both ends. The end that closes last sends the signal.
+    """
+
+    def __init__(self) -> None:
+        self._pipes: dict[int, DeathSignal] = {}
+
+    def protect(self, groups: Collection[int]) -> None:
+        """Replace the groups that get the signal. Leaves out those for which the kernel has no pipe."""
+        for group in self._pipes.keys() - groups:
+            pipe = self._pipes.pop(group)
+            for end in (pipe.read_end, pipe.write_end):
+                fcntl.fcntl(end, fcntl.F_SETOWN, 0)
+            pipe.close()
+        for group in groups:
+            with contextlib.suppress(OSError):
+                if group not in self._pipes:
+                    pipe = self._pipes[group] = DeathSignal()
+                    fcntl.fcntl(pipe.write_end, fcntl.F_SETSIG, signal.SIGKILL)
+                    fcntl.fcntl(pipe.write_end, fcntl.F_SETFL, os.O_ASYNC)
+                for end in (self._pipes[group].read_end, self._pipes[group].write_end):
+                    fcntl.fcntl(end, fcntl.F_SETOWN, -group)
 
 
 def is_supported() -> bool:

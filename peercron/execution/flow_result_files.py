@@ -30,20 +30,25 @@ PARENT: Final = "/tmp"  # noqa: S108 - the folders in it have random names, and 
 
 
 def remove_left_files(records: str) -> None:
-    """Remove the result files that attempts left behind because their shepherd was killed.
+    """Remove the result files and the scripts that attempts left behind because their shepherd was killed.
 
     `records` is the folder of this guardian's attempt records. Guardians with other folders may still run attempts.
     """
-    prefix = _prefix(records)
+    prefixes = _prefix(records), script_prefix(records)
     with os.scandir(PARENT) as entries:
-        left = [entry.path for entry in entries if entry.name.startswith(prefix)]
+        left = [entry.path for entry in entries if entry.name.startswith(prefixes)]
     for path in left:
         shutil.rmtree(path, ignore_errors=True)
 
 
-def _prefix(records: str) -> str:
+def _prefix(records: str, content: str = "result") -> str:
     """Return the name prefix of a guardian's folders. Guardians on one host share PARENT, so each has its own."""
-    return f"peercron-result-{blake2b(os.fsencode(records), digest_size=6).hexdigest()}-"
+    return f"peercron-{content}-{blake2b(os.fsencode(records), digest_size=6).hexdigest()}-"
+
+
+def script_prefix(records: str) -> str:
+    """Return the name prefix of the folders in which a guardian's attempts have their scripts."""
+    return _prefix(records, "script")
 
 
 class StepResult:

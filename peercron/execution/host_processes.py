@@ -11,8 +11,8 @@ import signal
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-from peercron.execution import linux
 from peercron.execution.constants import SWEEP_ROUNDS_MAX
+from peercron.system import linux
 
 _DEAD = (b"Z", b"X", b"x")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
@@ -89,6 +89,16 @@ class ImportedModule:
     #: The traceback of the failed import. Empty: there is none.
     traceback: str = ""
 
+    @property
+    def is_missing(self) -> bool:
+        """Return whether the import failed because the module does not exist."""
+        return self.problem.startswith(f"this node has no Python module {self.module}")
+
+    def targets(self) -> dict[str, str]:
+        """Return the class or function of each job, by the job's key."""
+        jobs = self.document["jobs"] if self.document is not None else ()
+        return {f"{job.get('namespace', 'default')}/{job['name']}": job["class"] for job in jobs}
+
 
 class Executor(Protocol):
     """Runs attempts. `supervisor.Supervisor` documents the methods."""
@@ -115,4 +125,5 @@ class Executor(Protocol):
     async def detach(self, grace_s: float) -> None: ...
     async def close(self, grace_s: float) -> None: ...
     async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]: ...
+    async def look_up(self, modules: Sequence[str]) -> list[ImportedModule]: ...
     def log_path(self, run_id: str, token: int) -> Path | None: ...

@@ -15,16 +15,48 @@ import os
 import signal
 import threading
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from peercron.errors import DataDirError
 from peercron.execution.attempt_records import MARK_VARIABLE, AttemptRecord, boot_id, find_by_identity, read_record
 from peercron.execution.constants import LEFTOVER_GRACE_S_MAX, LEFTOVER_KILL_S, SWEEP_S_MIN
+from peercron.execution.guardian.folders import guardian_folders
 from peercron.execution.host_processes import Process, descendants_in, process_table, send_signal_to_all
 from peercron.execution.lease import now
 from peercron.execution.termination import KillBackoff
+from peercron.system.host.locked_directory import open_lock
 
 LOCK_NAME = "guardian.lock"
+
+
+def refuse_copy(data_dir: Path) -> None:
+    """Raise DataDirError if this is a copy of a directory that is in use on this host. Changes nothing.
+
+    The records of such a copy name the processes of the original, so a node would kill these as leftovers.
+    """
+    for folder in guardian_folders(data_dir):
+        if (guardian := lock_holder(folder)) and (original := _other_folder(guardian, folder / LOCK_NAME)):
+            raise DataDirError(
+                f"{data_dir} is a copy of {original}, which process {guardian.pid} uses on this host; "
+                "give a further node an empty --data-dir, or stop the original first"
+            )
+
+
+def _other_folder(guardian: Process, own_lock: Path) -> str:
+    """Return the folder whose lock the guardian holds. Empty: it holds `own_lock`, or it or its folder is gone."""
+    try:
+        links = list(Path(f"/proc/{guardian.pid}/fd").iterdir())
+    except PermissionError:
+        return "a directory of another user" if guardian.alive and not is_locked(own_lock.parent) else ""
+    except OSError:
+        return ""
+    for link in links:
+        with suppress(OSError):
+            # The name of a deleted file has a suffix here, as after `mv` to another disk.
+            if (lock := link.readlink()).name == LOCK_NAME and not link.samefile(own_lock):
+                return str(lock.parent)
+    return ""
 
 
 def claim_guardian_lock(folder: Path, wait_s: float | None = None) -> int:
@@ -35,7 +67,7 @@ def claim_guardian_lock(folder: Path, wait_s: float | None = None) -> int:
     Returns the descriptor of the lock file, which is locked. This function blocks, so call it in a thread. Raises
     DataDirError if a process cannot be killed.
     """
-    lock = os.open(folder / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    lock = open_lock(folder / LOCK_NAME)
     try:
         if not take_lock(lock, self_ending_s(folder) if wait_s is None else wait_s):
             _kill_lock_holder(folder)
@@ -71,7 +103,7 @@ def _sleep(seconds: float) -> None:
 
 def is_locked(folder: Path) -> bool:
     """Return whether the guardian in a folder, or one of its shepherds, is alive."""
-    lock = os.open(folder / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    lock = open_lock(folder / LOCK_NAME)
     try:
         return not take_lock(lock, 0.0)
     finally:
@@ -118,7 +150,8 @@ def kill_recorded(folder: Path) -> None:
         backoff.tried(now())
         _sleep(backoff.retry_at - now())
     for path in records:
-        path.unlink(missing_ok=True)
+        with suppress(OSError):  # the disk may be read-only; a record of dead processes does no harm
+            path.unlink()
 
 
 def _read_records(folder: Path) -> dict[Path, AttemptRecord | None]:

@@ -284,6 +284,8 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
     add_references(launch, task.env, task.env_file)
     if spec.payload is not None and isinstance(task, CommandTask):
         launch["input"] = b64encode(spec.payload).decode()
+    if command.script:
+        launch["script"] = command.script
     if command.container is not None:
         # The engine limits the container. The limits of a launch would count its clients and helpers.
         limits = {"memory": launch.pop("memory"), "processes": spec.processes_max or CONTAINER_PROCESSES_MAX}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import assert_never
@@ -325,6 +325,12 @@ class Supervisor:
             self._commands.class_processes.end_waiting()
         self._commands.class_processes.refill()
         return found
+
+    async def look_up(self, modules: Sequence[str]) -> list[ImportedModule]:
+        """Return what these modules define in the newest code, also if they are not configured."""
+        if self.application is not None:
+            return await self.application.modules.look_up(modules)
+        return await self._commands.class_processes.scan(modules)
 
     def log_path(self, run_id: str, token: int) -> Path | None:
         """Return the output file of an attempt.

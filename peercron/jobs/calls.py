@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
 
 R = TypeVar("R", covariant=True)
-Status = Literal["queued", "running", "succeeded", "failed", "expired"]
+Status = Literal["queued", "running", "succeeded", "failed", "cancelled", "expired"]
 #: The open LocalClusters. The last one gets all calls of this process.
 LOCAL_QUEUES: Final[list[Queues]] = []
 
@@ -41,6 +41,8 @@ def check_size(name: str, arguments: object) -> None:
 class Call(int, Generic[R]):
     """A call of a job. As an `int`, it is the id of its item; `job.get_call(id)` turns the id into a Call again."""
 
+    #: False: `enqueue` added nothing, and this is the earlier call with the same key. None: not known.
+    added: bool | None = None
     _queue: str
     _from_json: Callable[[Any], Any]
 
@@ -48,7 +50,7 @@ class Call(int, Generic[R]):
         """Wait until the call has an outcome, and return the job's value. Retries and failovers are waited for.
 
         Raises:
-            CallFailed: the job has failed, and no retry is left.
+            CallFailed: the job has failed, and no retry is left; or the call was cancelled.
             ResultDropped: the job has succeeded, but its value is not JSON or is too long.
             ResultExpired: the result is no longer kept.
             TimeoutError: the call has no outcome after `timeout`. It goes on.
@@ -77,8 +79,12 @@ class Call(int, Generic[R]):
             raise TimeoutError(f"{name} is still {status}{why}")
         if status == "failed":
             raise CallFailed(f"{name} has failed: {error}", view["exception"], view["traceback"])
+        if status == "cancelled":
+            raise CallFailed(f"{name} was cancelled", "", "")
         if status == "expired":
-            why = "it is older than the job's keep_result, newer results needed its room, or its queue was purged"
+            why = (
+                "it is older than the job's keep_result, newer results needed its room, or its queue was purged or lost"
+            )
             raise ResultExpired(f"the result of {name} has expired: {why}")
         if error:
             advice = "return JSON, and keep long data elsewhere"

@@ -26,6 +26,7 @@ from peercron.system.text.json_conversion import definition_json
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
 NOT_ATTRIBUTES = frozenset(
     {"command", "shell", "http", "tcp", "class", "container", "application", "owner", "name", "background"}
+    | {"pause", "done", "script", "script_file", "moved_from"}
 )
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"
@@ -48,6 +49,7 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
         if isinstance(value, dict)
         else isinstance(value, str) and value.startswith(("http://", "https://"))
     ),
+    "declared_params": lambda value: isinstance(value, dict) and all(isinstance(each, dict) for each in value.values()),
     "ping_reference": lambda _: False,
     "ping_also": lambda value: isinstance(value, list | tuple) and all(each in ("start", "fail") for each in value),
     "keep": lambda value: isinstance(value, dict) and not {"history", "output", "output_max"}.isdisjoint(value),

@@ -10,16 +10,21 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
+from urllib.parse import quote
+from weakref import WeakKeyDictionary
 
 from peercron.client import own_cluster
 from peercron.client.errors import more_informative
+from peercron.client.launcher.node_for_calls import start_if_down
 from peercron.client.request_encoding import format_duration, name_path
 from peercron.clock import Clock, SystemClock
-from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
-from peercron.jobs.interfaces import PENDING, Options
+from peercron.errors import Busy, JobNotFound, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.jobs.interfaces import PENDING, Options, Put
+from peercron.jobs.name_clashes import Consumer, check_callee, target_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
+    from peercron.jobs.job_class import Job
 
 T = TypeVar("T")
 
@@ -35,6 +40,8 @@ WAITING_THREADS_MAX: Final = 32
 POLL_S: Final = 1.0
 
 _waiting_threads = threading.BoundedSemaphore(WAITING_THREADS_MAX)
+#: The functions that need no further check, each with the name that its calls carry.
+_checked: WeakKeyDictionary[type, str] = WeakKeyDictionary()
 
 
 class ClusterQueues:
@@ -43,18 +50,60 @@ class ClusterQueues:
     def __init__(self, clock: Clock | None = None, pause: Callable[[float], object] | None = None) -> None:
         self._clock, self._pause = clock or SystemClock(), pause or threading.Event().wait
 
-    async def put(self, queue: str, arguments: object, options: Options) -> int:
+    async def put(self, queue: str, arguments: object, options: Options) -> Put:
         put = partial(self.put_sync, queue, arguments, options)
         return await (_in_own_thread(put) or asyncio.to_thread(put))
 
-    def put_sync(self, queue: str, arguments: object, options: Options) -> int:
+    def put_sync(self, queue: str, arguments: object, options: Options) -> Put:
         """Put an item. All tries have one idempotency key, so a try whose answer was lost adds no second item."""
+        headers = {"Peercron-One-Run": "1"} if options.has_one_run else {}
+        if options.callee is not None:
+            headers["Peercron-Callee"] = quote(_checked.get(options.callee) or self._check(options.callee), safe=":")
         body = {"payload": arguments, "key": options.key, "priority": options.priority}
-        if options.delay is not None:
-            body["delay"] = format_duration(options.delay)
-        path, headers = name_path("queues", queue, "/items"), {"Idempotency-Key": secrets.token_hex(16)}
-        send = partial(own_cluster.request, "POST", path, body, headers=headers, again=True)
-        return int(self._repeat(send, self._clock.monotonic() + RETRY_S)["id"])
+        if delay := options.delay_from(self._clock.wall_ms()):
+            body["delay"] = format_duration(delay)
+        answer = self._post(name_path("queues", queue, "/items"), body, options, headers)
+        return Put(int(answer["id"]), answer.get("added", None if options.key else True))
+
+    async def change(self, queue: str, call: int | str, options: Options | None) -> bool:
+        change = partial(self.change_sync, queue, call, options)
+        return await (_in_own_thread(change) or asyncio.to_thread(change))
+
+    def change_sync(self, queue: str, call: int | str, options: Options | None) -> bool:
+        body: dict[str, object] = {"key": call} if isinstance(call, str) else {"id": int(call)}
+        if options is not None:
+            body["delay"] = format_duration(options.delay_from(self._clock.wall_ms()))
+        path = name_path("queues", queue, ":cancel" if options is None else ":reschedule")
+        return self._post(path, body, options or Options(), {})["id"] is not None
+
+    def _post(self, path: str, body: object, options: Options, more: dict[str, str]) -> Any:
+        """Send a request. An instant replaces the body's delay, except on a node that is too old to know it."""
+        headers = {"Idempotency-Key": secrets.token_hex(16), "Peercron-Call": "1", **more}
+        if options.at_ms is not None:
+            headers["Peercron-At"] = str(options.at_ms)
+        send = partial(_request_for_call, "POST", path, body, headers=headers, again=True)
+        return self._repeat(send, self._clock.monotonic() + RETRY_S)
+
+    def _check(self, callee: type[Job]) -> str:
+        """Return the name that a call of this function carries. Raises ConfigError if the function has a rival."""
+        try:
+            known = check_callee(callee, self._consumer)
+        except Refused as refused:  # the token may only put items
+            known = target_of(callee) if refused.code == "forbidden" else ""
+        if known:
+            _checked[callee] = known
+        return known or target_of(callee)
+
+    def _consumer(self, key: str) -> Consumer | None:
+        until_s = self._clock.monotonic() + RETRY_S
+        try:
+            job = self._repeat(partial(_request_for_call, "GET", f"/v1/jobs/{quote(key, safe='')}"), until_s)
+        except (JobNotFound, Refused) as refused:
+            if refused.code != "not_found":
+                raise
+            return None
+        queue = job.get("queue", "")
+        return Consumer(job.get("class", ""), queue if "/" in queue or not queue else f"{key.split('/')[0]}/{queue}")
 
     async def read(self, queue: str, id_: int, wait_s: float) -> CallView:
         # Waits must not fill the loop's default executor: the job that is waited for may need one of its threads.
@@ -98,6 +147,12 @@ class ClusterQueues:
             if self._clock.monotonic() + PAUSE_S >= until_s:
                 raise worst
             self._pause(PAUSE_S)
+
+
+def _request_for_call(*arguments: Any, **keys: Any) -> Any:
+    """Like `own_cluster.request`, but first start the node of the application if it is down."""
+    start_if_down()
+    return own_cluster.request(*arguments, **keys)
 
 
 def _in_own_thread(work: Callable[[], T]) -> asyncio.Future[T] | None:

@@ -5,17 +5,19 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import replace
 from datetime import date, datetime, timedelta
 from difflib import get_close_matches
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.jobs.calls import Call, call_of, check_size, own_queues
 from peercron.jobs.context import PlainRunContext, RunContext
-from peercron.jobs.interfaces import Options
+from peercron.jobs.interfaces import Options, Put, has_one_run
 from peercron.jobs.job_class import Job, name_of
 from peercron.jobs.keys import JobKeys, OnceKeys
-from peercron.system.text.json_conversion import from_json
+from peercron.jobs.name_clashes import FUNCTIONS, queue_key
+from peercron.system.text.json_conversion import from_json, to_json
 from peercron.system.text.type_hints import evaluated, signature_of
 from peercron.units import Duration
 
@@ -67,7 +69,21 @@ class _Callee(Protocol[Q, V]):
     @overload
     def enqueue_sync(self, *, key: str, **arguments: object) -> Call[V]: ...
 
-    def using(self, *, delay: Duration | None = None, key: str | None = None, priority: int = 0) -> Caller[Q, V]: ...
+    def using(
+        self, *, delay: Duration | None = None, at: datetime | None = None, key: str | None = None, priority: int = 0
+    ) -> Caller[Q, V]: ...
+
+    async def cancel(self, call: int | str, /) -> bool: ...
+
+    def cancel_sync(self, call: int | str, /) -> bool: ...
+
+    async def reschedule(
+        self, call: int | str, /, *, at: datetime | None = None, delay: Duration | None = None
+    ) -> bool: ...
+
+    def reschedule_sync(
+        self, call: int | str, /, *, at: datetime | None = None, delay: Duration | None = None
+    ) -> bool: ...
 
     def get_call(self, id_: int, /) -> Call[V]: ...
 
@@ -149,6 +165,15 @@ class CallableClass(type):
             return super().__call__()
         return cls._function(*args, **kwargs)
 
+    if not TYPE_CHECKING:  # with __getattr__, type checkers would accept every name
+
+        def __getattr__(cls, name: str) -> object:
+            """Tell those who come from Celery how to call a job."""
+            if name in ("delay", "apply_async"):
+                advice = f"use `await {cls.__name__}.enqueue(…)` or `{cls.__name__}.enqueue_sync(…)`"
+                raise AttributeError(f"the job {cls.__name__} has no {name}: {advice}; `using(…)` takes the options")
+            return super().__getattribute__(name)
+
     def _instance(cls) -> Job:
         """Return an instance of this job class. Unlike `cls()`, this never calls the decorated function."""
         created: Job = super().__call__()
@@ -166,6 +191,7 @@ class CallableClass(type):
         Raises:
             TypeError: the job has no queue, or the function does not take these arguments.
             ValueError: the arguments are longer than ITEM_VARIABLE_BYTES_MAX as JSON.
+            ConfigError: another function has the same name or queue, and would get the call.
         """
         return await _with_keywords(cls, args, more, Options(delay=delay, key=key)).enqueue(*args, **more)
 
@@ -175,15 +201,35 @@ class CallableClass(type):
         """Put a call into the job's queue, and block until the cluster has stored it; see `enqueue`."""
         return _with_keywords(cls, args, more, Options(delay=delay, key=key)).enqueue_sync(*args, **more)
 
-    def using(cls, *, delay: Duration | None = None, key: str | None = None, priority: int = 0) -> CallerWithOptions:
+    def using(
+        cls, *, delay: Duration | None = None, at: datetime | None = None, key: str | None = None, priority: int = 0
+    ) -> CallerWithOptions:
         """Return an object whose `enqueue` and `enqueue_sync` have these options.
 
         Args:
             delay: the call starts after this time at the earliest.
-            key: prevents duplicates. If a call with this key is in the queue or has recently ended, it is returned.
+            at: instead of `delay`, the call starts at this instant at the earliest. It needs a time zone.
+            key: prevents duplicates. If a call with this key is in the queue or has recently ended, it is returned,
+                and its `added` is False.
             priority: calls with a larger number start first.
         """
-        return CallerWithOptions(cls, Options(delay=delay, key=key, priority=priority))
+        return CallerWithOptions(cls, Options(delay=delay, at=at, key=key, priority=priority))
+
+    async def cancel(cls, call: int | str, /) -> bool:
+        """Cancel a waiting call, given as itself, its id or its key. Returns False if it runs or has ended."""
+        return await own_queues().change(_queue_of(cls), _as_sent(call), None)
+
+    def cancel_sync(cls, call: int | str, /) -> bool:
+        """Cancel a waiting call; see `cancel`."""
+        return own_queues().change_sync(_queue_of(cls), _as_sent(call), None)
+
+    async def reschedule(cls, call: int | str, /, *, at: datetime | None = None, delay: Duration | None = None) -> bool:
+        """Move a waiting call to an instant, or to a delay from now; without both, to now. Otherwise like `cancel`."""
+        return await own_queues().change(_queue_of(cls), _as_sent(call), Options(at=at, delay=delay))
+
+    def reschedule_sync(cls, call: int | str, /, *, at: datetime | None = None, delay: Duration | None = None) -> bool:
+        """Move a waiting call; see `reschedule`."""
+        return own_queues().change_sync(_queue_of(cls), _as_sent(call), Options(at=at, delay=delay))
 
     def get_call(cls, id_: int, /) -> Call[Any]:
         """Return the call of this job that has this id, for example in another request or process."""
@@ -203,14 +249,21 @@ class CallerWithOptions:
     """Implements `Caller`."""
 
     def __init__(self, kind: CallableClass, options: Options) -> None:
-        self._kind, self._options, self._queue = kind, options, _queue_of(kind)
+        self._kind, self._queue = kind, _queue_of(kind)
+        is_once = has_one_run(getattr(kind, "retry", None), getattr(kind, "guarantee", None))
+        self._options = replace(options, key=_as_sent(options.key), callee=cast("type[Job]", kind), has_one_run=is_once)
 
     async def enqueue(self, /, *args: object, **named: object) -> Call[Any]:
         arguments = self._arguments(args, named)
-        return self._kind.get_call(await own_queues().put(self._queue, arguments, self._options))
+        return self._call(await own_queues().put(self._queue, arguments, self._options))
 
     def enqueue_sync(self, /, *args: object, **named: object) -> Call[Any]:
-        return self._kind.get_call(own_queues().put_sync(self._queue, self._arguments(args, named), self._options))
+        return self._call(own_queues().put_sync(self._queue, self._arguments(args, named), self._options))
+
+    def _call(self, put: Put) -> Call[Any]:
+        call = self._kind.get_call(put.id)
+        call.added = put.added
+        return call
 
     def _arguments(self, args: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
         arguments = _bind(self._kind._function, args, named)  # noqa: SLF001 - hidden from users, not from this module
@@ -231,14 +284,18 @@ def _with_keywords(
     return caller
 
 
+def _as_sent(id_or_key: T) -> T:
+    """Return an id or a key as JSON has it. A UUID thus is a key, although `int` would make an id of it."""
+    return cast("T", to_json(id_or_key))
+
+
 def _queue_of(kind: CallableClass) -> str:
-    """Return the key of a job's queue. A name without a namespace belongs to the namespace of the job."""
-    queue = getattr(kind, "queue", None)
-    if not isinstance(queue, str):
+    """Return the key of a job's queue. Raises TypeError if it has none."""
+    if not (queue := queue_key(cast("type[Job]", kind))):
         raise TypeError(
             f"{kind.__name__} has no queue: decorate it with @peercron.job, or start it with `peercron job run`"
         )
-    return queue if "/" in queue else f"{getattr(kind, 'namespace', 'default')}/{queue}"
+    return queue
 
 
 class FunctionJob(Job, metaclass=CallableClass):
@@ -322,13 +379,23 @@ def _with_zone(tz: str | None, keys: Mapping[str, object]) -> Mapping[str, objec
     return keys if tz is None else {**keys, "timezone": tz}
 
 
+def _without_retries(keys: dict[str, Any]) -> dict[str, Any]:
+    """Let `retry=False` or 0 make an exception, which has the exit code 1, final for any item and on any node."""
+    codes = keys.get("exit_codes") or {}
+    if keys.get("retry") != 0:
+        return keys
+    return keys | {"retry": 0, "exit_codes": codes if "retry" in codes else {"no_retry": [1], **codes}}
+
+
 def _decorator(**keys: object) -> Decorator:
     def make_class(function: Run) -> Any:
         if isinstance(function, type) or not hasattr(function, "__qualname__"):
             raise TypeError(f"{function!r} is not a function: write only one decorator of peercron, above a `def`")
         own = {"__module__": function.__module__, "__qualname__": function.__qualname__, "__doc__": function.__doc__}
         run = {"run": staticmethod(with_arguments(function)), "_function": staticmethod(function)}
-        return CallableClass(function.__name__, (FunctionJob,), own | keys | run)
+        kind: Any = CallableClass(function.__name__, (FunctionJob,), own | _without_retries(keys) | run)
+        FUNCTIONS.add(kind)
+        return kind
 
     return make_class
 
@@ -414,18 +481,24 @@ def arguments_of(function: Run, ctx: Any) -> dict[str, Any]:
     for parameter in parameters:
         name = parameter.name
         if parameter.kind is parameter.VAR_KEYWORD:
-            found |= {key: value for key, value in given.items() if key not in found}
+            found |= {key: _argument(function, parameter, key, given[key]) for key in given if key not in found}
         elif _wants_context(parameter, alone=False):
             found[name] = ctx
         elif name in given:
-            try:
-                found[name] = from_json(given[name], _type_of(function, parameter), f"{function.__name__}: {name}")
-            except TypeError as error:
-                raise ArgumentError(str(error)) from None
+            found[name] = _argument(function, parameter, name, given[name])
         elif _is_required(parameter):
             command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
             raise ArgumentError(f"{function.__name__} needs the param {name}: give it a default, or use {command}")
     return found
+
+
+def _argument(function: Run, parameter: inspect.Parameter, name: str, value: object) -> object:
+    try:
+        return from_json(value, _type_of(function, parameter), f"{function.__name__}: {name}")
+    except TypeError as error:
+        if parameter.kind is parameter.VAR_KEYWORD:  # it also gets the fields that a webhook sends unasked
+            return value
+        raise ArgumentError(str(error)) from None
 
 
 def _parameters(function: Run) -> list[inspect.Parameter]:

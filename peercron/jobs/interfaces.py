@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol
+from datetime import datetime
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from peercron.units import Duration
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
+    from peercron.jobs.job_class import Job
 
 #: The statuses of a call that has no outcome yet.
 PENDING: Final = frozenset({"queued", "running"})
@@ -19,8 +22,40 @@ class Options:
     """How a call waits in its queue."""
 
     delay: Duration | None = None
+    at: datetime | None = None
     key: str | None = None
     priority: int = 0
+    #: The job that is called. A put raises ConfigError if another function would get the call; see `name_clashes`.
+    callee: type[Job] | None = None
+    #: True: the call is not delivered again after a run; see `has_one_run`.
+    has_one_run: bool = False
+
+    def __post_init__(self) -> None:
+        if self.at is not None and self.delay is not None:
+            raise TypeError("give either at or delay")
+        if self.at is not None and getattr(self.at, "tzinfo", None) is None:
+            raise TypeError(f"at: must be a datetime with a time zone; got {self.at!r}")
+
+    @property
+    def at_ms(self) -> int | None:
+        return None if self.at is None else max(0, math.ceil(self.at.timestamp() * 1_000))
+
+    def delay_from(self, now_ms: int) -> Duration:
+        """Return how long the call waits. An instant in the past means at once."""
+        return (self.delay or 0) if self.at_ms is None else max(0, self.at_ms - now_ms) / 1_000
+
+
+def has_one_run(retry: object, guarantee: object) -> bool:
+    """Return whether these keys of a job allow each of its calls only one run, as they do for each of its slots."""
+    return retry == 0 or guarantee == "at_most_once"
+
+
+class Put(NamedTuple):
+    """The item of a call."""
+
+    id: int
+    #: False: an earlier call has its key. None: the node is too old to say.
+    added: bool | None
 
 
 class Queues(Protocol):
@@ -29,9 +64,15 @@ class Queues(Protocol):
     `read` and `read_sync` wait up to `wait_s`, which may be infinite, until the call has an outcome.
     """
 
-    async def put(self, queue: str, arguments: object, options: Options) -> int: ...
+    async def put(self, queue: str, arguments: object, options: Options) -> Put: ...
 
-    def put_sync(self, queue: str, arguments: object, options: Options) -> int: ...
+    def put_sync(self, queue: str, arguments: object, options: Options) -> Put: ...
+
+    def change_sync(self, queue: str, call: int | str, options: Options | None) -> bool:
+        """Reschedule the call with this id or key, or cancel it if `options` is None. Returns whether it waited."""
+        ...
+
+    async def change(self, queue: str, call: int | str, options: Options | None) -> bool: ...
 
     async def read(self, queue: str, id_: int, wait_s: float) -> CallView: ...
 

@@ -45,6 +45,7 @@ class OnceKeys(TypedDict, total=False):
     memory_max: str | int
     processes_max: int
     params: Table
+    declared_params: Table
     timezone: str
     dst: Table
     timeout: Span

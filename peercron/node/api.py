@@ -32,6 +32,7 @@ from peercron.system.config.settings import Settings
 from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.units import counted
+from peercron.views.problems.problem import PlanningStop
 
 #: The lowest feature level in which a proposal contains the name of its caller.
 AUDIT_LEVEL: Final = level_of_named_field(Proposal, "by")
@@ -63,7 +64,10 @@ class NodeApi:
 
     @property
     def name(self) -> str:
-        return self._node.membership.own.name
+        node = self._node
+        if node.sessions.refusal:  # the name in the settings may be that of another member
+            return node.status.name_of(node.driver.replica.me)
+        return node.membership.own.name
 
     @property
     def state(self) -> ClusterState:
@@ -86,6 +90,9 @@ class NodeApi:
 
     def leader(self) -> str | None:
         return self._node.status.name_of(self._node.driver.replica.kernel.leader)
+
+    def planning_stop(self) -> PlanningStop | None:
+        return self._node.status.planning_stop()
 
     # Methods that read and change the replicated state.
 
@@ -179,13 +186,15 @@ class NodeApi:
 
     async def _import_modules(self) -> None:
         async with self._importing:
-            await JobImports(self, self._node.supervisor, self._node.import_problems).run()
+            await self._job_imports().run()
 
     async def reload_modules(self) -> list[ModuleResult]:
         async with self._importing:
-            return await JobImports(self, self._node.supervisor, self._node.import_problems).run(
-                renew_class_processes=True
-            )
+            return await self._job_imports().run(renew_class_processes=True)
+
+    def _job_imports(self) -> JobImports:
+        is_application = application_of(self._node.supervisor) is not None
+        return JobImports(self, self._node.supervisor, self._node.import_problems, is_application=is_application)
 
     def status(self) -> Status:
         status = self._node.status.status()
@@ -259,11 +268,14 @@ class NodeApi:
         behind = kernel.commit - kernel.applied
         clock_problem = self._node.slices.clock_problem
         clock = clock_problem or f"{clocks.deviation_ms()} ms off the median of all clocks"
-        session = f"number {sessions.identity.session}" if sessions.is_open else "the cluster has not opened it yet"
+        lacking = sessions.refusal or "the cluster has not opened it yet"
+        session = f"number {sessions.identity.session}" if sessions.is_open else lacking
+        stop = self.planning_stop()
         return [
             ("consensus", driver.halt_reason is None, driver.halt_reason or "ok"),
             ("leader", kernel.leader is not None, self.leader() or "no leader is known"),
             ("session", sessions.is_open, session),
             ("clock", not (clocks.suspect or clock_problem), clock),
             ("caught_up", behind <= BEHIND_MAX, f"{counted(behind, 'entry', 'entries')} to apply"),
+            ("planning", stop is None, stop.reason if stop else "ok"),
         ]

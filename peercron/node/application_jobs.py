@@ -12,7 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.errors import ProposalError
 from peercron.execution.attached.application import Application
-from peercron.node.jobs_from_modules import PROPOSAL_S, ReplicatedState
+from peercron.node.jobs_from_modules import PROPOSAL_S, ReplicatedState, module_of
 
 #: A class process starts this long before a slot, so that the run does not wait for its imports.
 AHEAD_S: Final = 5.0
@@ -27,14 +27,27 @@ async def define_declared_jobs(
     application: Application, cluster: ReplicatedState, import_jobs: Callable[[], Awaitable[object]]
 ) -> None:
     """Call `import_jobs` whenever a process brings a newer version of a module. Runs until it is cancelled."""
+    is_importing = False
+
+    def imported_target(key: str) -> str | None:
+        if not module_of(state := cluster.state, key):
+            return ""
+        if is_importing or application.modules.has_news():
+            return None
+        task = state.jobs[state.job_uids[key]].definition.task
+        return task.target if isinstance(task, ClassTask) else ""
+
+    application.attempts.imported_target = imported_target
     while True:
         if not application.modules.has_news():
             await application.processes.changed()
             continue
         # After a restart of the node, the newest process may connect last. It has until there is a leader.
+        is_importing = True
         with suppress(ProposalError):
             await cluster.read_barrier(PROPOSAL_S)
             await import_jobs()
+        is_importing = False
         await asyncio.sleep(LEADER_PAUSE_S)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import getpass
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, overload
 
 from peercron.consensus.clock_offsets import MovedClock
@@ -24,10 +24,12 @@ from peercron.formats.api.cluster import Status
 from peercron.formats.api.members import MemberState, MemberView
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
+from peercron.node.planning import Cause, Obstacle
 from peercron.system.host.systems import is_linux
 from peercron.units import counted, format_duration
-from peercron.views.disconnected_attempts import member_notes
+from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
 from peercron.views.json_rows import instant
+from peercron.views.problems.problem import PlanningStop
 
 #: How often the leader sends the status of all members.
 SEND_EVERY_S: Final = 2.0
@@ -67,6 +69,7 @@ class ClusterStatus:
         driver: the consensus, which knows the members and the connections.
         sessions: what the members reported with their last renewals.
         last_seen: when this node last heard from each member.
+        obstacles: returns why members cannot plan, by member id.
         state: returns the replicated state.
         now_s: returns monotonic seconds.
     """
@@ -78,11 +81,12 @@ class ClusterStatus:
         driver: Driver,
         sessions: NodeSessions,
         last_seen: LastSeen,
+        obstacles: Callable[[], Mapping[str, Obstacle]],
         state: Callable[[], ClusterState],
         now_s: Callable[[], float],
     ) -> None:
         self._cluster, self._driver, self._sessions, self._last_seen = cluster, driver, sessions, last_seen
-        self._state, self._now_s = state, now_s
+        self.obstacles, self._state, self._now_s = obstacles, state, now_s
         #: Member id -> its status in the last message of the leader.
         self._received: dict[str, MemberStatus] = {}
         #: When the last message of the leader arrived, in monotonic seconds.
@@ -122,12 +126,15 @@ class ClusterStatus:
         quorum = len(voting) // 2 + 1
         healthy = sum(1 for m in members if m["id"] in voting and m["state"] in HEALTHY)
         has_leader = kernel.leader is not None and self._driver.halt_reason is None
-        notes = self._notes(members)
+        of_planning = self._planning_notes()
+        notes, codes = [*of_planning, *self._notes(members)], {note.code for note in of_planning}
+        is_planning = has_leader and "not_planning" not in codes
         status: Status = {
             "cluster": self._cluster,
             "node": self.name_of(replica.me),
             "runs_as": _own_user(),
-            "healthy": has_leader and all(m["state"] in HEALTHY for m in members),
+            "healthy": is_planning and "session_refused" not in codes and all(m["state"] in HEALTHY for m in members),
+            "planning": is_planning,
             "leader": self.name_of(kernel.leader) if has_leader else None,
             "term": kernel.term,
             "index": self._state().index,
@@ -264,6 +271,28 @@ class ClusterStatus:
             for row in removed
         ]
 
+    def planning_stop(self) -> PlanningStop | None:
+        """Return why the leader plans no slots. None: it plans them, or there is no leader."""
+        leader = self._driver.replica.kernel.leader
+        obstacle = None if leader is None else self.obstacles().get(leader)
+        if obstacle is None or obstacle.cause == Cause.EARLIER:
+            return None
+        reason = f"the leader {self.name_of(leader)} plans no slots: {obstacle.reason}"
+        return PlanningStop(reason, round((self._now_s() - obstacle.since_s) * 1000))
+
+    def _planning_notes(self) -> list[Note]:
+        """Return the notes on members that cannot plan. A wrong clock has a note on its own node."""
+        stop, leader = self.planning_stop(), self._driver.replica.kernel.leader
+        notes = [Note("not_planning", stop.reason)] if stop else []
+        for member, (cause, reason, _) in sorted(self.obstacles().items()):
+            if stop and member == leader:
+                continue
+            if cause == Cause.SESSION:
+                notes.append(Note("session_refused", f"{self.name_of(member)} gets no work and cannot lead: {reason}"))
+            elif cause != Cause.CLOCK:
+                notes.append(Note("planner_failed", f"{self.name_of(member)} avoids the leadership: {reason}"))
+        return notes
+
     def _notes(self, members: list[MemberView]) -> list[Note]:
         """Return the notes for operators: what is wrong with the cluster or this node."""
         notes: list[Note] = []
@@ -279,6 +308,8 @@ class ClusterStatus:
                 silence = format_duration(silent_ms // 1000 * 1000)
                 notes.append(Note("member_unreachable", f"{member['name']} has been unreachable for {silence}"))
         notes += [Note("attempts_disconnected", text) for text in member_notes(self._state())]
+        if self._state().awaited_grace_ms:
+            notes.append(Note("workers_awaited", WORKERS_AWAITED))
         if replica.clocks.suspect:
             off_ms = replica.clocks.deviation_ms()
             text = f"the clock of this node is {off_ms} ms off the median of all clocks, so this node should not lead"

@@ -6,9 +6,10 @@ import hashlib
 import json
 import secrets
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from typing import Final
 
+from peercron.core.struct_rows import as_struct
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
 from peercron.system.host.file_status import exists
 from peercron.system.host.locked_directory import SESSION_STEP, LockedDirectory
@@ -27,7 +28,7 @@ REJOIN_ADVICE: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Identity:
     """The identity of a member. It is created with the data directory, and stored there."""
 

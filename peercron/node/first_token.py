@@ -14,6 +14,7 @@ token.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +22,7 @@ from peercron.consensus.log_entry import BATCH, Entry
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.errors import ConfigError, Problem
-from peercron.formats.api.credentials import digest_of, founding_token
+from peercron.formats.api.credentials import digest_of, founding_token, is_token, split_pin, with_pin
 from peercron.formats.wire.untyped_msgpack import unpack
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.system.host.atomic_files import atomic_file
@@ -29,6 +30,8 @@ from peercron.system.host.atomic_files import atomic_file
 NAME: Final = "first"
 #: Name of the marker file in the data directory. The file contains the time of the node's first start (UTC, in ms).
 NOTE: Final = "founding"
+#: Has the digest of the token that this node has written. A restart with a corrected secret may replace only that one.
+WRITTEN_NOTE: Final = "first-token-digest"
 #: How far the clocks of the founders may differ.
 CLOCKS_DIFFER_MS: Final = 60_000
 
@@ -56,15 +59,17 @@ class FirstToken:
 
     def settle(self) -> None:
         """Delete the marker file, because this node no longer founds a cluster."""
+        self._data_dir.remove_note(WRITTEN_NOTE)
         self._data_dir.remove_note(NOTE)
 
 
 def first_token(
-    path: Path | None, identity: Identity, data_dir: DataDir, secret: bytes, now_ms: int
+    path: Path | None, identity: Identity, data_dir: DataDir, secret: bytes, now_ms: int, pin: str = ""
 ) -> FirstToken | None:
-    """Write the first token to `path` and return it.
+    """Write the first token to `path`, with the pin of `--tls auto`, and return it.
 
-    Returns None if this node is not founding a cluster, or if `path` is None.
+    Returns None if this node is not founding a cluster, or if `path` is None. The file of an earlier start then
+    only gets the current pin.
 
     Raises:
         ConfigError: the file cannot be written, or contains something else.
@@ -76,27 +81,48 @@ def first_token(
         return None
     note = data_dir.read_note(NOTE)
     if not identity.founded or (note is None and identity.session):
+        with suppress(OSError):  # the user may have taken the file away
+            _renew_pin(path, pin)
         return None
     if note is None:
         note = str(now_ms)
         data_dir.write_note(NOTE, note)
     token = founding_token(secret, cluster_name(identity.cluster))
-    _write(path, token)
+    written = data_dir.read_note(WRITTEN_NOTE)
+    _write(path, with_pin(token, pin), written)
+    if written != digest_of(token).hex():
+        data_dir.write_note(WRITTEN_NOTE, digest_of(token).hex())
     return FirstToken(data_dir, token, int(note))
 
 
-def _write(path: Path, token: str) -> None:
+def _write(path: Path, token: str, written: str | None) -> None:
     """Write the token to a file that only this user can read.
 
-    The file may exist already, for example if founders on one host share it. Then it must contain the same token.
+    The file may exist already, for example if founders on one host share it. Then it must contain the same token,
+    or the one with the digest `written`.
     """
     try:
         try:
             with atomic_file(path, shared_folder=True, overwrite=False) as file:
                 file.write(f"{token}\n".encode("ascii"))
         except FileExistsError:
-            if path.read_text(encoding="utf-8", errors="replace").strip() != token:
+            present = path.read_text(encoding="utf-8", errors="replace").strip()
+            if split_pin(present)[0] == split_pin(token)[0]:
+                _renew_pin(path, split_pin(token)[1])
+            elif digest_of(present).hex() == written:
+                with atomic_file(path, shared_folder=True) as file:
+                    file.write(f"{token}\n".encode("ascii"))
+            else:
                 message = f"{path} contains something other than the first token of this cluster; remove the file"
                 raise ConfigError([Problem("--first-token", message)]) from None
     except OSError as error:
         raise ConfigError([Problem("--first-token", f"cannot write {path}: {error.strerror}")]) from None
+
+
+def _renew_pin(path: Path, pin: str) -> None:
+    """Give the token in the file this pin, or none. An earlier start may have had another --tls, or another secret."""
+    present = path.read_text(encoding="utf-8", errors="replace").strip()
+    token = with_pin(split_pin(present)[0], pin)
+    if is_token(present) and token != present:
+        with atomic_file(path, shared_folder=True) as file:
+            file.write(f"{token}\n".encode("ascii"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import secrets
 from collections.abc import Callable, Mapping
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from peercron.clock import Clock, SystemClock
 from peercron.consensus.driver import PeerTransport
@@ -17,13 +17,15 @@ from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.guardian_client import unit as guardian_unit
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
+from peercron.execution.leftover_processes import refuse_copy
 from peercron.execution.probes.schedule import ProberProtocol
 from peercron.execution.probes.single_probe import Prober
 from peercron.execution.supervisor import Supervisor
-from peercron.formats.wire.frames import Credentials, secret_key
+from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity
 from peercron.node.history.history_file import HistoryFile, Retention
 from peercron.node.membership.disk_use import DiskUse, measure
+from peercron.node.membership.non_member_requests import ask_member
 from peercron.system.config.settings import Settings
 from peercron.system.net.tls.certificates import NodeCertificates
 
@@ -83,8 +85,14 @@ class NodeDependencies:
         self.rng: Final = rng or random.Random()
         self._certificates = certificates
 
+    @property
+    def pin(self) -> str:
+        """The pin for the tokens that this node gives out. Empty: it runs without --tls auto."""
+        return self._certificates.pin if self._certificates is not None else ""
+
     def data_dir(self) -> DataDir:
         """Open and lock the data directory. Raises DataDirError if the directory cannot be used."""
+        refuse_copy(self.settings.data_dir)
         return DataDir(self.settings.data_dir)
 
     def credential_key(self, data_dir: DataDir) -> bytes:
@@ -119,9 +127,13 @@ class NodeDependencies:
 
     def network(self, identity: Identity, listener: Listener, admission: PeerAdmission) -> Network:
         """Return the transport to the other members. It neither listens nor connects until `start` is called."""
-        key = secret_key(self.settings.secret or b"")
-        credentials = Credentials(
-            identity.member, identity.cluster, key, identity.incarnation, identity.address, identity.session
+        credentials = credentials_of(
+            self.settings.secrets,
+            identity.member,
+            identity.cluster,
+            address=identity.address,
+            incarnation=identity.incarnation,
+            session=identity.session,
         )
         return Transport(
             credentials,
@@ -132,6 +144,12 @@ class NodeDependencies:
             certificates=self._certificates,
             refuses_other_users=self.settings.has_parent and not self.settings.secret,
         )
+
+    async def ask_member(self, address: str, request: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Ask a member as a node that belongs to no cluster; see `non_member_requests.ask_member`."""
+        me = self.settings.self_address
+        own = credentials_of(self.settings.secrets, f"{me} (removed)", "", address=me)
+        return await ask_member(address, own, request, self._certificates)
 
     def executor(self, on_started: OnStarted, on_finished: OnFinished) -> Executor:
         """Return the supervisor, which runs this node's attempts."""

@@ -3,8 +3,9 @@
 If nodes have different versions of a module, the version that was imported last wins. A node does not repeat an import
 on its own, so the jobs never flip back and forth between the versions.
 
-Jobs that are no longer in a module are deleted. If the module cannot be imported, its jobs are kept. An import never
-changes jobs that do not belong to its module.
+Jobs that are no longer in a module are deleted. If the module cannot be imported, its jobs are kept. A job that has
+moved to another module keeps its history and its calls. Apart from that, an import never changes jobs that do not
+belong to its module.
 """
 
 from __future__ import annotations
@@ -12,7 +13,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from typing import Final, NamedTuple, Protocol
 
 from peercron.core.cluster_state import ClusterState
@@ -58,11 +61,66 @@ class ModuleResult(NamedTuple):
     problem: str
 
 
+class Rivals(NamedTuple):
+    """The jobs of a module that belong to other modules in the cluster, by what the newest code says about them."""
+
+    #: Keys of the jobs that their earlier module no longer defines.
+    moved: list[str]
+    #: Key -> the error, for the jobs that both modules define.
+    clashes: dict[str, str]
+    #: Keys of the jobs that have left this module. A process with older code has declared them.
+    outdated: list[str]
+
+
+async def compare_modules(
+    executor: Executor, module: str, owners: Mapping[str, str], *, is_one_program: bool
+) -> Rivals:
+    """Find out which jobs have moved to `module`. `owners` maps their keys to their modules in the cluster.
+
+    A module that is missing here may be in use on other nodes. So it counts as renamed only within one package, or if
+    all nodes that import modules run one program.
+    """
+    rivals = Rivals([], {}, [])
+    if not owners:
+        return rivals
+    found = {each.module: each for each in await executor.look_up([module, *sorted(set(owners.values()))])}
+    targets = {name: each.targets() for name, each in found.items() if each.document is not None or each.is_missing}
+    for key, other in owners.items():
+        if module not in targets or other not in targets:
+            continue
+        if key not in targets[module]:
+            rivals.outdated.append(key)
+        elif key not in targets[other]:
+            if is_one_program or not found[other].is_missing or other.split(".")[0] == module.split(".")[0]:
+                rivals.moved.append(key)
+        elif targets[other][key] != targets[module][key]:  # a package also has the jobs of its modules
+            both = f"{targets[other][key]} and {targets[module][key]}"
+            rivals.clashes[key] = f"{both} are both the job {key}, and only the first runs: give one another name"
+    return rivals
+
+
+def module_of(state: ClusterState, key: str, group: str = "") -> str:
+    """Return the module whose import owns a job, or "". `group` is "namespace/group" for the imports of workers."""
+    job = state.jobs.get(state.job_uids.get(key, ""))
+    kind, _, owner = (job.definition.owner if job is not None else "").partition(":")
+    module, _, its_group = owner.partition("@")
+    return module if kind == "import" and its_group == group else ""
+
+
+def handover_command(state: ClusterState, keys: Collection[str], owner: str) -> ApplyJobs:
+    """Return the command that gives these jobs to another owner, and changes nothing else."""
+    jobs = [state.jobs[state.job_uids[key]] for key in keys if key in state.job_uids]
+    return ApplyJobs(tuple(replace(job.definition, owner=owner) for job in jobs), None)
+
+
 class JobImports:
     """Imports the modules of a node, and applies their jobs."""
 
-    def __init__(self, cluster: ReplicatedState, executor: Executor, problems: ImportProblems) -> None:
+    def __init__(
+        self, cluster: ReplicatedState, executor: Executor, problems: ImportProblems, *, is_application: bool = False
+    ) -> None:
         self._cluster, self._executor, self._problems = cluster, executor, problems
+        self._is_application = is_application
 
     async def run(self, *, renew_class_processes: bool = False) -> list[ModuleResult]:
         """Import all modules, and apply the jobs of those that can be imported. Problems are logged.
@@ -73,9 +131,32 @@ class JobImports:
         """
         found = await self._executor.scan(renew_class_processes=renew_class_processes)
         PROBLEMS.forget(_WARNINGS)
+        for each in found:  # this comes first, because the import of the earlier module would delete a moved job
+            with suppress(ProposalError):  # `_apply` reports it
+                await self._take_moved_jobs(each)
         results = [ModuleResult(each.module, _job_count(each), await self._apply(each)) for each in found]
         self._problems.set({each.module: each.problem for each in results if each.problem})
         return results
+
+    async def _rivals(self, found: ImportedModule) -> Rivals:
+        modules = {key: module_of(self._cluster.state, key) for key in found.targets()}
+        owners = {key: module for key, module in modules.items() if module not in ("", found.module)}
+        return await compare_modules(self._executor, found.module, owners, is_one_program=self._is_application)
+
+    async def _take_moved_jobs(self, found: ImportedModule) -> None:
+        while found.targets():
+            try:
+                await self._cluster.read_barrier(PROPOSAL_S)
+                if moved := (await self._rivals(found)).moved:
+                    command = handover_command(self._cluster.state, moved, f"import:{found.module}")
+                    await self._cluster.propose(command, PROPOSAL_S)
+                    log.info("jobs_moved", extra={"module_name": found.module, "changed": len(moved)})
+            except ProposalError as error:
+                if not error.retryable and error.code != "unknown_outcome":
+                    raise
+                await asyncio.sleep(PAUSE_S)
+            else:
+                return
 
     async def _apply(self, found: ImportedModule) -> str:
         """Apply the jobs of a module. Return "" on success, and otherwise the reason for the failure."""
@@ -84,7 +165,7 @@ class JobImports:
             log.error("import_failed", extra={"module_name": found.module, "reason": found.problem} | more)
             return found.problem
         try:
-            document = await asyncio.to_thread(read_document, found.document)
+            document = await asyncio.to_thread(read_document, found.document, may_move=False)
             await self._apply_document(document)
         except (ConfigError, ProposalError) as error:
             if isinstance(error, ConfigError):
@@ -92,7 +173,13 @@ class JobImports:
             reason = "; ".join(str(error).splitlines())
             log.error("import_refused", extra={"owner": f"import:{found.module}", "reason": reason})  # noqa: TRY400
             return reason
-        return ""
+        rivals = await self._rivals(found)
+        for key, reason in skipped_jobs(self._cluster.state, document).items():
+            if key in rivals.clashes:
+                log.error("import_refused", extra={"owner": document.owner, "reason": rivals.clashes[key]})
+            elif key not in rivals.outdated:
+                log.warning("import_skipped", extra={"job": key, "reason": reason})
+        return "; ".join(rivals.clashes.values())
 
     async def _apply_document(self, document: JobsDocument) -> None:
         logged = ""
@@ -111,8 +198,6 @@ class JobImports:
                     log.warning("import_waits", extra={"owner": document.owner, "reason": logged})
                 await asyncio.sleep(PAUSE_S)
             else:
-                for key, reason in skipped_jobs(self._cluster.state, document).items():
-                    log.warning("import_skipped", extra={"job": key, "reason": reason})
                 return
 
 
@@ -129,12 +214,15 @@ def _job_count(found: ImportedModule) -> int:
     return len(found.document["jobs"]) if found.document is not None else 0
 
 
-def import_command(state: ClusterState, document: JobsDocument) -> ApplyJobs | None:
-    """Return the command that makes the jobs of `document.owner` match the document, or None if they match already."""
+def import_command(state: ClusterState, document: JobsDocument, kept: Collection[str] = ()) -> ApplyJobs | None:
+    """Return the command that makes the jobs of `document.owner` match the document, or None if they match already.
+
+    The jobs with the keys in `kept` are not deleted.
+    """
     owned = {job.key: job.definition for job in state.jobs.values() if job.definition.owner == document.owner}
     skipped = skipped_jobs(state, document)
     specs = [spec for spec in document.specs if spec.key not in skipped]
-    definitions = {spec.key: spec.definition for spec in specs}
+    definitions = {key: owned[key] for key in kept if key in owned} | {spec.key: spec.definition for spec in specs}
     if definitions == owned:
         return None
     # An import sets `paused` only for new jobs. After that, operators pause and resume them.

@@ -95,7 +95,8 @@ class Leadership:
             return
         self._sessions.lead()
         self._leases.lead()
-        if self._driver.replica.clocks.suspect:
+        # The plans of a leader whose session is refused would enter the log, only to be refused there.
+        if self._driver.replica.clocks.suspect or (self._sessions.refusal and not self._sessions.is_open):
             self._planner.stop()
         else:
             self._planner.lead()
@@ -204,6 +205,8 @@ class Leadership:
             )
         if seat.role is not Role.VOTER:
             raise Refused("not_ready", f"{name} is a {seat.role}, and only voters can lead")
+        if obstacle := self._status.obstacles().get(seat.id):
+            raise Refused("not_ready", f"{name} cannot lead: {obstacle.reason}")
         return seat.id
 
     def _change_leader(self, leader: str | None) -> None:

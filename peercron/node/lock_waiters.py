@@ -8,12 +8,13 @@ granted the lock, and removes them when their client has disconnected.
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, Granted, Waiting, lock_result
+from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused
 from peercron.node.commit import TIMEOUT_S, propose
 from peercron.node.disconnects import ClientDisconnected, DisconnectMonitor, IsAbandoned
@@ -34,7 +35,7 @@ RETRY_PAUSE_S: Final = 0.2
 TRIES_MAX: Final = 50
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class LockRequest:
     """A parsed request to acquire a lock."""
 
@@ -56,7 +57,7 @@ class LockRequest:
         return self.command.claim.ttl_ms
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class HeldLock:
     """A lock that the client holds now."""
 

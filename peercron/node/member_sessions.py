@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionLease, SessionLeases
-from peercron.core.command_result import Done
+from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands.members import ExpireSession, OpenSession, StopSession
 from peercron.core.feature_level import SINCE, info_in_level, with_late_fields
 from peercron.core.model.members import Member, MemberInfo
@@ -121,6 +121,8 @@ class NodeSessions:
         self._marks = False
         #: True: this node is sending its updated settings to the cluster.
         self._reporting = False
+        #: Why the cluster has refused this node's last request for a session, with advice. Empty: it has not.
+        self.refusal = ""
         # Data about the sessions of all nodes, while this node leads.
         self.leader_sessions: SessionLeases | None = None
         self._attempt_expiry: AttemptExpiry | None = None
@@ -147,6 +149,7 @@ class NodeSessions:
         while True:
             if not self.is_open:
                 await self._open()
+                self.refusal = ""  # the session may have been opened by a request whose verdict was lost
             self._report_changes()
             if self._marks:
                 self._tasks.start(self.mark_stopping())
@@ -273,10 +276,26 @@ class NodeSessions:
                     self._extend_lease()
                     log.info("session_opened", extra={"session": self.identity.session})
                     return
-                log.error("session_refused", extra={"reason": words(verdict.detail)})
-                self._owner.session_refused(str(verdict.code), words(verdict.detail))
-                await asyncio.sleep(OPEN_TIMEOUT_S)
+                await self._wait_after_refusal(verdict)
             await asyncio.sleep(OPEN_PAUSE_S)
+
+    async def _wait_after_refusal(self, refused: Refused) -> None:
+        """Report the refusal, and return when another request may succeed. Each request is a log entry."""
+        revision, own = self._machine.state.roster_revision, self._owner.describe()
+        others = [each.info for each in self._machine.state.members.values() if each.info.id != own.id]
+        namesake = next((each for each in others if each.name == own.name), None)
+        is_name_taken = namesake is not None and refused.code is Refusal.CONFLICT
+        self.refusal = f"the cluster refuses its session: {words(refused.detail)}"
+        if namesake is not None and is_name_taken:
+            self.refusal = (
+                f"it was started with the name {own.name}, which the member at {namesake.address} has;"
+                f" restart the node at {own.address} with a name of its own (--name or PEERCRON_NAME)"
+            )
+        log.error("session_refused", extra={"reason": self.refusal})
+        self._owner.session_refused(str(refused.code), words(refused.detail))
+        await asyncio.sleep(OPEN_TIMEOUT_S)
+        while is_name_taken and self._machine.state.roster_revision == revision:  # noqa: ASYNC110 - no event
+            await asyncio.sleep(OPEN_TIMEOUT_S)
 
     def _report_changes(self) -> None:
         """Send this node's settings to the cluster again, if the cluster can now store more of them.
@@ -426,7 +445,7 @@ class NodeSessions:
     def _expire_silent(self, sessions: SessionLeases, now_s: float, every_s: float) -> None:
         open_sessions = [(id_, member.session) for id_, member in self._machine.state.members.items() if member.open]
         for session in sessions.expired(open_sessions, now_s, every_s):
-            if session not in self._expiring:
+            if session not in self._expiring and not self.refusal:  # the log would fill with refused proposals
                 self._expiring.add(session)
                 self._tasks.start(self._expire(session))
 

@@ -26,7 +26,7 @@ from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.supervisor import application_of
 from peercron.formats.api.credentials import run_credential
-from peercron.node import leader_requests, module_import_problems
+from peercron.node import leader_requests, module_import_problems, planning
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases
 from peercron.node.cluster_clock import ClusterClock
@@ -41,6 +41,7 @@ from peercron.node.leader_requests import LeaderRequests
 from peercron.node.leadership import HANDOVER_S, Leadership
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership import disk_use
+from peercron.node.membership.last_reports import LastReport, LastReports, send_report
 from peercron.node.membership.membership import Membership
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import record_end
@@ -71,6 +72,8 @@ POLL_S: Final = 0.02
 LEAVE_S: Final = 5.0
 #: Timeout for a learner that leaves the cluster. It is short, because a learner that stays a member does little harm.
 LEARNER_LEAVE_S: Final = 1.0
+#: While neither the state nor the leadership changes, most parts of a node look at them only once in this time.
+UNCHANGED_S: Final = 0.15
 
 
 class Node:
@@ -100,10 +103,10 @@ class Node:
         # Contents of the data directory: the node's identity, its log, and the state of the last snapshot.
         self._data_dir = dependencies.data_dir()
         identity = identify(settings, dependencies, self._data_dir)
-        self.credential_key = dependencies.credential_key(self._data_dir)
+        self.credential_key, self._pin = dependencies.credential_key(self._data_dir), dependencies.pin
         #: The first access token of a new cluster, until the cluster has stored it. None: this node creates none.
         self.first_token = first_token(
-            settings.first_token, identity, self._data_dir, self.credential_key, self.clock.wall_ms()
+            settings.first_token, identity, self._data_dir, self.credential_key, self.clock.wall_ms(), self._pin
         )
         self.member_id = identity.member
         self.machine = StateMachine(self.member_id, release_gradually)
@@ -130,15 +133,20 @@ class Node:
         #: The leader's member id, as of the last call of `connections_changed`. None: no leader was connected then.
         self._connected_leader: str | None = None
         self.state_waiters = StateWaiters(self._state)
+        #: The facts that `_follow_changes` has last followed, and when it runs again even if they are the same.
+        self._followed: tuple[object, ...] = ()
+        self._follows_again_s = 0.0
 
         # This node as a member of its cluster.
-        self.membership = self._build_membership()
+        self.membership, self._ask_member = self._build_membership(), dependencies.ask_member
         self._network = dependencies.network(identity, self.driver, self.membership.own)
         self.sessions = self._build_sessions()
         self.status = self._build_status()
         self.import_problems = ImportProblems(self.driver, self.status.name_of, self.clock.monotonic)
         self.disks = disk_use.MemberDisks(self.driver, dependencies.disk_use, self.clock.monotonic)
-        self.workers = WorkerServer(settings, identity, self.machine, self.driver, self.proposals, self.clock)
+        self.workers = WorkerServer(
+            settings, identity, self.machine, self.driver, self.proposals, self.clock, pin=self._pin
+        )
 
         # Parts that run work on this node.
         self._cluster_clock = ClusterClock(replica.clocks, self.clock)
@@ -152,19 +160,14 @@ class Node:
 
         # Duties of this node while it leads.
         self.planner = PlannerLoop(self.machine, self.proposals.submit, self._cluster_clock)
+        self._planning = self._build_planning()
         self._suspects = SuspectMembers(self.driver, timers, self.proposals.submit, self.clock.monotonic)
-        self.leases = Leases(
-            self.machine,
-            self.clock,
-            self.proposals.submit_as_leader,
-            self.driver.read_barrier,
-            self._leader_requests,
-        )
+        self.leases = self._build_leases()
         self.leadership = self._build_leadership()
         self._tasks = Tasks()
 
     def _build_membership(self) -> Membership:
-        return Membership(
+        membership = Membership(
             settings=self.settings,
             identity=self._identity,
             driver=self.driver,
@@ -174,6 +177,9 @@ class Node:
             resign=self._resign,
             session_reported=self._session_reported,
         )
+        reports = LastReports(self._identity.cluster, self._state, self.proposals.submit, self.clock.wall_ms)
+        membership.own.on_last_report = reports.answer_member
+        return membership
 
     def _build_sessions(self) -> NodeSessions:
         return NodeSessions(
@@ -194,6 +200,7 @@ class Node:
             driver=self.driver,
             sessions=self.sessions,
             last_seen=self.membership.last_seen,
+            obstacles=lambda: self._planning.obstacles,
             state=self._state,
             now_s=self.clock.monotonic,
         )
@@ -204,7 +211,7 @@ class Node:
             member_id=self.member_id,
             name=lambda: self.membership.own.name,
             url=self.settings.http_url,
-            credential_of=partial(run_credential, self.credential_key, self.settings.cluster),
+            credential_of=partial(run_credential, self.credential_key, self.settings.cluster, pin=self._pin),
         )
 
     def _build_reconciler(self) -> Reconciler:
@@ -229,6 +236,16 @@ class Node:
             can_report=self._can_propose,
             supervisor=self.supervisor,
         )
+
+    def _build_planning(self) -> planning.Planning:
+        lease_s = self.settings.timers.lease_ms / 1000
+        built = planning.Planning(self.driver, self.planner, self.sessions, lease_s, self.clock.monotonic)
+        self.workers.lacks_session = lambda: built.lacks_session
+        return built
+
+    def _build_leases(self) -> Leases:
+        submit, barrier = self.proposals.submit_as_leader, self.driver.read_barrier
+        return Leases(self.machine, self.clock, submit, barrier, self._leader_requests)
 
     def _build_leadership(self) -> Leadership:
         return Leadership(
@@ -257,6 +274,10 @@ class Node:
         Raises:
             OSError: the node cannot listen on its address.
         """
+        if application := application_of(self.supervisor):
+            self.planner.wait_for(application.processes)
+        if application and application.processes.is_closed:
+            self.planner.is_held = self._reconciler.stopping = self.slices.stopping = True  # it only stores calls
         await self.supervisor.start()
         self._reconciler.inherit()
         self.slices.start()
@@ -317,14 +338,15 @@ class Node:
         except TimeoutError:
             log.exception("attempts_not_ended")  # the guardian kills these attempts when this process is gone
             are_dead = False
-        if not self.membership.own.expelled:  # the cluster ignores reports of an expelled node
+        if not self.membership.own.expelled:  # an expelled node can propose nothing
             await self._reconciler.settle(HANDOVER_S)
             await self.slices.settle(HANDOVER_S)
             if are_dead:  # otherwise the session must expire, so that their runs move only after the lease
                 await self.sessions.leave()
             if leave:
                 await self._leave_cluster(has_successor)
-        elif self.membership.own.expelled_code in FINAL:
+        if self.membership.own.expelled_code in FINAL and not self.membership.own.leaves:
+            await self._send_last_report()
             record_end(self._data_dir, self.membership.own.expelled)
         self.planner.stop()
         self.proposals.close()
@@ -340,6 +362,16 @@ class Node:
         await self.driver.close()
         await self.history.close()
         self._data_dir.close()
+
+    async def _send_last_report(self) -> None:
+        """Tell another member which attempts this removed node has ended, so that their runs go on at once."""
+        ends, me = tuple(self._reconciler.unreported.values()), self.member_id
+        if self.membership.own.expelled_code == "removed":  # after a reboot, it may not know what it has lost
+            session = self.sessions.identity.session
+            report = LastReport(me, session, self._place, self._hardware, ends, self._reconciler.held)
+            others = sorted(self.status.seats, key=lambda seat: seat.id != self._connected_leader)
+            addresses = [seat.address for seat in others if seat.id != me]
+            await send_report(report, self._identity.cluster, addresses, self._ask_member)
 
     async def _wait_for_attempts(self, are_left: Callable[[], object]) -> None:
         """Give the running attempts `stop_wait` to finish. If they were killed now, others would repeat the work."""
@@ -392,6 +424,16 @@ class Node:
         verdicts, self.machine.verdicts = self.machine.verdicts, []
         for session, seq, verdict in verdicts:
             self._proposer.decided(session, seq, verdict)
+        kernel, now_s = self.driver.replica.kernel, self.clock.monotonic()
+        facts = kernel.applied, kernel.term, kernel.leader, self.machine.generation, len(self.driver.connected)
+        if facts != self._followed or out.reconfigured or now_s >= self._follows_again_s:
+            self._follow_changes(out)
+            self._followed, self._follows_again_s = facts, now_s + UNCHANGED_S
+        else:  # only the parts that count silences
+            self.sessions.after_turn()
+            self._suspects.after_turn(self.machine.state)
+
+    def _follow_changes(self, out: Output) -> None:
         self.leadership.after_turn()
         self.membership.own.after_turn(reconfigured=out.reconfigured)
         self.sessions.after_turn()
@@ -413,6 +455,8 @@ class Node:
                 self.status.on_mail(body, self.clock.monotonic())
             elif kind == "transfer":
                 self.leadership.begin_hand_over(body)
+            elif kind == planning.MAIL:
+                self._planning.on_mail(peer, body)
             elif kind == module_import_problems.MAIL:
                 self.import_problems.on_mail(peer, body)
             elif kind == disk_use.MAIL:
@@ -466,6 +510,7 @@ class Node:
 
     def session_refused(self, code: str, detail: str) -> None:
         self.membership.own.session_refused(code, detail)
+        self._planning.session_refused()
         if code == "copied":
             try:
                 self._data_dir.write_note(RETIRED, self.membership.own.expelled)
@@ -541,12 +586,15 @@ class Node:
             await keep_count_reported(application.processes, self.member_id, open_session, self.proposals.submit)
 
     async def _run_periodic_checks(self) -> None:
+        checks = (
+            *(self._planning.check, self.membership.check),
+            *(self.import_problems.send, self.disks.send, self.status.send),
+            *(self.leadership.check_clock, self.slices.check_clock, self.leadership.warn_without_leader),
+        )
         while True:
             await asyncio.sleep(SEND_EVERY_S)
-            self.membership.check()
-            self.import_problems.send()
-            self.disks.send()
-            self.status.send()
-            self.leadership.check_clock()
-            self.slices.check_clock()
-            self.leadership.warn_without_leader()
+            for check in checks:
+                try:
+                    check()
+                except Exception:  # the other checks must go on, or nobody would notice a leader that cannot plan
+                    log.exception("periodic_check_failed")

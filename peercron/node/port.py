@@ -22,6 +22,7 @@ from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.node.workers.output_uploads import OutputKeeper
 from peercron.system.config.settings import Settings
 from peercron.system.telemetry.counters import Counters, Gauges
+from peercron.views.problems.problem import PlanningStop
 
 
 class HistoryPort(Protocol):
@@ -94,6 +95,10 @@ class NodePort(Protocol):
         They can be newer than those in `state`: after a restart, the node accepts the tokens in its log even before it
         has applied the log.
         """
+        ...
+
+    def planning_stop(self) -> PlanningStop | None:
+        """Return why the leader plans no slots. None: it plans them, or this node knows no leader."""
         ...
 
     def leader(self) -> str | None:

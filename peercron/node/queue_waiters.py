@@ -13,13 +13,13 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.clock import Clock
 from peercron.core.command_result import Done
 from peercron.core.commands.message_queues import NackItems, ReceiveItems
 from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError
 from peercron.node.commit import TIMEOUT_S
 from peercron.node.disconnects import IsAbandoned
@@ -166,7 +166,7 @@ class WaitersByQueue:
             waiters.close()
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ReceiveRequest:
     """A parsed request to receive items."""
 
@@ -179,7 +179,7 @@ class ReceiveRequest:
     is_abandoned: IsAbandoned
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class _Received:
     """The result of one ReceiveItems command."""
 

@@ -13,6 +13,7 @@ from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import RELEASES
 from peercron.core.model.shared_state import Change
+from peercron.core.struct_rows import as_struct
 from peercron.errors import Compacted, Refused
 from peercron.formats.api.streams import KeyChange, KeyValue
 
@@ -45,7 +46,7 @@ class ChangeLine:
         return cast("KeyChange", msgspec.Raw(self.json))
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Batch:
     """Changes that a client gets together, in order. The next batch begins after `index`."""
 

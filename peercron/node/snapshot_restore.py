@@ -10,7 +10,6 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import AsyncIterable
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.core.apply.audit import change_of
@@ -18,6 +17,8 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.feature_level import level_of_named_field
+from peercron.core.queries.disconnected_attempts import attempts_before_restore
+from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
 from peercron.formats.wire.snapshot_file import DIGEST_BYTES, Header, SnapshotFileReader
 from peercron.formats.wire.snapshot_parts_reader import snapshot_check
@@ -38,7 +39,7 @@ RETRY_PAUSE_S: Final = 0.1
 END_RUNS_S: Final = 60.0
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class SnapshotUpload:
     """A complete and valid snapshot file that this version can read."""
 
@@ -120,11 +121,11 @@ async def _end_runs(node: NodePort, restore_id: str) -> None:
     await _propose_with_retries(node, EndRuns(restore_id))
     try:
         async with asyncio.timeout(END_RUNS_S):
-            while node.state.live_attempts:
+            while attempts_before_restore(node.state):
                 await node.wait_changed(node.state.index, END_RUNS_S)
     except TimeoutError:
-        left = sum(map(len, node.state.live_attempts.values()))
-        advice = "; ".join(member_notes(node.state)) or "cancel their runs and try again"
+        left = attempts_before_restore(node.state)
+        advice = "; ".join(member_notes(node.state)) or "see `peercron doctor`, and try again when they have ended"
         detail = f"still running after {END_RUNS_S:g} s: {counted(left, 'attempt')}; {advice}"
         raise Refused("not_ready", detail) from None
 

@@ -61,7 +61,7 @@ class SuspectMembers:
         self._driver, self._submit, self._now_s = driver, submit, now_s
         self._heartbeat_s = timers.heartbeat_ms / 1000
         #: A follower of an idle cluster answers only one of ACKNOWLEDGE_EVERY heartbeats.
-        self._silent_s = ACKNOWLEDGE_EVERY * self._heartbeat_s + timers.election_min_ms / 1000
+        self._silent_s = (timers.suspect_ms or ACKNOWLEDGE_EVERY * timers.heartbeat_ms + timers.election_min_ms) / 1000
         #: The term in which this node leads. None: it does not lead.
         self._term: int | None = None
         #: The last other leader, if it was silent when this node took over and has not been heard since.

@@ -4,10 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any
 
 log = logging.getLogger(__name__)
+
+#: Gets the name and the exception of a task that has died.
+OnFailure = Callable[[str, BaseException], None]
+_on_failure: ContextVar[OnFailure | None] = ContextVar("on_failure", default=None)
+
+
+@contextmanager
+def failures_to(on_failure: OnFailure) -> Iterator[None]:
+    """Also pass on the failures of the tasks that this block starts, and of all that these start in turn."""
+    token = _on_failure.set(on_failure)
+    try:
+        yield
+    finally:
+        _on_failure.reset(token)
 
 
 def start_task(work: Coroutine[Any, Any, None], name: str | None = None) -> asyncio.Task[None]:
@@ -18,9 +34,11 @@ def start_task(work: Coroutine[Any, Any, None], name: str | None = None) -> asyn
 
 
 def _log_failure(task: asyncio.Task[None]) -> None:
-    if not task.cancelled() and task.exception() is not None:
+    if not task.cancelled() and (error := task.exception()) is not None:
         work = getattr(task.get_coro(), "__qualname__", "")
-        log.critical("task_failed", exc_info=task.exception(), extra={"task": work})
+        log.critical("task_failed", exc_info=error, extra={"task": work})
+        if (on_failure := _on_failure.get()) is not None:
+            on_failure(work, error)
 
 
 class Tasks:

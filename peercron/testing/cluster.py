@@ -44,6 +44,7 @@ from peercron.core.reconciler.attempts import (
     Stop,
     decide,
 )
+from peercron.core.validation.params import only_declared
 from peercron.errors import JobNotFound
 from peercron.errors import Refused as RefusedError
 from peercron.formats.jobspec.parse import read_job
@@ -162,6 +163,8 @@ class LocalCluster:
         payload = to_json(payload)
         fields = payload if isinstance(payload, dict) else {}
         params = tuple([(key, value if isinstance(value, str) else json.dumps(value)) for key, value in fields.items()])
+        if event and (uid := self.state.job_uids.get(_key(name))):
+            params = only_declared(self.state.jobs[uid].definition, params)
         body = Payload((json.dumps(payload).encode(),), "application/json", event)
         run_id = str(self._do(CallHook(_key(name), params, body)).value)
         self._run_until(lambda: self._has_ended(run_id))
@@ -347,6 +350,9 @@ class LocalCluster:
         spec = read_job(class_loader.job_keys(kind) | {"class": target})
         if self._classes.setdefault(target, kind) is not kind:
             raise ValueError(f"two classes are called {kind.__name__}: rename one of them")
+        present = self.state.jobs.get(self.state.job_uids.get(spec.key, ""))
+        if present is not None and (other := getattr(present.definition.task, "target", target)) != target:
+            raise ValueError(f"{other} and {target} are both the job {spec.key}: give one of them another name")
         self._do(PutJob(replace(spec.definition, workers=()), paused=spec.paused))
 
     def do(self, command: Command) -> Done:

@@ -8,10 +8,14 @@ import math
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from peercron.client.request_encoding import as_json, seconds
 from peercron.clock import Clock
+from peercron.core.commands.message_queues import CancelItem, PutItem, RescheduleItem
+from peercron.core.model.task_kinds import ClassTask
 from peercron.errors import Refused
-from peercron.jobs.interfaces import Options
-from peercron.testing.client import ClusterAccess, LocalQueue
+from peercron.jobs.interfaces import Options, Put
+from peercron.jobs.name_clashes import Consumer, check_callee, target_of
+from peercron.testing.client import ClusterAccess
 from peercron.testing.virtual_time_loop import VirtualLoop
 from peercron.views.calls import call_view, is_pending
 
@@ -19,6 +23,10 @@ if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
 
 T = TypeVar("T")
+
+
+def _delay_ms(options: Options) -> int:
+    return round(seconds(options.delay or 0) * 1_000)
 
 
 class LocalQueues:
@@ -36,14 +44,41 @@ class LocalQueues:
     ) -> None:
         self._cluster, self._loop, self._clock, self._run_until = cluster, loop, clock, run_until
 
-    async def put(self, queue: str, arguments: object, options: Options) -> int:
+    async def put(self, queue: str, arguments: object, options: Options) -> Put:
         if asyncio.get_running_loop() is not self._loop:
             return await asyncio.to_thread(self.put_sync, queue, arguments, options)
-        local = LocalQueue(self._cluster, queue)
-        return await local.put(arguments, key=options.key, priority=options.priority, delay=options.delay)
+        namespace, _, name = queue.partition("/")
+        kind = options.callee
+        command = PutItem(
+            namespace,
+            name,
+            as_json(arguments, "payload"),
+            key=options.key or "",
+            priority=options.priority,
+            delay_ms=_delay_ms(options),
+            marks_duplicate=True,
+            at_ms=options.at_ms,
+            callee="" if kind is None else check_callee(kind, self._consumer) or target_of(kind),
+            has_one_run=options.has_one_run,
+        )
+        id_ = int(self._cluster.do(command).value or 0)
+        return Put(abs(id_), id_ > 0)
 
-    def put_sync(self, queue: str, arguments: object, options: Options) -> int:
+    def put_sync(self, queue: str, arguments: object, options: Options) -> Put:
         return self._block(lambda: self.put(queue, arguments, options))
+
+    async def change(self, queue: str, call: int | str, options: Options | None) -> bool:
+        if asyncio.get_running_loop() is not self._loop:
+            return await asyncio.to_thread(self.change_sync, queue, call, options)
+        namespace, _, name = queue.partition("/")
+        id_, key = (0, call) if isinstance(call, str) else (int(call), "")
+        if options is None:
+            return self._cluster.do(CancelItem(namespace, name, id_, key)).value is not None
+        command = RescheduleItem(namespace, name, id_, key, _delay_ms(options), options.at_ms)
+        return self._cluster.do(command).value is not None
+
+    def change_sync(self, queue: str, call: int | str, options: Options | None) -> bool:
+        return self._block(lambda: self.change(queue, call, options))
 
     async def read(self, queue: str, id_: int, wait_s: float) -> CallView:
         if asyncio.get_running_loop() is not self._loop:
@@ -65,6 +100,13 @@ class LocalQueues:
     async def _read_for_thread(self, queue: str, id_: int, wait_s: float) -> CallView:
         with self._loop.while_thread_waits():
             return await self.read(queue, id_, wait_s)
+
+    def _consumer(self, key: str) -> Consumer | None:
+        state = self._cluster.state
+        job = state.jobs.get(state.job_uids.get(key, ""))
+        if job is None or not isinstance(job.definition.task, ClassTask):
+            return None
+        return Consumer(job.definition.task.target, job.definition.queue)
 
     def _must_wait(self, queue: str, id_: int) -> bool:
         state = self._cluster.state

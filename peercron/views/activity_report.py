@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.runs import RunState
 from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
+from peercron.core.struct_rows import as_struct
 from peercron.units import span
 from peercron.views.history import nodes_in_words
 from peercron.views.json_rows import instant
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 RUNNING_NAMED: Final = 10
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ReportLine:
     """One line of the report. `what` is the kind of its problem, except for "lost", "running" and "history"."""
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.application_jobs import ENDED
-from peercron.core.queries.application_jobs import changed_since, deleted_since, is_held, task_of
+from peercron.core.queries.application_jobs import changed_since, count_servers, deleted_since, is_held, task_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.application_jobs import ApplicationJob, Changes
@@ -70,4 +70,5 @@ def changes(state: ClusterState, namespace: str, *, position: str, scheduler: in
         "reset": reset,
         "more": through < state.application_changes,
         "runs": list(state.claimed_runs.get(scheduler, ())),
+        "servers": count_servers(state, namespace),
     }

@@ -9,7 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.core.model.call_results import CallResult, CallStatus, Tries
 from peercron.core.model.message_queues import Item
-from peercron.core.queries.calls import tries_with
+from peercron.core.queries.calls import CANCELLED, tries_with
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
 
@@ -53,8 +53,9 @@ def _pending(state: ClusterState, queue: str, item: Item) -> CallView:
 
 
 def _finished(id_: int, row: CallResult) -> CallView:
-    view = _view(row.queue, id_, CallStatus.SUCCEEDED if row.succeeded else CallStatus.FAILED, row.tries)
-    view["run"], view["arguments"], view["error"] = row.run_id, _decoded(row.arguments), words(row.reason)
+    failure = CallStatus.CANCELLED if row.reason == CANCELLED else CallStatus.FAILED
+    view = _view(row.queue, id_, CallStatus.SUCCEEDED if row.succeeded else failure, row.tries)
+    view["run"], view["arguments"], view["error"] = row.run_id or None, _decoded(row.arguments), words(row.reason)
     view["put_at"], view["finished_at"] = instant(row.put_ms), instant(row.finished_ms)
     view["expires_at"] = instant(row.expires_ms)
     value = _decoded(row.value)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from peercron.core.apply.attempt_grants import NEXT_GRANT, held_up
 from peercron.core.cluster_state import ClusterState
@@ -13,6 +12,7 @@ from peercron.core.placement import members_to_wait_for
 from peercron.core.queries.capacity import ROOM_LEVEL, places_left
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.workers import worker_index
+from peercron.core.struct_rows import as_struct
 from peercron.units import counted
 from peercron.views.name_lists import NAMES_SHOWN, first_names
 
@@ -23,7 +23,7 @@ ADVICE = (
 ADVICE_FOR_WORKERS = "restart these workers with a larger --runs-max if they can run more, or add workers to the group"
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Shortage:
     """Full nodes, and the number of runs that wait for them. `since_ms`: when the first of these runs was due."""
 

@@ -20,6 +20,7 @@ from peercron.views.problems.repairs import ConfirmDown
 CLOCK_RATE_PERCENT = 2
 #: `earliest_move_ms` leaves out the lease. An attempt that is still there this long after it is late for another cause.
 OVERDUE_MS = 10_000
+WORKERS_AWAITED = "after the recovery or restore, jobs with workers, a lock or a pool wait for the workers to return"
 
 
 def earliest_move_ms(state: ClusterState, attempt: Attempt) -> int:

@@ -22,6 +22,7 @@ from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.jobs import ApplyJobs, Fire
 from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, Contend
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.health_results import HealthReport
@@ -73,8 +74,9 @@ def simulated_cluster(
     nodes: tuple[str, ...],
     now_ms: int,
     calendars: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
+    pools: Mapping[str, int] = MappingProxyType({}),
 ) -> ClusterState:
-    """Return the state of a cluster with these nodes, calendars (name -> rules) and jobs.
+    """Return the state of a cluster with these nodes, calendars (name -> rules), pools (name -> size) and jobs.
 
     All health checks of the jobs have passed.
 
@@ -86,7 +88,8 @@ def simulated_cluster(
         apply(state, OpenSession(MemberInfo(name, name, f"{name}:7400", f"{name}:8400", level=LEVEL), 1), now_ms)
     _add_workers(state, definitions, now_ms)
     days: list[Command] = [SetCalendar(name, rules) for name, rules in calendars.items()]
-    for command in (*days, ApplyJobs(definitions)):
+    sizes = [SetPool(name, size) for name, size in pools.items()]
+    for command in (*days, *sizes, ApplyJobs(definitions)):
         verdict = apply(state, command, now_ms)
         if isinstance(verdict, Refused):
             raise ValueError(words(verdict.detail))  # noqa: TRY004 - the jobs are invalid, not a type

@@ -14,7 +14,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.reasons import code_of, words
 from peercron.core.schedule.calendars import end_of_day_ms, zone_of
-from peercron.core.schedule.dropped_slots import dropped_slot, is_rescheduled
+from peercron.core.schedule.dropped_slots import dropped_slots, is_rescheduled
 from peercron.core.schedule.edits import EDITS_LEVEL, Calendars, with_trigger
 from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.core.schedule.moved_slots import CANNOT_MOVE, moved_to
@@ -76,8 +76,10 @@ def notes_on_slots(
 def _notes_on_trigger(before: _Version, after: _Version, now_ms: int) -> Iterator[SlotNote]:
     then = with_trigger(after.job, before.job.definition.trigger)
     span = {"after_ms": before.cursor.after_ms, "edited_ms": now_ms}
-    if lost := dropped_slot(then, after.job, after.cursor, after.calendars, **span):
+    if dropped := dropped_slots(then, after.job, after.cursor, after.calendars, **span):
+        lost = dropped[0]
         at, planned = _local(after.job, lost.slot_ms), _local(after.job, lost.planned_ms)
+        at += f" and {counted(len(dropped) - 1, 'later one')}" if dropped[1:] else ""
         why = f"it had moved to {planned}, which is no longer a slot"
         why = why if lost.is_origin else f"it has passed, and {planned} is no longer a slot"
         if is_rescheduled(before.job.definition.trigger, after.job.definition.trigger):

@@ -11,6 +11,7 @@ from peercron.core.model.workers import Worker
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.workers import gets_work, worker_index, workers_of
 from peercron.views.json_rows import instant
+from peercron.views.worker_faults import fault_views
 
 if TYPE_CHECKING:
     from peercron.formats.api.workers import WorkerCounts, WorkerGroup, WorkerState, WorkerSummary, WorkerView
@@ -48,6 +49,7 @@ def worker_view(state: ClusterState, worker: Worker) -> WorkerView:
         "session": worker.session,
         "lease_ms": worker.lease_ms,
         "token": worker.token_name,
+        "faults": fault_views(worker),
     }
 
 

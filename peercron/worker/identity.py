@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field, replace
 from typing import Final
@@ -11,6 +12,8 @@ import msgspec
 
 from peercron.errors import DataDirError, TooOld
 from peercron.system.host.locked_directory import LockedDirectory
+
+log = logging.getLogger(__name__)
 
 FILE: Final = "worker.json"
 FORMAT: Final = 1
@@ -46,8 +49,18 @@ class IdentityFile:
         self.identity = self._read() or WorkerIdentity(f"{name}.{random_hex(ID_SUFFIX_BYTES)}", random_hex(KEY_BYTES))
 
     def next_session(self, above: int = 0) -> None:
-        """Save a session number that exceeds all earlier ones, and `above`. Raises DataDirError."""
-        self.save(replace(self.identity, session=self._directory.session_after(max(self.identity.session, above))))
+        """Take a session number that exceeds all earlier ones, and `above`.
+
+        Raises DataDirError if a new key cannot be saved. A lost number does no harm: the cluster names its last one.
+        """
+        following = replace(self.identity, session=self._directory.session_after(max(self.identity.session, above)))
+        try:
+            self.save(following)
+        except DataDirError as error:
+            if not self.identity.session:
+                raise
+            log.warning("session_number_not_saved", extra={"reason": str(error)})
+            self.identity = following
 
     def save(self, identity: WorkerIdentity) -> None:
         """Write the identity if it has changed. Raises DataDirError."""

@@ -13,12 +13,15 @@ from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.guardian_client import unit as guardian_unit
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig, Executor
+from peercron.execution.leftover_processes import refuse_copy
 from peercron.execution.probes.schedule import ProberProtocol
 from peercron.execution.probes.single_probe import Prober
 from peercron.execution.supervisor import Supervisor
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.locked_directory import LockedDirectory
+from peercron.worker.authorities import WorkerAuthorities
 from peercron.worker.connections import Connector
+from peercron.worker.host_faults import disk_fault
 from peercron.worker.temporary_directory import TemporaryDirectory
 from peercron.worker.websockets import WebSocketConnector
 
@@ -43,17 +46,25 @@ class WorkerDependencies:
         self.settings, self._attached = settings, attached
         self.clock: Final = clock or SystemClock()
         self.rng: Final = rng or random.Random()
+        self.authorities: Final = WorkerAuthorities()
 
     def data_dir(self) -> LockedDirectory:
         """Open and lock the data directory. Raises DataDirError if it cannot be used."""
-        return (TemporaryDirectory if self.settings.ephemeral else LockedDirectory)(self.settings.data_dir)
+        if self.settings.ephemeral:
+            return TemporaryDirectory(self.settings.data_dir)
+        refuse_copy(self.settings.data_dir)
+        return LockedDirectory(self.settings.data_dir)
+
+    def disk_fault(self, data_dir: Path, *, tries_writing: bool) -> str:
+        """Return why the data directory takes no files, or ""."""
+        return disk_fault(data_dir, tries_writing=tries_writing)
 
     def random_hex(self, size: int) -> str:
         """Return this many bytes that nobody can guess, as text."""
         return secrets.token_hex(size)
 
     def connector(self) -> Connector:
-        return WebSocketConnector(self.settings)
+        return WebSocketConnector(self.settings, self.authorities)
 
     def prober(self) -> ProberProtocol:
         """Return the object that runs the probes of health checks."""

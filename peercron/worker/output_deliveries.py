@@ -32,6 +32,9 @@ ANSWER_S: Final = 75.0
 #: The first and the longest pause before the next try. In between, the pause is the time since the first try.
 UPLOAD_PAUSES_S: Final = (0.5, 60.0)
 MAIL_PAUSES_S: Final = (10.0, 3_600.0)
+#: A failed mail is a fault until the next mail of its job is sent, but at most this long. Only the newest are kept.
+MAIL_FAULT_S: Final = 25 * 3_600.0
+MAIL_FAULTS_MAX: Final = 64
 
 
 class _Repeater:
@@ -95,42 +98,57 @@ class OutputDeliveries:
         rng: random.Random,
     ) -> None:
         self._settings, self._executor, self._session, self._has_ended = settings, executor, session, has_ended
-        self._unsent = UnsentOutputs(data_dir)
+        self.unsent = UnsentOutputs(data_dir)
         self._uploads = _Repeater(self._due_uploads, self._upload, UPLOAD_PAUSES_S, rng)
         self._mails = _Repeater(self._due_mails, self._mail, MAIL_PAUSES_S, rng)
+        #: Uid of a job -> when its last mail has failed, and why. The oldest comes first.
+        self._mail_failures: dict[str, tuple[float, str]] = {}
         self.loops = (self._uploads.run, self._mails.run)
 
     def load(self) -> None:
         """Take over the duties of earlier starts."""
-        self._unsent.load()
+        self.unsent.load()
 
     def launching(self, message: Spec) -> None:
         spec = message.spec
         subject = cron_subject(spec.task, self._settings.name) if message.mailto else ""
-        self._unsent.save(
+        self.unsent.save(
             Unsent(spec.run_id, spec.token, True, message.upload, message.mailto, message.mailfrom, subject)
         )
 
     def finished(self, result: AttemptResult) -> None:
-        unsent = self._unsent.all.get((result.run_id, result.token))
+        unsent = self.unsent.all.get((result.run_id, result.token))
         if unsent is None:
             return
         if self._executor.log_path(*unsent.key) is None:
-            self._unsent.drop(unsent.key)
+            self.unsent.drop(unsent.key)
         elif result.outcome is AttemptState.SUCCEEDED and not unsent.upload_success:
             unsent.upload = False
-            self._unsent.save(unsent)
+            self.unsent.save(unsent)
         self._mails.changed.set()
         self._uploads.changed.set()
 
     def assignments_changed(self) -> None:
-        if self._unsent.all:
+        if self.unsent.all:
             self._uploads.changed.set()
 
     def is_settled(self) -> bool:
         """Return whether each mail has had a try, and each upload is done or has no voter."""
         is_mailed = all(each.key in self._mails.failed for each in self._due_mails())
         return is_mailed and not (self._session.may_be_open and self._due_uploads())
+
+    def mail_fault(self) -> str:
+        """Return why mail fails, or ""."""
+        since_s = asyncio.get_running_loop().time() - MAIL_FAULT_S
+        return next((f"mail fails: {why}" for at_s, why in self._mail_failures.values() if at_s > since_s), "")
+
+    def _note_mail(self, unsent: Unsent, reason: str) -> None:
+        job_uid, failures = unsent.run_id.partition("/")[0], self._mail_failures
+        failures.pop(job_uid, None)
+        if reason:
+            failures[job_uid] = asyncio.get_running_loop().time(), reason
+        if len(failures) > MAIL_FAULTS_MAX:
+            del failures[next(iter(failures))]
 
     def _due_uploads(self) -> list[Unsent]:
         return [each for each in self._ended() if each.upload and self._has_ended(each.key)]
@@ -139,14 +157,14 @@ class OutputDeliveries:
         return [each for each in self._ended() if each.mailto]
 
     def _ended(self) -> list[Unsent]:
-        return [each for key, each in self._unsent.all.items() if key not in self._executor.running]
+        return [each for key, each in self.unsent.all.items() if key not in self._executor.running]
 
     async def _read(self, unsent: Unsent) -> bytes | None:
         """Return the output. If there is none, drop its duties and return None."""
         if (path := self._executor.log_path(*unsent.key)) is not None:
             with suppress(FileNotFoundError):
                 return await asyncio.to_thread(path.read_bytes)
-        self._unsent.drop(unsent.key)
+        self.unsent.drop(unsent.key)
         return None
 
     async def _upload(self, unsent: Unsent, _tried_s: float) -> bool:
@@ -166,7 +184,7 @@ class OutputDeliveries:
                 log.info("output_not_copied", extra={"run": unsent.run_id, "reason": verdict.detail})
                 break
         unsent.upload = False
-        self._unsent.save(unsent)
+        self.unsent.save(unsent)
         return True
 
     async def _mail(self, unsent: Unsent, tried_s: float) -> bool:
@@ -179,11 +197,13 @@ class OutputDeliveries:
         letter = output_mail.letter_of(self._settings.name, unsent.key, unsent.subject, output)
         settings = mail_settings(self._settings, unsent.mailfrom)
         tried = await output_mail.try_mail(settings, unsent.mailto, letter, frozenset(unsent.deferred), tried_s)
+        if not tried.is_postponed:
+            self._note_mail(unsent, tried.reason)
         if tried.reason:
             extra = {"run": unsent.run_id, "reason": tried.reason, "given_up": tried.is_done}
             log.warning("output_not_mailed", extra=extra)
         unsent.mailto, unsent.deferred = "" if tried.is_done else unsent.mailto, sorted(tried.deferred)
-        self._unsent.save(unsent)
+        self.unsent.save(unsent)
         return tried.is_done
 
 

@@ -11,6 +11,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.assignments import Assignment, Assignments, AttemptTerms
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.execution.reconciler.interfaces import Key
+from peercron.formats.api.credentials import split_pin
 from peercron.formats.wire.worker_messages import Assigned, Spec
 
 
@@ -23,6 +24,8 @@ class ReceivedAssignments:
         self._clock, self._on_launch = clock, on_launch
         #: Variables that this worker adds to those of each spec.
         self.variables: dict[str, str] = {}
+        #: False: the worker trusts its addresses by other means, as behind a proxy. Its runs must not have a pin.
+        self.keeps_pins = False
         #: The newest list of the current session. None: there is none yet.
         self.newest: Assigned | None = None
         self._attempts: dict[Key, tuple[Assignment, AttemptTerms]] = {}
@@ -77,7 +80,10 @@ class ReceivedAssignments:
         if message is None:
             return None
         self._on_launch(message)
-        return replace(message.spec, env={**message.spec.env, **self.variables}, held=held)
+        env = {**message.spec.env, **self.variables}
+        if not self.keeps_pins and "PEERCRON_TOKEN" in env:
+            env["PEERCRON_TOKEN"], _ = split_pin(env["PEERCRON_TOKEN"])
+        return replace(message.spec, env=env, held=held)
 
     def state_of(self, key: Key) -> AttemptState | None:
         return self._attempts[key][0].state if key in self._attempts else None

@@ -32,6 +32,8 @@ log = logging.getLogger(__name__)
 #: The longest random wait before the next session, as a share of the lease.
 REOPEN_SHARE: Final = 1 / 15
 
+ForOwner = wire.Assigned | wire.Spec | wire.Checks | wire.ReadOutput | wire.ClusterTime
+
 
 class SessionOwner(Protocol):
     """The interface that `WorkerSession` needs from the worker."""
@@ -42,7 +44,7 @@ class SessionOwner(Protocol):
     def lease_extended(self, stop_at_s: float, kill_at_s: float, renew_s: float) -> None:
         """Handle new deadlines for TERM and KILL, in monotonic seconds. `renew_s` is the time between heartbeats."""
 
-    def received(self, message: wire.Assigned | wire.Spec | wire.Checks | wire.ReadOutput) -> None:
+    def received(self, message: ForOwner) -> None:
         """Handle a message about the worker's work. An `Assigned` is never older than an earlier one."""
 
     async def session_lost(self) -> None:
@@ -66,6 +68,8 @@ class WorkerSession:
         self.reports = Reports()
         #: The URL of the voter that serves the session, or that served it last.
         self.url = ""
+        #: The number of connections that voters have welcomed.
+        self.connections = 0
         #: The last welcome of the current session. None: it has had none.
         self.welcome: wire.Welcome | None = None
         #: True: open no further session.
@@ -118,7 +122,8 @@ class WorkerSession:
                     await self._end_session()
                     if self.is_last:
                         return
-                    await self._number_next_session(farewell.last_session)
+                    await asyncio.sleep(self._rng.uniform(0, self._lease_s * REOPEN_SHARE))
+                    self._file.next_session(farewell.last_session)
         finally:
             self._disconnect()
             self.reports.give_up()
@@ -157,6 +162,7 @@ class WorkerSession:
             self._fail("its state is older than one that this worker has seen")
             return
         self._connection, self._state_index = found.connection, answer.state_index
+        self.connections += 1
         self._troubled.clear()
         self._remember(answer)
         session = self._file.identity.session
@@ -236,7 +242,7 @@ class WorkerSession:
                 if message.state_index >= self._state_index:
                     self._state_index = message.state_index
                     self._owner.received(message)
-            case wire.Spec() | wire.Checks() | wire.ReadOutput():
+            case wire.Spec() | wire.Checks() | wire.ReadOutput() | wire.ClusterTime():
                 self._owner.received(message)
             case wire.Expired() | wire.Rejected():
                 self._farewell = message
@@ -261,14 +267,3 @@ class WorkerSession:
             log.warning("session_lost", extra={"session": self._file.identity.session})
         self.welcome, self._lease, self._state_index = None, Lease(), 0
         await self._owner.session_lost()
-
-    async def _number_next_session(self, above: int) -> None:
-        while True:
-            await asyncio.sleep(self._rng.uniform(0, self._lease_s * REOPEN_SHARE))
-            try:
-                self._file.next_session(above)
-            except DataDirError as error:
-                log.warning("session_number_not_saved", extra={"reason": str(error)})
-                await asyncio.sleep(self._lease_s * HEARTBEAT_SHARE)
-            else:
-                return

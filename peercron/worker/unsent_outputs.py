@@ -46,6 +46,8 @@ class UnsentOutputs:
     def __init__(self, data_dir: Path) -> None:
         self._folder = data_dir / FOLDER_NAME
         self.all: dict[Key, Unsent] = {}
+        #: Set when a file cannot be written. Each attempt writes one, so this shows a disk that only looks well.
+        self.has_write_failed = False
 
     def load(self) -> None:
         found = []
@@ -70,6 +72,7 @@ class UnsentOutputs:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             write_atomically(self._path(unsent.key), json.dumps(asdict(unsent)).encode())
         except OSError as error:
+            self.has_write_failed = True
             log.info("unsent_output_not_noted", extra={"reason": str(error)})
 
     def drop(self, key: Key) -> None:

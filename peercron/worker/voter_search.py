@@ -6,13 +6,14 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
 from peercron.errors import Expelled, Refused
 from peercron.formats.wire import worker_messages as wire
 from peercron.worker.connections import ConnectFailed, Connection, Connector
-from peercron.worker.lease import FAILOVER_SHARE
+from peercron.worker.lease import FAILOVER_SHARE, RECONNECT_SHARE, STOP_SHARE
 from peercron.worker.voter_addresses import VoterAddresses
 
 log = logging.getLogger(__name__)
@@ -23,7 +24,10 @@ CONNECT_SHARE: Final = 5 / 15
 WELCOME_SHARE: Final = 5 / 15
 #: The longest pause between two addresses in the first round. Later rounds are slower, because the whole cluster has a
 #: problem then, and each try costs a voter a TLS handshake.
-FIRST_ROUND_PAUSE_SHARE: Final = 0.25 / 15
+PAUSE_SHARE: Final = 0.25 / 15
+#: While attempts can still be saved, the next address is tried beside one that is silent for this long. With many
+#: addresses the time is shorter, so that all have their turn within RECONNECT_SHARE.
+TURN_SHARE: Final = 1 / 15
 #: If another process renews this worker's last session for this many leases, the data directory is a copy.
 COPY_AFTER_LEASES: Final = 2
 #: The same problem with one address is logged once in this time.
@@ -38,8 +42,31 @@ class Found(NamedTuple):
     answer: wire.Welcome | wire.Expired
 
 
+@dataclass(slots=True)
+class _Search:
+    """The state of one call of `find`."""
+
+    lease_s: float
+    is_needless: Callable[[], bool]
+    #: Until then addresses are tried side by side. Later that would only add to the load of a cluster in trouble.
+    urgent_until_s: float
+    #: The factor of the timeouts: 1 in the first round, and then 2.
+    patience: int = 1
+    #: URL -> the task that connects to it.
+    connecting: dict[str, asyncio.Task[Connection]] = field(default_factory=dict)
+    #: True: the last try has reached a voter, which did not welcome the worker.
+    was_refused: bool = False
+    #: A problem of this round that only an operator can mend.
+    hopeless: str = ""
+
+
+def _close_unused(task: asyncio.Task[Connection]) -> None:
+    if not task.cancelled() and task.exception() is None:
+        task.result().close()
+
+
 class VoterSearch:
-    """Tries the addresses of the cluster in turn. `hello` returns the first message of a connection."""
+    """Tries the addresses of the cluster. `hello` returns the first message of a connection."""
 
     def __init__(
         self,
@@ -66,22 +93,17 @@ class VoterSearch:
             Refused: the cluster will not take this worker, or a new worker has a wrong token or certificate authority.
             Expelled: another process runs with a copy of the data directory.
         """
-        is_first_round = True
-        while True:
-            hopeless = ""
-            for url in self._addresses.to_try(failed):
-                if is_needless():
-                    return None
-                try:
-                    return await self._ask(url, lease_s, patience=1 if is_first_round else 2)
-                except ConnectFailed as error:
-                    self.note(url, str(error))
-                    hopeless = self.problem if error.needs_operator else hopeless
-                longest_s = lease_s * (FIRST_ROUND_PAUSE_SHARE if is_first_round else FAILOVER_SHARE)
-                await asyncio.sleep(self._rng.uniform(longest_s / 3, longest_s))
-            if hopeless and not self._hello().cluster:
-                raise Refused("cannot_join", f"cannot join the cluster: {hopeless}")
-            is_first_round = False
+        search = _Search(lease_s, is_needless, self._clock.monotonic() + lease_s * STOP_SHARE)
+        try:
+            while (found := await self._round(search, self._addresses.to_try(failed))) is None and not is_needless():
+                if search.hopeless and not self._hello().cluster:
+                    raise Refused("cannot_join", f"cannot join the cluster: {search.hopeless}")
+                search.patience, search.hopeless = 2, ""
+            return found
+        finally:
+            for task in search.connecting.values():
+                task.cancel()
+                task.add_done_callback(_close_unused)
 
     def check(self, url: str, rejected: wire.Rejected, lease_s: float) -> None:
         """Raise an error if the worker must exit because of this message; see `find`."""
@@ -108,13 +130,55 @@ class VoterSearch:
             self._logged[url] = reason, now_s
             log.warning("voter_unavailable", extra={"url": url, "reason": reason})
 
-    async def _ask(self, url: str, lease_s: float, *, patience: int) -> Found:
-        connect_s = lease_s * CONNECT_SHARE * patience
+    async def _round(self, search: _Search, urls: list[str]) -> Found | None:
+        """Try each address once, except those that an earlier round is still connecting to."""
+        lease_s = search.lease_s
+        turn_s = lease_s * min(TURN_SHARE, RECONNECT_SHARE / len(urls))
+        for url in urls:
+            if search.is_needless():
+                return None
+            if url in search.connecting:
+                continue
+            search.connecting[url] = asyncio.create_task(self._connect(url, lease_s * CONNECT_SHARE * search.patience))
+            is_urgent, search.was_refused = self._clock.monotonic() < search.urgent_until_s, False
+            if found := await self._ask_connected(search, turn_s if is_urgent else None):
+                return found
+            if url not in search.connecting:
+                is_slow = search.patience > 1 and (search.was_refused or not is_urgent)
+                await self._pause(lease_s * FAILOVER_SHARE if is_slow else min(turn_s, lease_s * PAUSE_SHARE))
+        while search.connecting and (search.hopeless or self._clock.monotonic() >= search.urgent_until_s):
+            if found := await self._ask_connected(search, None):
+                return found
+        if search.connecting:
+            return await self._ask_connected(search, lease_s * TURN_SHARE)
+        if search.patience > 1 and self._clock.monotonic() < search.urgent_until_s:
+            await self._pause(lease_s * TURN_SHARE)
+        return None
+
+    async def _pause(self, longest_s: float) -> None:
+        await asyncio.sleep(self._rng.uniform(longest_s / 3, longest_s))
+
+    async def _connect(self, url: str, timeout_s: float) -> Connection:
         try:
-            async with asyncio.timeout(connect_s):
-                connection = await self._connector.connect(url)
+            async with asyncio.timeout(timeout_s):
+                return await self._connector.connect(url)
         except TimeoutError:
-            raise ConnectFailed(f"no connection within {connect_s:g} s") from None
+            raise ConnectFailed(f"no connection within {timeout_s:g} s") from None
+
+    async def _ask_connected(self, search: _Search, wait_s: float | None) -> Found | None:
+        """Wait for a connection, and ask its voter. Voters are asked one by one, because the newer `Hello` counts."""
+        await asyncio.wait(search.connecting.values(), timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+        for url in [url for url, task in search.connecting.items() if task.done()]:
+            try:
+                connection = search.connecting.pop(url).result()
+                search.was_refused = True
+                return await self._ask(url, connection, search.lease_s, search.patience)
+            except ConnectFailed as error:
+                self.note(url, str(error))
+                search.hopeless = self.problem if error.needs_operator else search.hopeless
+        return None
+
+    async def _ask(self, url: str, connection: Connection, lease_s: float, patience: int) -> Found:
         answer = None
         try:
             answer = await self._greet(connection, lease_s * WELCOME_SHARE * patience)

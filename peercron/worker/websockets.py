@@ -11,12 +11,24 @@ from typing import Final
 
 import aiohttp
 
-from peercron.client.errors import NODE_HEADER, NOT_HTTP, reason_of
+from peercron.client import pins
+from peercron.client.errors import (
+    CERTIFICATE_REFUSED,
+    NODE_HEADER,
+    NOT_HTTP,
+    PEER_PORT,
+    is_unknown_issuer,
+    reason_of,
+    verification_error,
+)
+from peercron.client.request_encoding import authorization
 from peercron.errors import ConfigError
 from peercron.formats.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES_MAX
 from peercron.system.background_tasks import Tasks
-from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.config.worker_settings import AUTHORITIES_FILE, WorkerSettings
+from peercron.system.net.tls import pinned_authority
 from peercron.version import __version__
+from peercron.worker.authorities import WorkerAuthorities
 from peercron.worker.connections import ConnectFailed
 
 #: A connection is closed if this many messages wait to be sent. The worker then goes to the next voter.
@@ -25,8 +37,14 @@ UNSENT_MAX: Final = 256
 CLOSE_S: Final = 1.0
 
 _TOO_OLD: Final = "it serves no workers; upgrade all members to peercron 0.4 or later"
-_PEER_PORT: Final = (
-    "it asks for a client certificate, like the --peers port of a node; give the HTTP port in --addr, by default 8400"
+_OTHER_AUTHORITY: Final = (
+    f"its TLS {CERTIFICATE_REFUSED}: no authority that this worker knows has issued it; it is of another cluster, or "
+    "the secret of the nodes was changed while the worker was away: then end the worker's token with the new pin, "
+    "which `peercron authority --pin` prints; for a cluster or a proxy with its own certificates, give --cacert"
+)
+_WITHOUT_TLS: Final = (
+    "it has no TLS, but this worker's cluster had --tls auto; write https://, or for a cluster without TLS, "
+    f"delete {AUTHORITIES_FILE} in the worker's data directory"
 )
 _BAD_TOKEN: Final = (
     "it refuses the token; pass one from `peercron token create NAME --scope worker --group GROUP` with --token-file"
@@ -36,8 +54,8 @@ _BAD_TOKEN: Final = (
 class WebSocketConnector:
     """Opens WebSockets. Reads the token and the certificate authority again each time, so that both can be replaced."""
 
-    def __init__(self, settings: WorkerSettings) -> None:
-        self._settings = settings
+    def __init__(self, settings: WorkerSettings, authorities: WorkerAuthorities | None = None) -> None:
+        self._settings, self._authorities = settings, authorities or WorkerAuthorities()
         self._session: aiohttp.ClientSession | None = None
         self._writers = Tasks()
 
@@ -49,12 +67,17 @@ class WebSocketConnector:
                 headers={"User-Agent": f"peercron-worker/{__version__}"},
                 trace_configs=[_without_redirects()],
             )
+        token, pin = self._token()
+        if (pin or self._authorities.kept) and (problem := pins.plain_http_problem(url)):
+            raise ConnectFailed(problem if pin else _WITHOUT_TLS, needs_operator=True)
+        is_pinned = self._settings.cacert is None and bool(pin or self._authorities.kept)
         try:
+            tls = await self._verify(self._session, url, pin) if is_pinned else self._tls(url)
             socket = await self._session.ws_connect(
-                url + CONNECT_PATH, headers=self._headers(), ssl=self._tls(url), max_msg_size=FROM_VOTER_BYTES_MAX + 1
+                url + CONNECT_PATH, headers=authorization(token), ssl=tls, max_msg_size=FROM_VOTER_BYTES_MAX + 1
             )
         except (aiohttp.ClientError, OSError) as error:
-            raise _failure(error) from error
+            raise (self._pinned_failure(error) if is_pinned else _failure(error)) from error
         connection = WebSocket(socket)
         self._writers.start(connection.write())
         return connection
@@ -64,14 +87,39 @@ class WebSocketConnector:
         if self._session is not None:
             await self._session.close()
 
-    def _headers(self) -> dict[str, str]:
+    def _token(self) -> tuple[str, str]:
+        """Return the token and its pin."""
         try:
             token = self._settings.read_token()
+            return token, pins.pin_in(token)
         except ConfigError:
-            token = (
-                ""  # the key is enough for a worker that has joined, and any other has checked the file at its start
-            )
-        return {"Authorization": f"Bearer {token}"} if token else {}
+            return "", ""  # the key is enough for a worker that has joined, and any other has checked the token
+
+    async def _verify(self, session: aiohttp.ClientSession, url: str, pin: str) -> ssl.SSLContext:
+        """Verify a voter, and learn its authorities. Returns the context, with which the connection is used again."""
+        trusted = list(self._authorities.kept.values())
+        if self._authorities.is_new(pin):
+            try:
+                trusted.append(pins.pick(pin, await pinned_authority.fetch_async(url)))
+            except pins.PinRefused:
+                if not trusted:
+                    raise
+        context, answer = pinned_authority.trusting_only("".join(trusted)), b""
+        async with session.get(url + pinned_authority.PATH, ssl=context) as response:
+            while piece := await response.content.read(pinned_authority.ANSWER_BYTES_MAX - len(answer)):
+                answer += piece
+        if response.status != HTTPStatus.OK or not (found := pinned_authority.authorities_in(answer)):
+            raise ConnectFailed(f"HTTP {response.status}: it does not name its authorities now")
+        self._authorities.learn(found, pin)
+        return context
+
+    def _pinned_failure(self, error: aiohttp.ClientError | OSError) -> ConnectFailed:
+        refused = verification_error(error)
+        if refused is not None and self._authorities.kept and is_unknown_issuer(refused):
+            return ConnectFailed(_OTHER_AUTHORITY, needs_operator=True)
+        if refused is not None or isinstance(error, pins.PinRefused) or pins.is_without_tls(error):
+            return ConnectFailed(pins.pinned_reason(error), needs_operator=True)
+        return _failure(error)
 
     def _tls(self, url: str) -> ssl.SSLContext | bool:
         if self._settings.cacert is None or not url.startswith("https:"):
@@ -141,10 +189,10 @@ def _failure(error: aiohttp.ClientError | OSError) -> ConnectFailed:
         return _refusal(error.status, is_node=NODE_HEADER in (error.headers or {}))
     if isinstance(error, aiohttp.ClientResponseError):
         return ConnectFailed(NOT_HTTP)
-    if isinstance(error, aiohttp.ClientConnectorSSLError) and "WRONG_VERSION_NUMBER" in str(error.os_error):
+    if pins.is_without_tls(error):
         return ConnectFailed("it does not use TLS; check the scheme and the port in --addr", needs_operator=True)
     if "CERTIFICATE_REQUIRED" in str(error):
-        return ConnectFailed(_PEER_PORT, needs_operator=True)
+        return ConnectFailed(PEER_PORT, needs_operator=True)
     if isinstance(error, aiohttp.ServerDisconnectedError):
         return ConnectFailed("it has closed the connection; if it uses TLS, the address must begin with https://")
     return ConnectFailed(reason_of(error), needs_operator=isinstance(error, aiohttp.ClientConnectorCertificateError))

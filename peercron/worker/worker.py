@@ -6,27 +6,33 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
+from peercron.client.pins import given_url, pin_in
 from peercron.core.commands.members import ExpireSession, StopSession
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.members import MemberInfo
-from peercron.errors import ConfigError, PeercronError, Problem, ProposalError
+from peercron.core.model.workers import FaultKind
+from peercron.errors import ConfigError, PeercronError, Problem, ProposalError, Refused
 from peercron.execution.interfaces import AttemptResult
 from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.supervisor import application_of
 from peercron.formats.wire import worker_messages as wire
-from peercron.system.background_tasks import Tasks
+from peercron.system.background_tasks import Tasks, failures_to
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.version import __version__
 from peercron.worker import output_files
 from peercron.worker.health_checks import WorkerHealth
+from peercron.worker.host_faults import HostFaults
 from peercron.worker.identity import IdentityFile
 from peercron.worker.injected_dependencies import WorkerDependencies
+from peercron.worker.last_report import send_last_report
 from peercron.worker.output_deliveries import OutputDeliveries
 from peercron.worker.received_assignments import ReceivedAssignments
-from peercron.worker.session import WorkerSession
+from peercron.worker.session import ForOwner, WorkerSession
+from peercron.worker.start_reports import start_report_delay_s
 from peercron.worker.voter_addresses import VoterAddresses
 
 log = logging.getLogger(__name__)
@@ -59,7 +65,7 @@ class Worker:
         dependencies: clock, disk, network and processes. Default: those of this machine.
 
     Raises:
-        ConfigError: a worker that has not joined a cluster has no token.
+        ConfigError: a worker that has not joined a cluster has no token, or an address has no TLS despite a pin.
         DataDirError: the data directory cannot be used.
         TooOld: a newer version wrote the data directory.
     """
@@ -70,8 +76,10 @@ class Worker:
         self._data_dir = dependencies.data_dir()
         try:
             self._file = IdentityFile(self._data_dir, settings.name, dependencies.random_hex)
-            if not self._file.identity.cluster and not settings.read_token():
-                raise ConfigError([Problem("--token-file", NEEDS_TOKEN)])
+            self._check_token()
+            self.authorities = dependencies.authorities
+            if settings.cacert is None:
+                self.authorities.load(self._data_dir)
             self._file.next_session()
             self.supervisor = dependencies.executor(self._data_dir.path, self._attempt_started, self._attempt_finished)
         except BaseException:
@@ -87,6 +95,7 @@ class Worker:
             settings, self._data_dir.path, self.supervisor, self.session, self._assignments.has_ended, dependencies.rng
         )
         self._clock, self._health = clock, WorkerHealth(self.id, self.session.reports, dependencies.prober())
+        self._faults = self._watch_host(dependencies)
         self._reads: asyncio.Queue[wire.ReadOutput] = asyncio.Queue(output_files.READS_MAX)
         self._reconciler = Reconciler(
             node_id=self.id,
@@ -107,11 +116,28 @@ class Worker:
         self._check: asyncio.Handle | None = None
         self._is_check_due = self._is_closed = False
 
+    def _check_token(self) -> None:
+        has_joined = bool(self._file.identity.cluster)
+        try:
+            pin = pin_in(token := self.settings.read_token())
+        except ConfigError:
+            if has_joined:
+                return
+            raise
+        if not (has_joined or token):
+            raise ConfigError([Problem("--token-file", NEEDS_TOKEN)])
+        for url in self.settings.addresses:
+            given_url(url, pin)
+
     async def start(self) -> None:
         """Wait until each attempt of earlier starts is adopted or dead, then connect in the background.
 
         Raises the errors of `Supervisor.start`. The worker is closed then.
         """
+        with failures_to(self._faults.task_died):
+            await self._start()
+
+    async def _start(self) -> None:
         try:
             await self.supervisor.start()
         except BaseException:
@@ -120,7 +146,7 @@ class Worker:
         self._reconciler.inherit()
         self._deliveries.load()
         loops = (self._keep_session, self._answer_reads, self._remove_old_outputs, *self._deliveries.loops)
-        for loop in loops:
+        for loop in (*loops, self._faults.run):
             self._tasks.start(loop())
         if application := application_of(self.supervisor):
             count = keep_count_reported(application.processes, self.id, self._open_session, self.session.reports.submit)
@@ -175,7 +201,7 @@ class Worker:
         if self._assignments:
             self._check_soon()
 
-    def received(self, message: wire.Assigned | wire.Spec | wire.Checks | wire.ReadOutput) -> None:
+    def received(self, message: ForOwner) -> None:
         match message:
             case wire.Assigned():
                 self._assignments.replace_all(message)
@@ -186,6 +212,8 @@ class Worker:
                 self._check_soon()
             case wire.Checks():
                 self._health.replace_all(message, self._file.identity.session)
+            case wire.ClusterTime():
+                self._faults.time_received(message)
             case wire.ReadOutput():
                 with suppress(asyncio.QueueFull):
                     self._reads.put_nowait(message)
@@ -199,7 +227,9 @@ class Worker:
     # The supervisor calls these methods.
 
     def _attempt_started(self, run_id: str, token: int, started_ms: int) -> None:
-        self._reconciler.started(run_id, token, started_ms)
+        spec = self.supervisor.running.get((run_id, token))
+        longer_s = start_report_delay_s(spec) if spec is not None else 0.0
+        self._reconciler.started(run_id, token, started_ms, longer_s=longer_s)
 
     def _attempt_finished(self, result: AttemptResult) -> None:
         self._reconciler.finished(result)
@@ -217,6 +247,17 @@ class Worker:
 
     async def _remove_old_outputs(self) -> None:
         await output_files.keep_removing(self._data_dir.path / "output", self.settings, self.supervisor, self._clock)
+
+    def _watch_host(self, dependencies: WorkerDependencies) -> HostFaults:
+        def disk() -> str:
+            unsent = self._deliveries.unsent
+            cause = dependencies.disk_fault(self._data_dir.path, tries_writing=unsent.has_write_failed)
+            unsent.has_write_failed &= bool(cause)
+            return cause
+
+        return HostFaults(
+            self.session, self._clock, {FaultKind.DISK: disk, FaultKind.MAIL: self._deliveries.mail_fault}
+        )
 
     def _describe(self) -> MemberInfo:
         settings = self.settings
@@ -257,6 +298,7 @@ class Worker:
         self._is_check_due, self._check = False, None
         urls = self._addresses.for_runs(self.session.url)
         self._assignments.variables = {"PEERCRON_URL": urls[0], "PEERCRON_ADDR": ",".join(urls)}
+        self._assignments.keeps_pins = bool(self.authorities.pin)
         self._reconciler.after_turn(self._file.identity.session, always=True)
         if self._assignments or self._reconciler.held:
             self._check = asyncio.get_running_loop().call_later(CHECK_EVERY_S, self._reconcile)
@@ -276,7 +318,16 @@ class Worker:
                     await asyncio.sleep(POLL_S)
 
     async def _leave(self) -> None:
-        """Deliver the last reports and outputs, and end the session, so that the cluster need not await its expiry."""
+        """Tell the cluster that the attempts and the session are over, so that it need not await their expiry."""
+        await self._end_session()
+        if isinstance(self.error, Refused) and self.error.code == wire.REMOVED:
+            self.session.is_last = True
+            hello = replace(self.hello(0), ended=tuple(self._reconciler.unreported))
+            urls = list(filter(None, self._addresses.for_runs(self.session.url)))
+            await send_last_report(hello, urls, self._connector)
+
+    async def _end_session(self) -> None:
+        """Deliver the last reports and outputs, and end the session."""
         if not self.ended.is_set() and self.session.may_be_open:
             await self._reconciler.settle(LEAVE_S)
         await self._wait(self._deliveries.is_settled, LEAVE_S)

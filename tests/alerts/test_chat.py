@@ -57,8 +57,8 @@ def test_teams_gets_no_element_that_knows_markdown():
 
 
 @pytest.mark.parametrize("filler", ["😀", "日", '"'])
-def test_teams_gets_at_most_28_kb(filler):
-    assert len(json.dumps(teams.body_of(Message("id", "t", filler * 27_000))).encode()) <= 28_000
+def test_teams_gets_under_20_kb(filler):
+    assert len(json.dumps(teams.body_of(Message("id", "t", filler * 27_000))).encode()) < 20_000
 
 
 async def test_an_error_in_the_answer_200_of_teams_is_a_failure(receiver, outbox):

@@ -13,8 +13,9 @@ from aiosmtpd.smtp import AuthResult
 from click.testing import CliRunner
 
 from peercron.alerts.failures import NotSent, Rejected
-from peercron.alerts.mail import MailSettings, mail_settings, send_mail
+from peercron.alerts.mail import Letter, MailSettings, mail_settings, send_mail
 from peercron.alerts.message import Message
+from peercron.alerts.output_mail import try_mail
 from peercron.alerts.sendmail_socket import submission_arguments
 from peercron.cli.root import cli
 from peercron.errors import ConfigError
@@ -29,6 +30,9 @@ MESSAGE = Message("id-1", "Größe", "Grüße 😀\n.\n\0" + "x" * 2_000 + "\n")
 
 class Server:
     """Stores mails. `answers` has the reply to an address, or to "DATA"."""
+
+    #: A mail with these bytes is refused.
+    refused = b""
 
     def __init__(self):
         self.got, self.logins, self.answers, self.hidden, self.port = [], [], {}, (), free_port()
@@ -46,6 +50,8 @@ class Server:
         return self.answers.get(address, "250 OK")
 
     async def handle_DATA(self, server, session, envelope):  # noqa: N802 - the library calls it
+        if self.refused and self.refused in envelope.content:
+            return "554 no"
         self.got += [envelope] * ("DATA" not in self.answers)
         return self.answers.get("DATA", "250 queued")
 
@@ -235,3 +241,29 @@ def test_a_mail_is_not_sent_without_its_sender(serve, sender):
     with pytest.raises(NotSent, match="invalid address: sender"):
         send_mail(MailSettings(f"127.0.0.1:{server.port}", sender), ["a@x.test"], MESSAGE)
     assert server.got == []
+
+
+@pytest.mark.parametrize(("refused", "is_done"), [(b"Subject", False), (b"casino", True)])
+async def test_the_output_of_a_run_is_given_up_only_if_the_server_takes_other_mail(serve, refused, is_done):
+    server = serve()
+    server.refused = refused
+    tried = await try_mail(settings(f"127.0.0.1:{server.port}"), "a@x", Letter("1", "run", "casino"), frozenset(), 0)
+    assert (tried.is_done, tried.reason, len(server.got)) == (is_done, "554 no", int(is_done))
+
+
+@pytest.mark.parametrize(
+    ("answers", "is_temporary"),
+    [
+        ({"a@x": "450 greylisted", "b@x": "450 greylisted"}, True),
+        ({"a@x": "450 greylisted"}, True),
+        ({"DATA": "451 later"}, True),
+        ({"a@x": "450 greylisted", "b@x": "550 unknown"}, False),
+        ({"a@x": "550 unknown"}, False),
+        ({"DATA": "554 spam"}, False),
+    ],
+)
+async def test_a_temporary_refusal_is_a_failure_only_if_it_lasts(serve, answers, is_temporary):
+    server = serve()
+    server.answers, mail = answers, settings(f"127.0.0.1:{server.port}")
+    first, later = [await try_mail(mail, "a@x,b@x", Letter("1", "run", "x"), frozenset(), s) for s in (0, 3_600)]
+    assert (first.is_postponed, later.is_postponed, bool(first.reason)) == (is_temporary, False, True)

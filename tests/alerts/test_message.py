@@ -153,3 +153,14 @@ def test_a_repeated_message_lacks_only_a_repair_that_is_no_longer_needed() -> No
     again = told(state, *notices).text.splitlines()
     assert [line.strip() for line in first if line not in again] == [f"repair: peercron run retry {run.id}"]
     assert [line for line in again if line not in first] == []
+
+
+def test_a_message_names_the_failed_run_also_while_the_next_one_is_live() -> None:
+    state, run = running()
+    done(state, finished(run, AttemptState.FAILED, exit_code=1))
+    notices = list(state.notices["ops"].values())
+    first = told(state, *notices).text
+    done(state, RunJob(KEY), NOW + HOUR)
+    place(state)
+    assert f"\nmore: peercron run show {run.id}\n" in first
+    assert told(state, *notices).text == first.replace(f"run retry {run.id}", "job explain backup")

@@ -16,6 +16,8 @@ REST = {
     "job move": "other",
     "queue ack": "1",
     "queue nack": "1",
+    "queue cancel": "1",
+    "queue reschedule": "1",
     "lock release": "1",
 }
 #: These commands create what they are given, so any name is right.

@@ -309,7 +309,7 @@ def test_a_node_with_tls_needs_a_certificate_of_the_given_authority(stub: Stub, 
     authority = Authority(tmp_path)
     url = stub(respond(200, {"a": 1}), certificate=authority.issue("n1", "127.0.0.1"))
     assert connection(url, ca_file=str(authority.ca_file)).request("GET", "/v1/x").json == {"a": 1}
-    with pytest.raises(Unreachable, match=r"its TLS certificate is refused: .* with --cacert or PEERCRON_CACERT$"):
+    with pytest.raises(Unreachable, match=r"its TLS certificate is refused: .* with --cacert or PEERCRON_CACERT; "):
         connection(url).request("GET", "/v1/x")
     with pytest.raises(ConfigError, match=r"--cacert: cannot use /nowhere/ca\.pem: No such file"):
         connection(url, ca_file="/nowhere/ca.pem").request("GET", "/v1/x")

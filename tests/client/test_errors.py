@@ -93,7 +93,11 @@ def _refused(message: str) -> ssl.SSLCertVerificationError:
     return error
 
 
-ADVICE = "; name the file of the cluster's certificate authority with --cacert or PEERCRON_CACERT"
+ADVICE = (
+    "; name the file of the cluster's certificate authority with --cacert or PEERCRON_CACERT; "
+    "with --tls auto, the token must end with the pin, which `peercron authority --pin --secret-file FILE` prints "
+    "(add --cluster NAME if the cluster has a name)"
+)
 
 
 @pytest.mark.parametrize(

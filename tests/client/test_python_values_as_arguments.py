@@ -43,7 +43,7 @@ VALUES: Final[Mapping[str, tuple[Any, Any]]] = {
 #: Arguments for the parameters that have no default.
 REQUIRED: Final[Mapping[str, Any]] = {
     "key": "stock", "value": 1, "if_revision": 1, "kind": int, "name": "report", "run_id": "u/1", "flow_id": "u/1",
-    "payload": 1, "wait": 90, "action": ":ack", "deed": ":ack", "backfill_id": "u/m1",
+    "payload": 1, "wait": 90, "action": ":ack", "deed": ":ack", "backfill_id": "u/m1", "item": 7,
 }  # fmt: skip
 ITEM: Final = {"id": 1, "payload": 1, "key": "", "group": "", "attempts": 1}
 #: The answer to every request. It has all fields that the client methods read.

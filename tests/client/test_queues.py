@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from uuid import UUID
 
 import pytest
 
@@ -162,3 +163,19 @@ async def test_a_delivery_without_items_can_be_acknowledged(client: Client) -> N
     assert len(delivery) == 0
     await delivery.ack()
     await delivery.nack()
+
+
+async def test_a_waiting_item_is_moved_and_cancelled_by_its_id_or_its_key(client: Client) -> None:
+    mail = client.queue("mail")
+    id_ = await mail.put(1, key="k")
+    assert await mail.reschedule(id_, delay="1h")
+    assert (await mail.status())["delayed"] == 1
+    assert [await mail.cancel("k"), await mail.cancel(id_), await mail.reschedule("k")] == [True, False, False]
+
+
+async def test_a_uuid_is_a_key_and_never_an_id(client: Client) -> None:
+    mail = client.queue("mail")
+    order = UUID(int=await mail.put(1))
+    assert [await mail.reschedule(order), await mail.cancel(order)] == [False, False]
+    await mail.put(2, key=order)
+    assert [await mail.reschedule(order), await mail.cancel(order)] == [True, True]

@@ -238,3 +238,27 @@ async def test_a_command_of_the_largest_size_is_sent() -> None:
     desk.proposer.propose(PutKey("n", "k", bytes(room)), 10.0)
     desk.proposer.send(0.0)
     assert [len(payload) for payload in desk.payloads.values()] == [PROPOSAL_BYTES_MAX]
+
+
+async def test_proposals_that_wait_behind_a_slow_queue_are_not_repeated_until_it_stands_still() -> None:
+    """Copies would make the queue of a starved leader longer with each second."""
+    desk = Desk()
+    for _ in range(6):
+        desk.proposer.propose(COMMAND, 100.0)
+    desk.proposer.send(0.0)
+    for seq in (1, 2, 3, 4):
+        desk.proposer.decided(3, seq, Done(seq))
+        desk.proposer.check(seq * 0.9 * RESEND_S)
+    assert desk.sent == [1, 2, 3, 4, 5, 6]
+    desk.proposer.check(4.7 * RESEND_S)
+    assert desk.sent[6:] == [5, 6]
+
+
+async def test_a_proposal_that_later_ones_have_overtaken_is_repeated() -> None:
+    desk = Desk()
+    for _ in range(3):
+        desk.proposer.propose(COMMAND, 100.0)
+    desk.proposer.send(0.0)
+    desk.proposer.decided(3, 2, Done(2))
+    desk.proposer.check(1.1 * RESEND_S)
+    assert desk.sent == [1, 2, 3, 1]

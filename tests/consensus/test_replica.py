@@ -419,6 +419,26 @@ def test_a_single_member_waits_for_its_election_without_a_busy_loop() -> None:
     assert (kernel.is_leader, harness.last.more) == (False, False)
 
 
+def test_an_only_voter_leads_as_soon_as_it_starts() -> None:
+    harness = ReplicaHarness()
+    for _ in range(2):
+        harness.replica.start(harness.now_s)
+        harness.turn()
+        assert harness.replica.kernel.is_leader
+        harness.turn()
+        harness.lose_power()
+
+
+@pytest.mark.parametrize("doubt", ["other voters", "copy"])
+def test_a_member_that_may_have_a_leader_waits_for_it_after_its_start(doubt: str) -> None:
+    harness = ReplicaHarness("b", "c") if doubt == "other voters" else ReplicaHarness()
+    if doubt == "copy":
+        harness.replica.start_as_possible_copy(harness.now_s)
+    harness.replica.start(harness.now_s)
+    harness.turn()
+    assert (harness.replica.campaigns, harness.sent("prevote")) == (0, [])
+
+
 def test_a_single_member_goes_on_until_its_proposals_are_applied() -> None:
     harness = ReplicaHarness()
     harness.lead()

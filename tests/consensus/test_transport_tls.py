@@ -106,7 +106,7 @@ async def test_a_member_that_dials_logs_whose_certificate_it_refuses(
         assert await dials.dial(members.addresses["a"], "a") is None
     origin = f"{HOST}:{members.addresses['a'][1]}"
     (reason,) = [record.__dict__["reason"] for record in caplog.records if record.__dict__.get("origin") == origin]
-    assert reason == "TLS: the peer's certificate is refused: certificate has expired"
+    assert reason == "TLS: the peer's certificate is refused: certificate has expired; compare the clocks of both hosts"
 
 
 async def test_a_member_that_dials_must_have_a_certificate_for_its_own_address(
@@ -157,6 +157,6 @@ async def test_a_peer_without_tls_is_named_as_the_cause(
         await members.start("b", None)
         await until(lambda: len(reasons(caplog)) >= 2)
     assert reasons(caplog) == {
-        "TLS: the peer does not use TLS",
-        "the peer uses TLS, and this node does not (--tls-cert)",
+        "TLS: the peer does not use TLS; give all nodes the same --tls, or all a certificate",
+        "the peer uses TLS, and this node does not (--tls-cert); give all nodes the same --tls",
     }

@@ -3,6 +3,7 @@
 import asyncio
 import importlib
 import logging
+import shutil
 import sys
 from datetime import timedelta
 from importlib.util import find_spec
@@ -228,3 +229,51 @@ def test_bad_input_enqueues_nothing(project, cluster, tasks):
     with pytest.raises(ImproperlyConfigured, match="unknown option 'timout'"):
         project.jobs.Backend("x", {"OPTIONS": {"timout": "1m"}})
     assert not cluster.state.items
+
+
+@pytest.fixture
+def deploy(project, tmp_path, monkeypatch):
+    """Return a function that replaces the package `site_code` by one whose modules each have a task `cleanup`."""
+    from peercron.contrib.django import moved_tasks
+
+    def replace_code(*modules):
+        for name in [name for name in sys.modules if name.startswith("site_code")]:
+            del sys.modules[name]
+        shutil.rmtree(tmp_path / "site_code", ignore_errors=True)
+        for module in modules:
+            file = tmp_path / "site_code" / f"{module.replace('.', '/')}.py"
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(f"from {project.PACKAGE} import task\n\n@task\nasync def cleanup():\n    return __name__\n")
+        importlib.invalidate_caches()
+        moved_tasks._functions_in.cache_clear()
+        return importlib.import_module(f"site_code.{modules[0]}").cleanup if modules else None
+
+    monkeypatch.syspath_prepend(tmp_path)
+    yield replace_code
+    replace_code()
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("shop.jobs", "shop.tasks"),
+        ("shop.jobs blog.jobs", "store.jobs blog.jobs"),
+        ("shop.jobs blog.jobs", "shop.tasks blog.tasks"),
+    ],
+)
+def test_a_waiting_task_follows_its_function_into_another_module(cluster, deploy, before, after):
+    result = deploy(*before.split()).enqueue()
+    moved = deploy(*after.split())
+    cluster.advance("1s")
+    assert moved.get_result(result.id).return_value == f"site_code.{after.split()[0]}"
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("shop.jobs shop.old", "shop.old"), ("shop.jobs blog.jobs", "blog.tasks"), ("shop.jobs", "shop.a shop.b")],
+)
+def test_a_waiting_task_never_runs_a_namesake(cluster, deploy, before, after):
+    deploy(*before.split()).enqueue()
+    deploy(*after.split())
+    cluster.advance("1s")
+    assert "site_code.shop.jobs.cleanup cannot be imported" in cluster.runs("django-default")[-1].reason

@@ -51,6 +51,7 @@ from peercron.core.model.runs import (
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigger, Trigger
 from peercron.core.queries.capacity import count_all
+from peercron.core.queries.disconnected_attempts import is_of_old_cluster
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import unpack_entry, unpack_run
 from tests.core.application_invariants import application_violations
@@ -218,7 +219,7 @@ def _live_attempts(state: ClusterState) -> Iterator[str]:
                 yield f"the live attempt of {run.id} belongs to an unknown session"
             elif not attempt.lost_after_ms and (not member.open or member.session != attempt.session):
                 yield f"the live attempt of {run.id} has no lost_after, and belongs to a session that is not open"
-            if attempt.lost_after_ms and attempt.started_ms is None:
+            if attempt.lost_after_ms and attempt.started_ms is None and not is_of_old_cluster(state, attempt):
                 yield f"the live attempt of {run.id} has a lost_after, but has not started"
     if found != state.live_attempts:
         yield f"`live_attempts` are {state.live_attempts}, not {found}"

@@ -10,6 +10,8 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
+import msgspec
+
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.audit import RecordChange
@@ -35,6 +37,7 @@ from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, Re
 from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
 from peercron.core.commands.message_queues import (
     AckItems,
+    CancelItem,
     DeleteQueue,
     ExtendDelivery,
     NackItems,
@@ -43,6 +46,7 @@ from peercron.core.commands.message_queues import (
     PutQueue,
     ReceiveItems,
     ReplayItems,
+    RescheduleItem,
     TakeItem,
 )
 from peercron.core.commands.pools import DeletePool, SetPool
@@ -63,13 +67,22 @@ from peercron.core.commands.runs import (
 )
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
-from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.snapshot_restore import (
+    AbandonRestore,
+    AdoptSnapshot,
+    BeginRestore,
+    EndRuns,
+    StageSnapshot,
+    StopAwaitingWorkers,
+)
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import NODE_RUNS_MAX, SLICE_MS_MIN
+from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, EndpointProbe, FileProbe
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.job_file_uploads import JobsPart
+from peercron.core.model.job_statuses import JobStatus, Pause
 from peercron.core.model.jobs import Definition
 from peercron.core.model.joins import Pairing
 from peercron.core.model.locks import Claim, LockKind
@@ -92,6 +105,7 @@ from peercron.core.model.policies import (
     Retry,
     RetryOn,
 )
+from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry, is_leaderless
 from peercron.core.model.task_kinds import ClassTask
@@ -248,9 +262,8 @@ def _expire(dice: Random, state: ClusterState) -> Command:
 
 
 def _put(dice: Random, state: ClusterState) -> Command:
-    return PutJob(
-        some_definition(dice), dice.choice((None, None, None, 0, state.index)), dice.choice((None, None, True, False))
-    )
+    definition, if_revision = some_definition(dice), dice.choice((None, None, None, 0, state.index))
+    return _with_status(PutJob(definition, if_revision, dice.choice((None, None, True, False))), state)
 
 
 def _roll_back(dice: Random, state: ClusterState) -> Command:
@@ -259,22 +272,91 @@ def _roll_back(dice: Random, state: ClusterState) -> Command:
 
 def _move(dice: Random, state: ClusterState) -> Command:
     old, new, definition = dice.choice(JOBS), dice.choice(JOBS), dice.choice((None, some_definition(dice)))
-    return MoveJob(f"default/{old}", "default", new, dice.choice((None, None, -1, state.index)), definition)
+    command = MoveJob(f"default/{old}", "default", new, dice.choice((None, None, -1, state.index)), definition)
+    return _with_status(command, state)
 
 
 def _apply(dice: Random, state: ClusterState) -> Command:
     definitions = tuple(some_definition(dice) for _ in range(dice.randrange(4)))
     paused = tuple((f"default/{name}", dice.random() < 0.2) for name in JOBS if dice.random() < 0.3)
-    return ApplyJobs(definitions, dice.choice((None, "file")), dice.choice((False, False, True)), paused)
+    command = ApplyJobs(definitions, dice.choice((None, "file")), dice.choice((False, False, True)), paused)
+    if (own := _dice_of_level_5(state)) is None:
+        return command
+    return msgspec.structs.replace(command, **_file_fields(own, state, definitions, paused), **_more_owners(own))
+
+
+def _dice_of_level_5(state: ClusterState) -> Random | None:
+    """Return dice for the fields of level 5, or None to leave them out. The other draws of a seed stay the same."""
+    return Random(state.index + state.now_ms) if state.level >= 5 and state.index % 3 == 0 else None
+
+
+def _status(dice: Random, state: ClusterState, is_paused: bool | None) -> JobStatus:
+    end_ms = dice.choice((*(0, state.now_ms - 1, state.now_ms + 5_000) * 3, -1))
+    pause = Pause(end_ms, dice.choice(("", "new disks")))
+    return JobStatus(pause if is_paused else None, dice.random() < 0.5)
+
+
+def _with_status(command: PutJob | MoveJob, state: ClusterState) -> Command:
+    own = _dice_of_level_5(state)
+    return command if own is None else msgspec.structs.replace(command, status=_status(own, state, command.paused))
+
+
+def _file_fields(
+    dice: Random, state: ClusterState, definitions: tuple[Definition, ...], paused: tuple[tuple[str, bool], ...]
+) -> dict[str, Any]:
+    """Return the statuses, resources and moves of a file. Most moves lead from a free name to a job of the file."""
+    resources = (
+        DeclaredCalendar("c", (dice.choice(("sat", "sun", "sat", "no day")),)),
+        DeclaredPool("db", dice.choice((1, 3, 0, -1))),
+        DeclaredChannel("file", ChannelKind.COMMAND, "true", cluster=dice.choice((None, False))),
+    )
+    keys, wanted = [f"default/{name}" for name in JOBS], [each.key for each in definitions]
+    free = [key for key in keys if key not in wanted]
+    moves = [*zip(dice.sample(free, len(free)), wanted, strict=False)]
+    if dice.random() < 0.2:
+        moves.append((dice.choice(keys), dice.choice((*keys, "default/nobody"))))
+    return {
+        "statuses": tuple((key, _status(dice, state, is_paused)) for key, is_paused in paused),
+        "resources": tuple(dice.sample(resources, dice.randrange(4))),
+        "moves": tuple(moves),
+    }
+
+
+def _more_owners(dice: Random) -> dict[str, Any]:
+    return {"more_prune_owners": dice.choice(((), (), ("",), ("other", "file")))}
 
 
 def _stage_jobs(dice: Random, state: ClusterState) -> Command:
     file_id, number = dice.choice(("f", "g", "h", "i", "j", "")), dice.randrange(-1, 2)
-    return StageJobs(file_id, JobsPart(number, tuple(some_definition(dice) for _ in range(dice.randrange(4)))))
+    definitions = tuple(some_definition(dice) for _ in range(dice.randrange(4)))
+    if (own := _dice_of_level_5(state)) is None:
+        return StageJobs(file_id, JobsPart(number, definitions))
+    paused = tuple((each.key, own.random() < 0.5) for each in definitions)
+    return StageJobs(file_id, JobsPart(number, definitions, paused, **_file_fields(own, state, definitions, paused)))
 
 
 def _adopt_jobs(dice: Random, state: ClusterState) -> Command:
-    return AdoptJobs(dice.choice((*state.staged_files, "f")), dice.randrange(3), dice.choice((None, "file")))
+    more = _more_owners(own) if (own := _dice_of_level_5(state)) else {}
+    return AdoptJobs(dice.choice((*state.staged_files, "f")), dice.randrange(3), dice.choice((None, "file")), **more)
+
+
+def _renaming_file(dice: Random, state: ClusterState) -> Command:
+    """Return a file with most of the present jobs, in which some have other names. It is usually valid."""
+    kept = [job.definition for job in state.jobs.values() if dice.random() < 0.9]
+    free = [name for name in (*JOBS, "u", "v") if f"default/{name}" not in state.job_uids]
+    renamed = dice.sample(kept, min(len(kept), dice.choice((1, 1, 2))))
+    names = dict(zip([each.key for each in renamed], dice.sample(free, len(free)), strict=False))
+    moves = {key: f"default/{name}" for key, name in names.items()}
+    definitions = tuple(
+        replace(each, name=names.get(each.key, each.name), after=tuple(moves.get(key, key) for key in each.after))
+        for each in kept
+    )
+    return ApplyJobs(definitions, dice.choice((None, "file")), moves=tuple(moves.items()), **_more_owners(dice))
+
+
+def some_command_with_files(dice: Random, state: ClusterState) -> Command:
+    """Like `some_command`, but more commands apply job files. Needs feature level 5."""
+    return dice.choice((*[some_command] * 14, *[_apply, _renaming_file] * 2, _stage_jobs, _adopt_jobs))(dice, state)
 
 
 def _named(*kinds: Callable[[str], Command]) -> Callable[[Random, ClusterState], Command]:
@@ -312,9 +394,9 @@ def _cancel(dice: Random, state: ClusterState) -> Command:
 
 
 def _place(dice: Random, state: ClusterState) -> Command:
-    return PlaceRun(
-        dice.choice(list(state.unplaced)) if state.unplaced and dice.random() < 0.9 else _run_id(dice, state)
-    )
+    run_id = dice.choice(list(state.unplaced)) if state.unplaced and dice.random() < 0.9 else _run_id(dice, state)
+    has_more = state.level >= 5 and state.index % (2 if "#" in run_id else 20) == 0
+    return PlaceRun(run_id, (1, 2, 1, 99) if has_more else ())
 
 
 def _pair(dice: Random, state: ClusterState) -> Command:
@@ -480,6 +562,8 @@ def _queue(dice: Random, state: ClusterState) -> Command:
         *(dice.choice(("", "g", "h")), dice.choice((0, 0, 1_000, -1))),
     )
     settings = PutQueue(namespace, name, dice.choice((1_000, 5)), dice.choice((0, 1, 2)), dice.choice(("", "", "r")))
+    item = (namespace, name, next(iter(state.items.get(f"{namespace}/{name}", ())), 0), put.key)
+    call = replace(put, marks_duplicate=True, has_lasting_id=True, callee=put.group, has_one_run=bool(put.key))
     return dice.choice(
         (
             *[put] * 6,
@@ -490,6 +574,7 @@ def _queue(dice: Random, state: ClusterState) -> Command:
             dice.choice((settings, DeleteQueue(namespace, name), PurgeQueue(namespace, name))),
             ReplayItems(namespace, name, dice.choice((1, 9, 0))),
             *[TakeItem(dice.choice([*state.jobs, "gone"]))] * 3,
+            *[CancelItem(*item), RescheduleItem(*item, put.delay_ms), call] * (state.level >= 5),
         )
     )
 
@@ -548,6 +633,7 @@ def _restore(dice: Random, state: ClusterState) -> Command:
             StageSnapshot(restore_id, dice.choice((0, 1, 2, 2, 3)), dice.choice((b"abc", b"abc", b"abc", b""))),
             AdoptSnapshot(restore_id, 3, bytes(32), force=dice.random() < 0.9),
             dice.choice(stops),
+            *[StopAwaitingWorkers(state.generation)] * (state.level >= 5),
         )
     )
 

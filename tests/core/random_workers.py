@@ -20,12 +20,13 @@ from peercron.core.commands.members import (
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun, ExpireAttempt, ExtendAttempt, RunJob
-from peercron.core.commands.workers import RemoveOfflineWorkers, RemoveWorker, WorkerReport
+from peercron.core.commands.workers import RemoveOfflineWorkers, RemoveWorker, SetFaults, WorkerReport
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.policies import Backoff, Concurrency, Guarantee, MaxFailures, Mode, Overlap, Retry, RetryOn
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.workers import FAULTS_LEVEL, Fault, FaultKind
 from tests.core.builders import all_runs, definition, info
 from tests.core.random_commands import CHECKS, ENDS, JOBS, some_command
 from tests.core.worker_builders import GROUPS, opening
@@ -105,6 +106,9 @@ def _worker(dice: Random, state: ClusterState) -> Command:
         return _open(dice, state)
     worker = dice.choice(list(state.workers.values()))
     worker_id, session = worker.info.id, worker.session
+    if state.level >= FAULTS_LEVEL and dice.random() < 0.2:
+        kinds = dice.choices(list(FaultKind), k=dice.choice((0, 1, 2)))
+        return SetFaults(worker_id, session - (dice.random() < 0.1), tuple(Fault(kind, "why") for kind in kinds))
     uid = dice.choice([*state.jobs, "gone"])
     health = ReportHealth(worker_id, session, (HealthReport(uid, "web", worker_id, dice.random() < 0.8, "why"),))
     return dice.choice(

@@ -153,6 +153,11 @@ class Picnic:
 
 
 @dataclass(frozen=True, slots=True)
+class Weekend:
+    days: tuple[tuple[str, Picnic], ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Basket:
     content: Picnic | str = ""
 
@@ -198,6 +203,11 @@ def later(monkeypatch: pytest.MonkeyPatch) -> None:
 )
 def test_a_command_needs_the_highest_level_of_its_parts(value: object, level: int) -> None:
     assert level_of(value) == level
+
+
+@pytest.mark.usefixtures("later")
+def test_a_row_in_a_pair_counts_for_the_level() -> None:
+    assert [level_of(Weekend((("sat", Picnic(weather)),))) for weather in (Weather.SUN, Weather.HAIL)] == [1, 2]
 
 
 @pytest.mark.usefixtures("later")

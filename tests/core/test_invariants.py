@@ -25,7 +25,7 @@ from peercron.core.queries.misfire_and_overlap import Admission
 from peercron.core.queries.runs import find_run
 from tests.core.builders import internal_error
 from tests.core.invariants import History
-from tests.core.random_commands import some_command
+from tests.core.random_commands import some_command, some_command_with_files
 from tests.core.random_long_runs import some_command_with_long_runs
 from tests.core.random_schedules import some_command_with_schedules
 from tests.core.state_digest import digest
@@ -61,6 +61,11 @@ def test_attempts_that_outlive_their_sessions_keep_the_invariants(seed: int) -> 
 @pytest.mark.parametrize("seed", range(4))
 def test_moved_slots_exit_codes_and_timed_pauses_keep_the_invariants(seed: int) -> None:
     assert first_violation(Random(seed), some=some_command_with_schedules) == ""
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_files_that_move_prune_and_pause_jobs_keep_the_invariants(seed: int) -> None:
+    assert first_violation(Random(seed), some=some_command_with_files) == ""
 
 
 @settings(max_examples=25)

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
-from peercron.core.stored_format import level_of_field
-from peercron.core.struct_rows import replace
+from peercron.core.stored_format import level_of_field, since
+from peercron.core.struct_rows import as_struct, replace
 
 ATTEMPT = Attempt(1, "id-a", 1, 7, AttemptState.ASSIGNED, 1_000)
 RUN = Run("uid/5", "uid", "default/job", 5, False, RunState.RUNNING, 5, (ATTEMPT,), reason="waits")
@@ -43,3 +43,17 @@ def test_a_struct_keeps_the_methods_types_and_levels_of_its_dataclass() -> None:
 def test_a_struct_is_frozen() -> None:
     with pytest.raises(AttributeError):
         RUN.reason = "other"
+
+
+def test_a_class_that_is_no_dataclass_becomes_the_same_kind_of_struct() -> None:
+    @as_struct
+    class Point:
+        x: int
+        y: int = since(2, default=0)
+
+    assert dataclasses.replace(Point(1), y=2) == Point(1, 2) != Point(1)
+    assert hash(Point(1)) == hash(Point(1, 0))
+    assert [level_of_field(field) for field in dataclasses.fields(Point)] == [1, 2]
+    assert not hasattr(Point(1), "__dict__")
+    with pytest.raises(AttributeError):
+        Point(1).x = 2

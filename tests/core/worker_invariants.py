@@ -38,6 +38,10 @@ def _problems(state: ClusterState) -> Iterator[str]:
     counted = {each.subject: each.count for each in state.problems.values() if each.kind is ProblemKind.WORKERS_LOST}
     if counted != missed:
         yield f"the problems count {counted} lost workers instead of {missed}"
+    faulty = Counter(worker.group for worker in state.workers.values() if worker.is_faulty)
+    counted = {each.subject: each.count for each in state.problems.values() if each.kind is ProblemKind.WORKERS_FAULTY}
+    if counted != faulty:
+        yield f"the problems count {counted} faulty workers instead of {faulty}"
 
 
 def _index(state: ClusterState) -> Iterator[str]:

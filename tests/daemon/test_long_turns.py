@@ -106,3 +106,25 @@ def test_the_doctor_reports_the_longest_recent_turn_of_each_kind():
     assert computed.what == "the event loop stood still for 1600 ms: it computed in GET /v1/report, at views.lines:7"
     assert "disk" in waited.advice
     assert not list(logged_findings("node a", turns, RECENT_MS + 1))
+
+
+async def test_beats_replace_the_timer_and_a_long_turn_between_them_is_logged(caplog):
+    clock = ManualClock()
+    watch = LongTurnLog({}, clock)
+    watch.start()
+    await next_tick(watch)
+    await next_tick(watch)
+    timers = []
+    for _ in range(12):
+        clock.advance(0.05)
+        watch.beat()
+        timers += [] if any(timer is watch._timer for timer in timers) else [watch._timer]
+    assert [timer.cancelled() for timer in timers] == [True, True, True, False]
+    assert not logged(caplog)
+    clock.advance(0.3)
+    watch.beat()
+    await next_tick(watch)  # without beats, the timer takes over again
+    watch.stop()
+    watch.beat()
+    assert watch._timer.cancelled()
+    assert [line["took_ms"] for line in logged(caplog)] == [300]

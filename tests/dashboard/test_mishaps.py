@@ -234,3 +234,11 @@ async def test_the_retry_of_a_flow_names_moved_and_new_steps(cluster, page):
     await page.click(".head button", "Retry from step")
     await page.says(f"{DIALOG} .affected-list", "publish")
     await page.says(f"{DIALOG} .affected-list", "mail")
+
+
+@pytest.mark.parametrize("target", ["#/nowhere", "#/cluster"])
+async def test_a_status_that_arrives_during_a_change_of_the_address_leaves_the_old_view_alone(page, target):
+    await go(page, "#/cluster?tab=details", "Cluster")
+    await page.says("#view", "Term")
+    await page.look(f"import('./ui/lib/live.js').then(({{live}}) => {{ location.hash = '{target}'; live.redraw(); }})")
+    await page.says("#view", "No page has this address" if target == "#/nowhere" else "This cluster has no workers")

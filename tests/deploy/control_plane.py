@@ -1,4 +1,4 @@
-"""A real Kubernetes control plane on loopback: etcd, kube-apiserver and kube-controller-manager, and Helm for it.
+"""A real Kubernetes control plane on loopback: etcd, the API server, controllers and the scheduler, and Helm for it.
 
 conda-forge has the programs in the packages etcd, kubernetes-server and kubernetes-helm.
 """
@@ -19,7 +19,7 @@ from typing import Any
 from tests.machine.net.tls.certificate_authority import Authority
 from tests.system.processes import wait_for
 
-PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "helm")
+PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "helm")
 CHART = Path(__file__).resolve().parents[2] / "deploy" / "helm" / "peercron"
 IMAGE = ("--set", "image.repository=peercron,image.tag=1")
 
@@ -64,8 +64,9 @@ class ControlPlane:
         wait_for(self._is_ready, f"kube-apiserver, whose log is in {self.folder}", 90)
         self._spawn(
             "kube-controller-manager", "--kubeconfig=kubeconfig", "--secure-port=0", "--leader-elect=false",
-            "--controllers=statefulset,disruption,deployment,replicaset,daemonset",
+            "--controllers=statefulset,disruption,deployment,replicaset,daemonset,persistentvolume-binder",
         )  # fmt: skip
+        self._spawn("kube-scheduler", "--kubeconfig=kubeconfig", "--secure-port=0", "--leader-elect=false")
 
     def close(self) -> None:
         for process in reversed(self._processes):

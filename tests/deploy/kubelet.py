@@ -1,7 +1,8 @@
 """Stands in for the kubelet: runs the pods of one Kubernetes namespace as processes in network namespaces.
 
-Each pod gets a new IP address, and the user, command and variables of its container, with this checkout as the image.
-Volumes are folders, whose paths replace the mount paths in the variables. A shared /etc/hosts stands in for DNS.
+Each pod gets a new IPv4 or IPv6 address, and the user, command and variables of its container, with this checkout as
+the image. Volumes are folders, whose paths replace the mount paths in the variables. A shared /etc/hosts stands in for
+DNS.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ def image_variables() -> dict[str, str]:
 class Pod:
     manifest: dict[str, Any]
     host: Host
+    address: str
     environ: dict[str, str]
     process: subprocess.Popen[bytes] | None = None
     is_ready: bool = False
@@ -69,9 +71,9 @@ class Pod:
         (port,) = (port["containerPort"] for port in self.container["ports"] if port["name"] == get["port"])
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # as in the kubelet
-        connection = HTTPConnection(self.host.address, port, timeout=2)
+        connection = HTTPConnection(self.address, port, timeout=2)
         if get["scheme"] == "HTTPS":
-            connection = HTTPSConnection(self.host.address, port, timeout=2, context=context)
+            connection = HTTPSConnection(self.address, port, timeout=2, context=context)
         try:
             with in_namespace(self.host.namespace), closing(connection):
                 connection.request("GET", get["path"])
@@ -86,10 +88,19 @@ class Kubelet:
         self._plane, self._api, self._folder = plane, f"/api/v1/namespaces/{namespace}", folder
         self._domain = f"{namespace}.svc.cluster.local"
         self._free = list(network.hosts)
+        self._addresses = {host: host.address for host in network.hosts}
         self.pods: dict[str, Pod] = {}
         #: The exit status of each container that was told to stop, and the names of those that ended by themselves.
         self.stopped: list[int] = []
         self.restarted: list[str] = []
+
+    def use_only_ipv6(self) -> None:
+        """Replace the IPv4 address of each future pod by an IPv6 address."""
+        for host in self._addresses:
+            self._addresses[host] = address = f"fd99::{host.number}"
+            lines = f"address del {host.address}/24 dev eth0\naddress add {address}/64 dev eth0 nodad\n"
+            ip, *_ = namespace_command(host.namespace)
+            subprocess.run([ip, "-n", host.namespace, "-batch", "-"], input=lines, text=True, check=True)
 
     def sync(self) -> None:
         """Start, probe, restart and stop the pods once, and report their state."""
@@ -133,12 +144,14 @@ class Kubelet:
         name = manifest["metadata"]["name"]
         binding = {"metadata": {"name": name}, "target": {"name": NODE}}
         self._plane.call("POST", f"{self._api}/pods/{name}/binding", binding)
-        self.pods[name] = Pod(manifest, self._free.pop(0), self._environ(manifest))
+        host = self._free.pop(0)
+        address = self._addresses[host]
+        self.pods[name] = Pod(manifest, host, address, self._environ(manifest, address))
         lines = ["127.0.0.1 localhost"]
         for pod in self.pods.values():
             spec = pod.manifest["spec"]
             if "subdomain" in spec:
-                lines.append(f"{pod.host.address} {spec['hostname']}.{spec['subdomain']}.{self._domain}")
+                lines.append(f"{pod.address} {spec['hostname']}.{spec['subdomain']}.{self._domain}")
         (self._folder / "hosts").write_text("\n".join(lines) + "\n")
         return self.pods[name]
 
@@ -163,7 +176,7 @@ class Kubelet:
             *command,
         ]
 
-    def _environ(self, manifest: dict[str, Any]) -> dict[str, str]:
+    def _environ(self, manifest: dict[str, Any], address: str) -> dict[str, str]:
         container, environ = manifest["spec"]["containers"][0], image_variables()
         for service in self._plane.call("GET", f"{self._api}/services")["items"]:
             environ |= service_variables(service)
@@ -175,6 +188,8 @@ class Kubelet:
                     value = manifest["metadata"]["name"]
                 case {"fieldRef": {"fieldPath": "spec.nodeName"}}:
                     value = NODE
+                case {"fieldRef": {"fieldPath": "status.podIP"}}:
+                    value = address
                 case {"configMapKeyRef": {"name": name, "key": key}}:
                     value = self._plane.call("GET", f"{self._api}/configmaps/{name}")["data"][key]
                 case _:

@@ -1,40 +1,18 @@
 #!/bin/bash
 # Builds a Debian host on an overlay of this one, installs a mail program and the units, and boots it with systemd.
-# Run it as the first process of new PID, mount, network, IPC, UTS and cgroup namespaces. The real host is only read.
 # Arguments: an empty folder, the folder with the packages, the repository, and the Python that has its dependencies.
 set -eu
 scratch=$1 packages=$2 repository=$3 python=$4
-export PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8
-unset PYTHONPYCACHEPREFIX PYTHONDONTWRITEBYTECODE
-((BASHPID == 1))
-hostname cronhost
-ip link set lo up
-mount -t tmpfs tmpfs "$scratch"
-mkdir "$scratch"/{upper,work,root}
-root=$scratch/root
-mount -t overlay overlay -o "lowerdir=/,upperdir=$scratch/upper,workdir=$scratch/work" "$root"
-
-mount -t proc proc "$root/proc"
-mount -o bind,ro "$root/proc/sys" "$root/proc/sys"
-mount -t sysfs -o ro sysfs "$root/sys"
-mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
-mount -t tmpfs -o mode=755 tmpfs "$root/dev"
-for device in null zero full random urandom; do cp -a "/dev/$device" "$root/dev/"; done
-ln -s /proc/self/fd "$root/dev/fd"
-mkdir -m 1777 "$root/dev/shm"
-mount -t tmpfs -o mode=755,noexec,nosuid tmpfs "$root/run"
-mkdir -p "$root"/{packages,opt/peercron/bin,opt/source,.old}
+# shellcheck source=tests/deploy/systemd_host.sh
+. "$(dirname "$0")/systemd_host.sh"
+mount_host / "$scratch" cronhost
+mkdir -p "$root"/{packages,opt/peercron/bin,opt/source}
 cp "$packages"/*.deb "$root/packages/"
 cp -r --preserve=timestamps "$repository"/{peercron,deploy} "$root/opt/source/"
 libraries=$("$python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 python=$(readlink -f "$python")
 
-cd "$root"
-pivot_root . .old
-cd /
-hash -r
-umount -l /.old
-mount --make-rshared /
+enter_host
 folder=$python
 while folder=$(dirname "$folder") && [[ $folder != / ]]; do chmod a+rx "$folder"; done
 
@@ -65,13 +43,4 @@ echo PEERCRON_PEERS=127.0.0.1:7400 >/etc/peercron/peercron.env
 head -c 32 /dev/urandom | base64 >/etc/peercron/secret
 install -m 0644 /opt/source/deploy/systemd/*.{service,socket} /etc/systemd/system/
 
-# Nothing else starts: the usual units of a boot would change the kernel, which the real host shares.
-for target in sysinit basic network-online time-sync; do
-  printf '[Unit]\nDefaultDependencies=no\n' >"/etc/systemd/system/$target.target"
-done
-rm -rf /lib/systemd/system/*.target.wants
-find /lib/systemd/system-generators -name "systemd-*" ! -name "*-sysv-*" -delete
-printf '[Unit]\nWants=systemd-journald.service\n' >/etc/systemd/system/test.target
-printf '[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n' >/etc/systemd/journald.conf
-ln -s /dev/null /etc/systemd/system/systemd-journald-audit.socket
-exec env -i container=test /lib/systemd/systemd --unit=test.target
+boot_host

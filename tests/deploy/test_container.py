@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import os
 import re
 import shutil
 import subprocess
@@ -44,7 +46,8 @@ def test_the_compose_file_fits_the_specification() -> None:
 
 
 @pytest.mark.root
-def test_docker_compose_accepts_the_file() -> None:
+@pytest.mark.parametrize(("given", "expected"), [("", "off"), ("auto", "auto")])
+def test_docker_compose_accepts_the_file_and_passes_tls_on(given: str, expected: str) -> None:
     """Check the file with docker compose itself, if it is installed. The Docker engine need not run."""
     program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
     if (
@@ -52,9 +55,12 @@ def test_docker_compose_accepts_the_file() -> None:
         or subprocess.run([*program, "version"], capture_output=True, check=False).returncode
     ):
         pytest.skip("docker compose is not installed")
-    command = [*program, "-f", str(COMPOSE), "config", "--quiet"]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    command = [*program, "-f", str(COMPOSE), "config", "--format", "json"]
+    environ = os.environ | {"PEERCRON_TLS": given}
+    result = subprocess.run(command, env=environ, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
+    services = json.loads(result.stdout)["services"].values()
+    assert [service["environment"]["PEERCRON_TLS"] for service in services] == [expected] * 3
 
 
 def test_three_nodes_name_each_other(compose: dict[str, Any]) -> None:
@@ -117,6 +123,10 @@ def test_the_image_does_not_run_as_root() -> None:
     assert lines[user] == "USER 10001"
     assert user > max(i for i, line in enumerate(lines) if line.startswith("RUN "))
     assert 'ENTRYPOINT ["python", "-m", "peercron"]' in lines
+
+
+def test_any_user_with_group_0_can_write_the_data_of_the_image() -> None:
+    assert "install -d -o 10001 -g 0 -m 0770 /data" in IMAGE
 
 
 def test_every_environment_variable_exists(compose: dict[str, Any]) -> None:

@@ -65,12 +65,17 @@ def test_a_node_that_is_gone_or_hangs_is_not_healthy(monkeypatch):
         assert "no answer within" in check("/livez", environ)
 
 
+def test_with_tls_auto_the_first_request_has_tls():
+    (port,) = free_ports(1)
+    assert check("/livez", {"PEERCRON_HTTP": f"127.0.0.1:{port}", "PEERCRON_TLS": "auto"}).startswith("https:")
+
+
 def test_a_wrong_address_is_named():
     assert check("/livez", {"PEERCRON_HTTP": "nonsense"}).startswith("PEERCRON_HTTP: ")
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("tls", ["none", "variables", "flags"])
+@pytest.mark.parametrize("tls", ["none", "variables", "flags", "auto"])
 def test_the_commands_of_the_image_and_of_compose_check_a_real_node(tmp_path, tls):
     folder = ROOT / "deploy" / "container"
     (of_image,) = re.findall(r"^ +CMD (.*)", (folder / "Containerfile").read_text(), re.MULTILINE)
@@ -81,6 +86,7 @@ def test_the_commands_of_the_image_and_of_compose_check_a_real_node(tmp_path, tl
     environ |= dict.fromkeys(("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY"), f"http://127.0.0.1:{proxy}")
     cert, key = map(str, Authority(tmp_path).issue("a", "a"))
     environ |= {"PEERCRON_TLS_CERT": cert, "PEERCRON_TLS_KEY": key} if tls == "variables" else {}
+    environ |= {"PEERCRON_TLS": "auto", "PEERCRON_SECRET": "s" * 32} if tls == "auto" else {}
     flags = ["--peers", f"127.0.0.1:{peer}", *(["--tls-cert", cert, "--tls-key", key] if tls == "flags" else [])]
 
     def statuses():

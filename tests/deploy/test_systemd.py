@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from peercron.cli.service.unit_files import SHIPPED
 from peercron.execution.guardian import activation
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS
 
@@ -76,6 +77,11 @@ def test_jobs_outlive_a_restart_of_the_node_but_not_its_stop() -> None:
 def test_the_units_name_the_same_socket_and_an_existing_module() -> None:
     assert re.findall(r"PEERCRON_GUARDIAN_SOCKET=(.*)", UNIT) == re.findall(r"ListenStream=(.*)", SOCKET)
     assert f"\nExecStart={PROGRAM} -I -m {activation.__name__}\n" in GUARDIAN
+
+
+def test_the_package_has_the_same_units() -> None:
+    in_deploy = {path.name: path.read_bytes() for path in FOLDER.iterdir() if path.suffix != ".env"}
+    assert {path.name: path.read_bytes() for path in SHIPPED.iterdir()} == in_deploy
 
 
 def test_a_new_cluster_starts_closed() -> None:

@@ -20,7 +20,7 @@ from peercron.embedded import in_process_jobs as application_jobs
 from peercron.embedded import job_runs
 from peercron.embedded.in_process_jobs import ApplicationJobs
 from peercron.execution import reasons
-from peercron.execution.attached import application, messages
+from peercron.execution.attached import application, attempts, messages
 from peercron.execution.attached.failures import last_traceback
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import ExecutionConfig
@@ -39,7 +39,7 @@ class Process:
 
     def __init__(self, modules, in_process, facts):
         self.jobs, self.facts = ApplicationJobs(modules, main="", in_process=in_process), facts
-        self.runs, self.peer = [], None
+        self.runs, self.peer, self.renewals = [], None, 0
 
     async def connect(self, processes):
         loop = asyncio.get_running_loop()
@@ -55,6 +55,7 @@ class Process:
 
         def to_process(message):
             self.runs += [message.key] if isinstance(message, messages.Run) else []
+            self.renewals += message.kind == "renew"
             loop.call_soon(deliver, self.jobs.receive, messages.decode(messages.encode(message)))
 
         peer = self.peer = processes.attach(os.getpid(), to_process)
@@ -96,14 +97,15 @@ class Host(JobClassHarness):
     def launch(self, task, **given):
         return super().launch(ClassTask(task.target, self.entries) if isinstance(task, ClassTask) else task, **given)
 
-    async def restart(self):
+    async def restart(self, *, has_lease=True):
         """Replace the node. The processes have no connection afterwards."""
         for process in self.attached:
             process.disconnect()
         await self.supervisor.detach(0)
         self.supervisor = self.new_supervisor()
         await self.supervisor.start()
-        self.supervisor.set_lease(math.inf, math.inf)
+        if has_lease:
+            self.supervisor.set_lease(math.inf, math.inf)
 
     @property
     def spares(self):
@@ -280,8 +282,34 @@ async def test_an_attempt_outlives_its_connection_and_ends_with_its_function(hos
     assert "was lost" in (await until(lambda: failures(caplog)))[0].getMessage()
 
 
-async def test_a_process_without_a_node_cancels_its_jobs(host, monkeypatch):
-    monkeypatch.setattr(application_jobs, "NODE_AWAY_S", 0)
+@pytest.mark.parametrize("name", ["waits", "blocks"])
+async def test_a_process_that_stops_names_its_unfinished_jobs_and_the_remedy(host, monkeypatch, caplog, name):
+    monkeypatch.setattr(application_jobs, "CANCEL_S", 0)
+    process = await host.attach()
+    await host.result(host.call("notes"))
+    await host.wrote(host.call(name), "waits")
+    for attempt in process.jobs._attempts.values():
+        attempt.variables["PEERCRON_ATTEMPT"] = "6"
+    await process.jobs.stop(0.01)
+    (line,) = [line for line in caplog.messages if " is cancelled " in line]
+    assert "within the 0.01 s" in line
+    assert "it has now begun 6 times, and may never end: raise shutdown_timeout" in line
+
+
+def test_the_log_names_the_remedy_for_a_job_whose_process_is_killed_again_and_again(caplog):
+    for attempt in (1, 2):
+        application_jobs._log_report(messages.Failed("default/a", "1", attempt, "lost", reasons.APPLICATION_ENDED, ""))
+    assert ["begun 2 times" in line for line in caplog.messages] == [False, True]
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    monkeypatch.setattr(application_jobs, "NODE_AWAY_S", 0.4)
+    monkeypatch.setattr(application_jobs, "UNREAD_S", 0.1)
+    monkeypatch.setattr(attempts, "RENEW_S", 0.01)
+
+
+async def test_a_process_without_a_node_cancels_its_jobs(host, impatient):
     process = await host.attach()
     key = host.call("waits")
     await host.wrote(key, "waits")
@@ -289,6 +317,49 @@ async def test_a_process_without_a_node_cancels_its_jobs(host, monkeypatch):
     await host.wrote(key, "cancelled")
     await process.connect(host.processes)
     assert (await host.result(key)).reason == reasons.NODE_DIED
+
+
+@pytest.mark.parametrize("name", ["waits", "blocks"])
+@pytest.mark.parametrize("node", ["fails at its start", "never gets a lease", "is frozen"])
+async def test_a_connection_to_a_node_that_does_not_work_keeps_no_job_alive(host, impatient, caplog, node, name):
+    process = await host.attach()
+    key = host.call(name)
+    await host.wrote(key, "waits")
+    if node == "is frozen":
+        process.peer = None  # no message arrives any more, and the connection stays open
+    elif node == "fails at its start":
+        process.disconnect()
+        process.jobs.connected(lambda _: None)  # the process itself has created the node's socket
+    else:
+        await host.restart(has_lease=False)
+        await process.connect(host.processes)
+    (attempt,) = process.jobs._attempts.values()
+    await until(lambda: attempt.cancelled)
+    assert attempt.cancelled == ("lost", reasons.NODE_DIED)
+    assert "its node has not confirmed the run" in caplog.text
+
+
+async def test_a_job_goes_on_while_its_node_works_even_if_the_event_loop_was_blocked(host, impatient):
+    process = await host.attach()
+    key = host.call("blocks")
+    await host.wrote(key, "waits")
+    process.renewals = 0
+    await until(lambda: process.renewals)
+    threading.Event().wait(application_jobs.NODE_AWAY_S)  # blocks the event loop, as a careless coroutine does
+    await until(lambda: process.renewals > 10)
+    assert not jobs.CONTEXTS[0].cancelled.is_set()
+
+
+async def test_a_node_of_the_last_release_confirms_a_job_by_its_connection(host, impatient):
+    process = await host.attach()
+    key = host.call("waits")
+    await host.wrote(key, "waits")
+    process.peer = None
+    ((stem, attempt),) = process.jobs._attempts.items()
+    process.jobs.receive(messages.decode(f'{{"is": "report", "key": "{stem}"}}'.encode()))
+    assert attempt.expiry is None
+    process.jobs.disconnected()
+    await host.wrote(key, "cancelled")
 
 
 async def test_runs_go_to_the_least_busy_process_and_shards_to_different_ones(host):
@@ -336,6 +407,19 @@ async def test_definitions_never_return_to_an_older_version(host, monkeypatch):
     await host.attach(loaded_s=10)  # the old server has forked another worker
     assert not modules.has_news()
     assert (await host.supervisor.scan())[0].document["jobs"][0]["description"] == "new"
+
+
+async def test_jobs_are_defined_again_when_a_renamed_module_leaves_or_returns(host):
+    modules, renamed = host.supervisor.application.modules, {"loaded_s": 20, "modules": {"renamed": ""}}
+    await host.attach(loaded_s=10)
+    new = await host.attach(**renamed)
+    await host.supervisor.scan()
+    new.disconnect()  # the deployment is rolled back, and the old process is still there
+    assert modules.has_news()
+    assert [each.module for each in await host.supervisor.scan()] == [MODULE]
+    assert not modules.has_news()
+    await host.attach(**renamed)
+    assert modules.has_news()
 
 
 async def test_a_module_that_cannot_be_imported_is_reported(host):

@@ -5,14 +5,17 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 import peercron
 from peercron.client import own_cluster
+from peercron.embedded.in_process_jobs import ApplicationJobs
 from peercron.embedded.peers import DEFAULT, HTTP_OFFSET, Peers, read_peers
 from peercron.errors import ConfigError
 from peercron.system.net.address import beside
@@ -167,3 +170,21 @@ async def test_ready_waits_for_the_founders_of_a_new_cluster_and_then_names_the_
         answer.json["level"] = 4
         await waiting
         assert caplog.messages == [warning]
+
+
+@pytest.mark.parametrize("timeout", [30, "soon", "25h", timedelta(seconds=-1), None])
+def test_the_shutdown_timeout_must_be_a_duration(timeout: Any) -> None:
+    with pytest.raises(ConfigError, match="shutdown_timeout: must be a duration"):
+        peercron.Node(shutdown_timeout=timeout)
+
+
+@pytest.mark.parametrize(
+    ("keys", "wait_s"), [({}, 5), ({"shutdown_timeout": "2m"}, 120), ({"shutdown_timeout": timedelta()}, 0)]
+)
+async def test_jobs_get_the_shutdown_timeout_to_finish(monkeypatch, tmp_path, keys, wait_s) -> None:
+    monkeypatch.setattr(peercron.Node, "_attachment", lambda *_: AsyncMock())
+    monkeypatch.setattr(ApplicationJobs, "start", AsyncMock())
+    monkeypatch.setattr(ApplicationJobs, "stop", stop := AsyncMock())
+    async with peercron.Node(data_dir=tmp_path, enabled=True, **keys):
+        pass
+    stop.assert_awaited_once_with(wait_s=wait_s)

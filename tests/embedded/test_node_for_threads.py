@@ -12,7 +12,8 @@ from typing import Any
 
 import pytest
 
-from peercron.embedded import node_for_threads, server_processes
+from peercron.client.launcher import server_processes
+from peercron.embedded import node_for_threads
 from peercron.embedded.node_for_threads import NodeInThread
 from peercron.errors import ConfigError, PeercronError
 
@@ -23,7 +24,7 @@ FAILED = 1
 class FakeNode:
     """Has the parts of `Node` that the thread uses."""
 
-    enabled = True
+    enabled, _shutdown_s = True, 5.0
     peers, urls = ("127.0.0.1:7400",), ["http://127.0.0.1:8400"]
 
     def __init__(self, error: Exception | None = None) -> None:
@@ -143,6 +144,7 @@ def test_gunicorn_workers_are_told_from_the_master_by_their_signal_handlers(monk
             assert not server_processes.is_master(), "this is not Gunicorn"
             with monkeypatch.context() as patch:
                 patch.setitem(server_processes.sys.modules, "gunicorn.arbiter", object())  # type: ignore[attr-defined]
+                patch.setitem(globals(), "__name__", "gunicorn.app.base")  # the caller is Gunicorn
                 assert server_processes.is_master() is is_master
     finally:
         signal.signal(signal.SIGUSR1, before)

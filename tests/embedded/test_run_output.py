@@ -8,16 +8,34 @@ import sys
 
 import pytest
 
-from peercron.embedded.run_output import RunOutput, _LogHandler
+from peercron.embedded.run_output import RunOutput
 
 
 def test_a_wrong_call_of_the_logger_does_not_end_the_job(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(logging, "raiseExceptions", False)
+    monkeypatch.setattr(logging.root, "handlers", [])  # those of pytest raise the error
     output: list[str] = []
     with RunOutput().sent_to(output.append):
         for arguments in (("seven",), (7,)):
-            _LogHandler().emit(logging.LogRecord("shop", logging.INFO, "", 0, "%d rows", arguments, None))
-    assert [line.partition(" INFO ")[2] for line in output] == ["shop: 7 rows\n"]
+            logging.getLogger("shop").warning("%d rows", *arguments)
+    assert [line.partition(" WARNING ")[2] for line in output] == ["shop: 7 rows\n"]
+
+
+@pytest.mark.parametrize("echo", [True, False])
+@pytest.mark.parametrize("force", [False, True])
+def test_the_application_can_configure_its_log_while_a_job_runs(monkeypatch, capsys, echo, force) -> None:
+    output, log = list[str](), logging.getLogger("shop")
+    with monkeypatch.context() as patch, RunOutput(echo=echo).sent_to(output.append):
+        patch.setattr(logging.root, "handlers", [each for each in logging.root.handlers if not is_of_pytest(each)])
+        log.warning("before")
+        logging.basicConfig(format="application: %(message)s", force=force)
+        log.warning("after")
+    assert capsys.readouterr().err == "before\napplication: after\n"
+    assert [line.partition(" WARNING ")[2] for line in output] == ["shop: before\n", "shop: after\n"]
+
+
+def is_of_pytest(handler: logging.Handler) -> bool:
+    return type(handler).__module__.startswith("_pytest")
 
 
 class Tee:

@@ -23,10 +23,11 @@ from typing import Any
 import pytest
 
 from peercron.errors import ConfigError, Problem
-from peercron.execution import application_calls, class_process, linux
+from peercron.execution import application_calls, class_process
 from peercron.execution.application_calls import NoApplication
 from peercron.execution.job_classes.work import result_of
 from peercron.jobs import class_loader
+from peercron.system import linux
 from tests.manual_time_loop import ManualTimeLoop, run_in_manual_time
 
 

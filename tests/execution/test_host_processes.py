@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.execution import host_processes, linux
+from peercron.execution import host_processes
 from peercron.execution.constants import SWEEP_ROUNDS_MAX
 from peercron.execution.host_processes import (
     Process,
@@ -24,6 +24,7 @@ from peercron.execution.host_processes import (
     process_table,
     send_signal,
 )
+from peercron.system import linux
 from tests.polling import until
 
 

@@ -82,7 +82,13 @@ def report(script: str, steps: Steps, root: Path = ROOT) -> tuple[str, bool]:
     last = {step: last_results(results) for step, results in steps.items()}
     final = [(step, result) for step, results in last.items() for result in results]
     passed = {result.test for _, result in final if result.outcome == "passed"}
-    had_failed = {(step, each.test) for step, results in steps.items() for each in results if each.outcome == "failed"}
+    # The end of a long log may be all that is kept, so the report quotes the failure of a repeated test.
+    had_failed = {
+        (step, each.test): "".join(f"\n    {line}" for line in each.reason.splitlines())
+        for step, results in steps.items()
+        for each in results
+        if each.outcome == "failed"
+    }
     sections = {
         "steps": [f"{step}: {_counts(results)}" for step, results in last.items()],
         "skipped": [
@@ -91,7 +97,7 @@ def report(script: str, steps: Steps, root: Path = ROOT) -> tuple[str, bool]:
             if each.outcome == "skipped"
         ],
         "failed once and repeated; mend them": [
-            f"{step}: {each.test}"
+            f"{step}: {each.test}{had_failed[step, each.test]}"
             for step, each in final
             if each.outcome != "failed" and (step, each.test) in had_failed
         ],

@@ -9,6 +9,9 @@ from pathlib import Path
 
 import pytest
 
+#: The reason of a failure has at most this many characters.
+REASON_CHARS_MAX = 3_000
+
 
 @dataclass(frozen=True, slots=True)
 class Result:
@@ -16,7 +19,7 @@ class Result:
     test: str
     #: "passed", "failed" or "skipped".
     outcome: str
-    #: Why the test was skipped.
+    #: Why the test was skipped, or where and why it has failed.
     reason: str = ""
     seconds: float = 0.0
 
@@ -66,4 +69,8 @@ class Recorder:
 
 
 def _reason(report: pytest.TestReport | pytest.CollectReport) -> str:
-    return report.longrepr[2].removeprefix("Skipped: ") if isinstance(report.longrepr, tuple) else ""
+    if isinstance(report.longrepr, tuple):
+        return report.longrepr[2].removeprefix("Skipped: ")
+    crash = getattr(report.longrepr, "reprcrash", None)
+    text = f"{Path(crash.path).name}:{crash.lineno}: {crash.message}" if crash else str(report.longrepr or "")
+    return text[:REASON_CHARS_MAX]

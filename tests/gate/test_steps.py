@@ -45,7 +45,7 @@ def script(folder, commands, files):
     ("tests", "times", "calls", "status", "told"),
     [
         (1, 0, 1, 0, "1 passed, 0 failed"),
-        (1, 1, 2, 0, "repeated; mend them:\n  nodes: tests/test_a.py::test_it[0]"),
+        (1, 1, 2, 0, "repeated; mend them:\n  nodes: tests/test_a.py::test_it[0]\n    test_a.py:"),
         (1, 2, 2, 1, "0 passed, 1 failed"),
         (11, 1, 1, 1, "0 passed, 11 failed"),
     ],

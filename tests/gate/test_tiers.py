@@ -104,10 +104,10 @@ def test_pass(): pass
 """
     module = 'pytest.skip("no library", allow_module_level=True)'
     assert outcomes(tmp_path, {"tests/test_a.py": tests, "tests/test_b.py": module}, "-n", "1")[0] == {
-        "set_up": ("failed", ""),
-        "tear_down": ("failed", ""),
+        "set_up": ("failed", "test_a.py:6: OSError"),
+        "tear_down": ("failed", "test_a.py:11: OSError"),
         "skip": ("skipped", "no engine"),
-        "crash": ("failed", ""),
+        "crash": ("failed", "worker 'gw0' crashed while running 'tests/test_a.py::test_crash'"),
         "pass": ("passed", ""),
         "tests/test_b.py": ("skipped", "no library"),
     }

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from uuid import UUID
 
 import pytest
 
@@ -214,3 +215,91 @@ def test_mypy_finds_the_wrong_lines_and_no_others(tmp_path):
     output = subprocess.run(command, capture_output=True, text=True, check=False).stdout
     found = {int(line.split(":")[1]) for line in output.splitlines() if ": error:" in line}
     assert found == {n for n, line in enumerate(TYPED.splitlines(), 1) if line.endswith("# wrong")}, output
+
+
+@pytest.mark.parametrize("retry", [False, 0])
+def test_without_retries_the_first_exception_of_a_call_is_final(retry):
+    @peercron.job(retry=retry)
+    def charge(order: int):
+        raise KeyError(order)
+
+    with LocalCluster(charge) as cluster:
+        with pytest.raises(CallFailed):
+            charge.enqueue_sync(1).result_sync()
+        assert [(run.state, run.attempts) for run in cluster.runs("charge")] == [("failed", 1)]
+
+
+def test_a_call_is_planned_moved_and_cancelled_by_its_id_or_its_key():
+    with LocalCluster(add) as cluster:
+        noon = cluster.now + timedelta(hours=12)
+        first, second = (add.using(at=noon, key="k").enqueue_sync(n) for n in (1, 2))
+        assert (first.added, second.added, second) == (True, False, first)
+        assert asyncio.run(add.cancel("k"))
+        assert (first.status_sync(), add.cancel_sync(first)) == ("cancelled", False)
+        with pytest.raises(CallFailed, match="was cancelled"):
+            first.result_sync()
+        third = add.using(at=noon, key="k").enqueue_sync(3)
+        assert asyncio.run(add.reschedule("k", delay="1m"))
+        assert add.reschedule_sync(int(third), at=noon + timedelta(hours=1))
+        assert (third.result_sync(), cluster.now - noon, len(cluster.runs("add"))) == (4, timedelta(hours=1), 1)
+        assert not add.reschedule_sync("k", delay="1m")
+        with pytest.raises(TypeError, match="time zone"):
+            add.using(at=noon.replace(tzinfo=None))
+
+
+def test_an_instant_too_far_ahead_names_at_and_the_limit_in_days():
+    with LocalCluster(add) as cluster:
+        call = add.using(at=cluster.now + timedelta(days=366)).enqueue_sync(1)
+        with pytest.raises(Refused, match=r"\bat\b.* 366 days"):
+            add.using(at=cluster.now + timedelta(days=367)).enqueue_sync(1)
+        with pytest.raises(Refused, match=r"\bat\b.* 366 days"):
+            add.reschedule_sync(call, at=cluster.now + timedelta(days=400))
+
+
+@pytest.mark.parametrize("name", ["delay", "apply_async"])
+def test_the_methods_of_celery_point_to_enqueue(name):
+    with pytest.raises(AttributeError, match=rf"add has no {name}.*add\.enqueue\("):
+        getattr(add, name)(1)
+    with pytest.raises(AttributeError, match=r"^type object 'add' has no attribute 'other'$"):
+        add.other(1)
+
+
+def test_a_uuid_is_a_key_and_never_an_id():
+    with LocalCluster(add):
+        other = add.using(delay="1h").enqueue_sync(1)
+        order = UUID(int=int(other))
+        assert not add.cancel_sync(order)
+        call = add.using(delay="1h", key=order).enqueue_sync(2)
+        assert add.enqueue_sync(2, key=order) == add.using(key=str(order)).enqueue_sync(2) == call
+        assert add.reschedule_sync(order, delay="2h")
+        assert asyncio.run(add.reschedule(order, delay="3h"))
+        assert asyncio.run(add.cancel(order))
+        assert (call.status_sync(), other.status_sync()) == ("cancelled", "queued")
+
+
+@pytest.mark.parametrize("keys", [{"retry": False}, {"guarantee": "at_most_once"}])
+def test_without_retries_a_timeout_is_final(keys):
+    @peercron.job(timeout="1s", **keys)
+    async def charge():
+        await asyncio.sleep(60)
+
+    with LocalCluster(charge) as cluster:
+        with pytest.raises(CallFailed):
+            charge.enqueue_sync().result_sync()
+        assert [(run.state, run.attempts) for run in cluster.runs("charge")] == [("timed_out", 1)]
+
+
+@pytest.mark.parametrize(("keys", "starts"), [({"retry": False}, 2), ({"guarantee": "at_most_once"}, 1)])
+def test_the_guarantee_decides_about_a_call_whose_node_is_lost(keys, starts):
+    seen = []
+
+    @peercron.job(**keys)
+    async def charge(ctx):
+        seen.append(ctx.attempt)
+        await ctx.checkpoint(1)
+
+    with LocalCluster(charge) as cluster:
+        cluster.crash_after_checkpoints(1)
+        charge.enqueue_sync()
+        cluster.advance("1h")
+    assert len(seen) == starts

@@ -3,6 +3,7 @@
 import asyncio
 import math
 import threading
+from datetime import UTC, datetime
 
 import pytest
 
@@ -32,7 +33,7 @@ def scripted(monkeypatch, *answers):
 
 def test_all_tries_of_a_put_have_one_idempotency_key(monkeypatch):
     queues, sent, _ = scripted(monkeypatch, Unreachable(), NoLeader(), OutcomeUnknown(), {"id": 7})
-    assert queues.put_sync("default/q", {}, Options()) == queues.put_sync("default/q", {}, Options()) == 7
+    assert queues.put_sync("default/q", {}, Options()) == queues.put_sync("default/q", {}, Options()) == (7, True)
     keys = [each["headers"]["Idempotency-Key"] for each in sent]
     assert keys[:4] == [keys[0]] * 4
     assert keys[4] != keys[0]
@@ -76,3 +77,11 @@ async def test_many_waiting_coroutines_leave_the_default_executor_free(monkeypat
     await asyncio.sleep(0)
     await asyncio.to_thread(finished.set)
     assert {view["status"] for view in await waits} == {"succeeded"}
+
+
+def test_an_instant_is_sent_as_such(monkeypatch):
+    queues, sent, _ = scripted(monkeypatch, {"id": 7})
+    options = Options(at=datetime(2030, 1, 1, tzinfo=UTC))
+    queues.put_sync("default/q", {}, options)
+    queues.change_sync("default/q", 7, options)
+    assert [each["headers"].get("Peercron-At") for each in sent] == ["1893456000000"] * 2

@@ -46,6 +46,7 @@ class Stage:
             driver=driven,
             sessions=sessions,
             last_seen=self.last_seen,
+            obstacles=dict,
             state=lambda: self.state,
             now_s=lambda: 100.0,
         )

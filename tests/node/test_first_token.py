@@ -50,7 +50,17 @@ def test_all_founders_write_the_same_token(tmp_path: Path, data_dir: DataDir) ->
     for text, secret in ((path.read_bytes(), b"another secret"), (b"\xff", b"secret")):
         path.write_bytes(text)
         with pytest.raises(ConfigError, match="contains something other than the first token"):
-            first_token(path, FOUNDER, data_dir, secret, NOW_MS)
+            first_token(path, FOUNDER, DataDir(tmp_path / secret.decode()), secret, NOW_MS)
+
+
+def test_a_waiting_founder_replaces_its_own_token_when_its_secret_is_corrected(tmp_path, data_dir) -> None:
+    path, restarted = tmp_path / "token", replace(FOUNDER, session=1)
+    first_token(path, FOUNDER, data_dir, b"made by mistake", NOW_MS, "A" * 43)
+    corrected = first_token(path, restarted, data_dir, b"secret", NOW_MS)
+    assert corrected.command.digest == digest_of(path.read_text().strip())
+    path.write_text("pcr_" + "1" * 40)
+    with pytest.raises(ConfigError, match="contains something other than the first token"):
+        first_token(path, restarted, data_dir, b"secret", NOW_MS)
 
 
 def test_only_a_founder_with_a_new_data_directory_writes_a_first_token(tmp_path: Path, data_dir: DataDir) -> None:
@@ -83,3 +93,20 @@ def test_a_cluster_that_is_older_than_the_node_is_not_new(tmp_path: Path, data_d
     assert first.founds(log(NOW_MS + 5))
     assert not first.founds(log(NOW_MS - CLOCKS_DIFFER_MS - 1))
     assert not first.founds([(NO_OP, 900, 3)]), "the log begins with a snapshot of an older cluster"
+
+
+def test_each_start_gives_the_file_the_current_pin(tmp_path: Path, data_dir: DataDir) -> None:
+    path, restarted = tmp_path / "token", replace(FOUNDER, session=1)
+    first = first_token(path, FOUNDER, data_dir, b"secret", NOW_MS)
+    assert first is not None
+    first.settle()
+    token = path.read_text().strip()
+    for pin, ending in (("A" * 43, ".pin_" + "A" * 43), ("B" * 43, ".pin_" + "B" * 43), ("", "")):
+        assert first_token(path, restarted, data_dir, b"another secret", NOW_MS, pin) is None
+        assert (path.read_text(), path.stat().st_mode & 0o777) == (f"{token}{ending}\n", 0o600)
+    path.write_text("no token")
+    first_token(path, restarted, data_dir, b"secret", NOW_MS, "A" * 43)
+    assert path.read_text() == "no token"
+    path.unlink()
+    first_token(path, restarted, data_dir, b"secret", NOW_MS, "A" * 43)
+    assert not path.exists()

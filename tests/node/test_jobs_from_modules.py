@@ -159,3 +159,53 @@ async def test_an_import_that_the_cluster_refuses_is_not_repeated(monkeypatch: p
     monkeypatch.setattr(site, "read_barrier", AsyncMock(side_effect=[Refused("limit", "too many jobs")]))
     (result,) = await JobImports(site, Mock(scan=AsyncMock(return_value=[module])), Mock()).run()
     assert result == ModuleResult("acme", 0, "too many jobs")
+
+
+def module_with(module: str, *names: str) -> ImportedModule:
+    jobs = [{"name": name, "class": f"{module}:{name}"} for name in names]
+    return ImportedModule(module, {"version": 1, "owner": f"import:{module}", "jobs": jobs})
+
+
+async def deploy(site: Cluster, code: list[ImportedModule], *, old: tuple[ImportedModule, ...] = (), app: bool = True):  # type: ignore[no-untyped-def]
+    """Import this code. A process with the `old` modules is still attached."""
+
+    async def look_up(modules: list[str]) -> list[ImportedModule]:
+        present = {each.module: each for each in code}
+        return [
+            present.get(name, ImportedModule(name, None, f"this node has no Python module {name}")) for name in modules
+        ]
+
+    executor = Mock(scan=AsyncMock(return_value=[*old, *code]), look_up=look_up)
+    return await JobImports(site, executor, Mock(), is_application=app).run()
+
+
+@pytest.mark.parametrize(
+    ("before", "code", "app", "owner"),
+    [
+        ("jobs", [module_with("tasks", "x")], True, "tasks"),
+        ("jobs", [module_with("jobs"), module_with("tasks", "x")], False, "tasks"),
+        ("shop.jobs", [module_with("shop.tasks", "x")], False, "shop.tasks"),
+        ("shop.jobs", [module_with("blog.jobs", "x")], False, "shop.jobs"),
+        ("jobs", [ImportedModule("jobs", None, "SyntaxError"), module_with("tasks", "x")], True, "jobs"),
+    ],
+)
+async def test_a_job_follows_its_function(before: str, code: list[ImportedModule], app: bool, owner: str) -> None:
+    site = Cluster()
+    await deploy(site, [module_with(before, "x")])
+    uid = site.state.job_uids["default/x"]
+    await deploy(site, code, app=app)
+    definition = site.state.jobs[uid].definition
+    assert (definition.owner, getattr(definition.task, "target", "")) == (f"import:{owner}", f"{owner}:x")
+
+
+async def test_a_process_with_the_old_module_does_not_take_the_job_back() -> None:
+    site, old = Cluster(), module_with("jobs", "x")
+    await deploy(site, [old])
+    for _ in range(2):
+        assert [each.problem for each in await deploy(site, [module_with("tasks", "x")], old=(old,))] == ["", ""]
+        assert [job.definition.owner for job in site.state.jobs.values()] == ["import:tasks"]
+
+
+async def test_two_modules_with_one_job_are_an_error_that_names_both() -> None:
+    _, blog = await deploy(Cluster(), [module_with("shop", "x"), module_with("blog", "x")])
+    assert blog.problem.startswith("shop:x and blog:x are both the job default/x")

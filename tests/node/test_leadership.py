@@ -29,6 +29,9 @@ ELECTION_S = 2 * PROFILES["lan"].election_max_ms / 1_000
 class Duty:
     """A duty of the leader, such as planning. `begun`: how often the node has begun it."""
 
+    #: As in `NodeSessions`: the cluster has not refused this node's session.
+    refusal = ""
+
     def __init__(self) -> None:
         self.active, self.begun = False, 0
 
@@ -57,6 +60,7 @@ class Stage:
             send=self._send,
             name_of=lambda member: member and member.upper(),
             reached=self.reached.copy,
+            obstacles=dict,
             seats=at.replica.configuration.seats,
             missing_voters=lambda: "b is missing",
         )

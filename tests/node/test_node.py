@@ -122,6 +122,7 @@ def test_the_data_directory_of_a_copied_node_is_not_used_again() -> None:
     node: Any = SimpleNamespace(
         membership=SimpleNamespace(own=own),
         _data_dir=SimpleNamespace(write_note=lambda *note: notes.append(note)),
+        _planning=SimpleNamespace(session_refused=lambda: None),
     )
     Node.session_refused(node, "conflict", "the name is taken")
     assert notes == []

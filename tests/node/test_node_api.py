@@ -154,9 +154,9 @@ def test_a_node_is_ready_only_if_all_checks_succeed(changes: dict[str, Any], not
     clocks = SimpleNamespace(suspect=is_.suspect, deviation_ms=lambda: 3)
     node: Any = SimpleNamespace(
         driver=SimpleNamespace(halt_reason=is_.halt_reason, replica=SimpleNamespace(kernel=kernel, clocks=clocks)),
-        sessions=SimpleNamespace(is_open=is_.is_open, identity=SimpleNamespace(session=7)),
+        sessions=SimpleNamespace(is_open=is_.is_open, refusal="", identity=SimpleNamespace(session=7)),
         slices=SimpleNamespace(clock_problem=is_.clock_problem),
-        status=SimpleNamespace(name_of=lambda member: member),
+        status=SimpleNamespace(planning_stop=lambda: None, name_of=lambda member: member),
     )
     assert {name: detail for name, well, detail in NodeApi(node).ready() if not well} == not_ready
 

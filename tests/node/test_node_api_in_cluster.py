@@ -28,12 +28,15 @@ def test_the_nodes_of_a_healthy_cluster_are_ready() -> None:
     for host in quiet.cluster.up:
         api, leads = quiet.api(host), host is quiet.leader
         session = api.state.members[host.address].session
+        off_ms = api.gauges().deviation_ms
+        assert abs(off_ms) <= 1  # clocks are read in whole milliseconds
         assert api.ready() == [
             ("consensus", True, "ok"),
             ("leader", True, leader.name),
             ("session", True, f"number {session}"),
-            ("clock", True, "0 ms off the median of all clocks"),
+            ("clock", True, f"{off_ms} ms off the median of all clocks"),
             ("caught_up", True, "0 entries to apply"),
+            ("planning", True, "ok"),
         ]
         assert (api.alive(), api.leader(), api.term) == (True, leader.name, 1)
         gauges = api.gauges()

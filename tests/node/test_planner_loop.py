@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from asyncio import Future
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -16,9 +16,12 @@ from peercron.core.commands import Command
 from peercron.core.commands.jobs import Fire
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.runs import PlaceRun, RunJob
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.errors import Busy, OutcomeUnknown
+from peercron.execution.attached.declarations import Declaration
+from peercron.execution.attached.processes import AttachedProcesses
 from peercron.node import planner_loop
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.planner_loop import PlannerLoop
@@ -234,3 +237,17 @@ async def test_the_planner_wakes_up_when_the_next_command_is_due(
     assert timer.when() - asyncio.get_running_loop().time() == pytest.approx(sleeps_s, abs=0.1)
     stage.loop.stop()
     assert timer.cancelled()
+
+
+async def test_a_slot_waits_for_a_process_of_the_application_and_starts_as_soon_as_one_serves() -> None:
+    stage, processes = Stage(), AttachedProcesses()
+    stage.loop.wait_for(processes)
+    put(stage.machine.state, task=ClassTask("shop:refresh"))
+    stage.clock.advance(3)
+    stage.turn()
+    assert stage.proposed == []
+    process = processes.attach(1, lambda _: None)
+    process.declaration = cast("Declaration", {"loaded_s": 0.0})
+    processes.add(process)
+    assert len(stage.fire().slots) == 3
+    stage.loop.stop()

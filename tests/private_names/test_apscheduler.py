@@ -40,6 +40,7 @@ METHODS = {
     "_process_jobs": ["self"],
     "_dispatch_event": ["self", "event"],
     "_create_plugin_instance": ["self", "type_", "alias", "constructor_kwargs"],
+    "_lookup_job": ["self", "job_id", "jobstore_alias"],
     "_lookup_executor": ["self", "alias"],
 }
 
@@ -111,6 +112,15 @@ def test_each_job_reaches_its_store_through_real_add_job(scheduler: Manual) -> N
     scheduler.add_job(nothing, id="late", name="new", next_run_time=FUTURE, jobstore="other", replace_existing=True)
     assert seen == [("early", "other", False, False, False), ("late", "other", True, True, True)]
     assert [(job.id, job.name, job._jobstore_alias) for job in scheduler.get_jobs()] == [("derived", "new", "other")]
+
+
+@guards("_pending_jobs", "_lookup_job")
+def test_jobs_are_pending_before_the_start_and_are_found_through_lookup_job(scheduler: Manual) -> None:
+    job = scheduler.add_job(nothing, "date", run_date=FUTURE, jobstore="other", replace_existing=True)
+    assert scheduler._pending_jobs == [(job, "other", True)]
+    assert scheduler._lookup_job(job.id, None) == (job, None)
+    scheduler._lookup_job = lambda *_: (job, None)
+    assert scheduler.get_job("any") is scheduler.pause_job("any") is job
 
 
 @guards("_process_jobs")

@@ -6,6 +6,7 @@ python -m tests.sim --work modes --seeds 100       clients with jobs of all mode
 python -m tests.sim --work long --seeds 100        runs of minutes, which must outlive the faults
 python -m tests.sim --work flows --seeds 100       backfills of chains of jobs, whose runs wait for each other
 python -m tests.sim --work workers --seeds 100     jobs on workers, which have their own faults; short seeds
+python -m tests.sim --work operator --seeds 300    an operator copies, moves, removes, recovers and restores
 python -m tests.sim --only consensus --faults pk   only the consensus, with partitions (p) and killed members (k)
 """
 
@@ -63,12 +64,12 @@ def arguments() -> argparse.Namespace:
         "--work",
         choices=tuple(WORKS),
         default="plain",
-        help="'modes': jobs of all modes; 'long': long runs; 'flows': backfills of chains; 'workers': jobs on workers",
+        help="what the clients do; see above",
     )
     parser.add_argument(
         "--families",
         default="",
-        help="with --work modes: only these families of jobs and programs, separated by commas",
+        help="only these, separated by commas: families of --work modes, or mistakes of --work operator",
     )
     parser.add_argument(
         "--members",
@@ -81,7 +82,7 @@ def arguments() -> argparse.Namespace:
         help="kinds of faults, as letters: see tests/sim/nodes/faults.py (--only consensus: consensus_run.py)",
     )
     parser.add_argument(
-        "--seconds", type=float, help="virtual seconds with faults; default: 600; workers 30; consensus 20"
+        "--seconds", type=float, help="virtual seconds with faults; default: 600; workers 30; operator 60; consensus 20"
     )
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="number of processes")
     parser.add_argument("--keep-going", action="store_true", help="whole nodes: run all seeds, even if one finds a bug")

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.consensus.journal import Journal
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.policies import Mode
-from peercron.daemon.recovery import SurvivingMember
-from peercron.formats.wire.snapshot_file import Header, SnapshotFileWriter
-from peercron.node.snapshot_restore import SnapshotUpload, receive_snapshot, restore_snapshot
+from peercron.node.snapshot_restore import restore_snapshot
 from tests.sim.nodes.clients import write
-from tests.sim.nodes.host import SimDataDir
+from tests.sim.nodes.recovery import recover, save
 from tests.sim.nodes.run import plan_of, run
 from tests.sim.nodes.workers.hosts import WEB
 from tests.sim.nodes.workers.mutants import MUTANTS
@@ -162,6 +159,25 @@ def test_a_scene_ends_well_unless_its_rule_is_broken(name) -> None:
         assert violation in play().findings
 
 
+def test_a_rebooted_worker_is_no_copy_while_the_leader_cannot_expire_its_old_session() -> None:
+    scene = WorkerScene()
+    voters = scene.cluster.up
+
+    def restart_voters(names) -> None:
+        for host, name in zip(voters, names, strict=True):
+            host.kill()
+            host.node_name = name
+            host.start()
+
+    restart_voters(["n2", "n3", "n1"])
+    scene.host.kill(power=True)
+    scene.host.start()
+    scene.run(3 * LEASE_S)
+    assert scene.findings == set()
+    restart_voters(["n1", "n2", "n3"])
+    scene.until(lambda: scene.host.process.serves, 2 * LEASE_S)
+
+
 def test_idle_workers_cause_no_log_entry() -> None:
     scene = WorkerScene()
     before = scene.state.index
@@ -191,17 +207,6 @@ def test_the_loss_of_a_voter_with_many_workers_ends_no_run_and_causes_no_further
 # A restore and a forced recovery, while a worker has runs.
 
 
-async def save(node) -> SnapshotUpload:
-    writer = SnapshotFileWriter()
-    head = writer.begin(Header("peercron", node.state.index, node.state.generation, 1, 0, "0", 0, 0, 0, 0, 0))
-    file = b"".join([head, *(piece for block in node.snapshot_blocks() for piece in writer.write(block)), writer.end()])
-
-    async def pieces():
-        yield file
-
-    return await receive_snapshot(pieces())
-
-
 def test_a_restore_ends_the_runs_of_a_worker_first_and_gives_it_those_of_the_snapshot() -> None:
     scene = WorkerScene()
     saved = scene.begin_run(25, "saved")
@@ -211,16 +216,6 @@ def test_a_restore_ends_the_runs_of_a_worker_first_and_gives_it_those_of_the_sna
     scene.run(30)
     assert [(one.run_id, one.succeeded) for one in scene.cluster.ran] == [(saved, False), (later, False), (saved, True)]
     assert (scene.states(saved), scene.cluster.alive, scene.findings) == (["lost", "succeeded"], {}, set())
-
-
-def recover(host) -> None:
-    """Do to the simulated disk of a stopped node what `peercron recover` does to a directory."""
-    survivor = SurvivingMember.__new__(SurvivingMember)
-    survivor._data_dir = SimDataDir(host.disk, host.cluster.rng, host)
-    survivor._identity, survivor._journal = survivor._member(), Journal(host.disk)
-    survivor._replica = survivor._open(SnapshotStore(host.disk))
-    host.cluster.forget_log(after=survivor.findings.index)
-    survivor.force_new_cluster()
 
 
 @pytest.mark.parametrize("down_s", [1, 2 * LEASE_S])

@@ -25,7 +25,8 @@ from peercron.daemon.http.app import BODY_BYTES_MAX
 from peercron.execution import constants as execution_limits
 from peercron.formats.jobspec.keys import split_annotation
 from peercron.formats.jobspec.parse import read_document
-from peercron.formats.jobspec.schema import DOCUMENT_KEYS, JobTable, Table
+from peercron.formats.jobspec.schema import DOCUMENT_KEYS, TASK_KEYS, JobTable, Table
+from peercron.formats.jobspec.scripts import insert_script_files
 from peercron.system.config import settings
 from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.project_tools import ROOT
@@ -288,12 +289,14 @@ def test_the_described_defaults_are_those_of_the_schema() -> None:
 
 
 @pytest.mark.parametrize(("key", "example"), [(key, example) for key, _, example in KEY_ROWS])
-def test_the_example_of_a_key_is_valid(key: str, example: str) -> None:
+def test_the_example_of_a_key_is_valid(key: str, example: str, tmp_path: Path) -> None:
     given = tomllib.loads("\n".join(_CODE_SPAN.findall(example)))
     assert key.partition(".")[0] in given
     if given.keys() & set(DOCUMENT_KEYS) - {"owner"}:
         read_document(given)
     else:
-        tasks = {"command", "shell", "http", "tcp", "class", "container", "application"}
-        task = {} if given.keys() & tasks else {"shell": "true"}
-        read_document({"jobs": [{"name": "example"} | task | given]})
+        task = {} if given.keys() & set(TASK_KEYS) else {"shell": "true"}
+        document = {"jobs": [{"name": "example"} | task | given]}
+        (tmp_path / "report.py").write_text("print(1)")
+        assert not insert_script_files(document, str(tmp_path))
+        read_document(document)

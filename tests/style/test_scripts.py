@@ -18,7 +18,7 @@ pytestmark = pytest.mark.lint
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").glob("*.yml"))
 SCRIPTS = sorted(
     path
-    for path in (*(ROOT / ".ci").iterdir(), *(ROOT / "tests").rglob("*.sh"))
+    for path in (*(ROOT / ".ci").iterdir(), *(ROOT / "tests").rglob("*.sh"), *(ROOT / "deploy/packages").rglob("*"))
     if path.suffix == ".sh" or (path.is_file() and re.match(rb"#!.*sh\b", path.read_bytes()))
 )
 

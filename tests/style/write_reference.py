@@ -17,6 +17,7 @@ from prometheus_client.core import Metric
 from peercron.cli import errors
 from peercron.cli.cluster import run_worker
 from peercron.cli.root import COMMANDS, cli
+from peercron.cli.service import commands as service
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
 from peercron.daemon.http.errors import title_of
@@ -141,8 +142,13 @@ def command_rows(command: click.Command, context: click.Context) -> Iterator[tup
     has_settings = flags >= SETTING_FLAGS
     if has_settings:
         yield "settings", "All [settings of a node](#settings-of-a-node)."
+    listed = SETTING_FLAGS if has_settings else set()
+    if command is service.install:
+        listed = {spec.flag for spec in service.OPTIONS.values()}
+        both = "The [settings of a node](#settings-of-a-node) or [of a worker](#peercron-worker)"
+        yield "settings", f"{both}, except `--config`, `--first-token` and `--guardian-socket`."
     for option in command.params:
-        if isinstance(option, click.Option) and not (has_settings and SETTING_FLAGS & set(option.opts)):
+        if isinstance(option, click.Option) and not listed & set(option.opts):
             yield from option_rows(option, context)
 
 

@@ -15,11 +15,13 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from peercron.daemon.background import history_copier
 from tests.system.processes import Cluster, Node, cluster_in
 
 CPU_PERCENT_MAX = 2.0
-#: After this time, a new cluster has finished its election and its first snapshots.
-SETTLE_S = 3.0
+#: After this time, a new cluster has finished its election and its first snapshots. It has also read its history once
+#: more: the first reader after a write leaves a mark in SQLite's file `runs.db-shm`.
+SETTLE_S = 3.0 + history_copier.LOOK_EVERY_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,9 +60,18 @@ def sizes(node: Node) -> dict[str, tuple[int, int]]:
     return {str(p.relative_to(node.data_dir)): (p.stat().st_size, p.stat().st_mtime_ns) for p in files}
 
 
+def flush(node: Node) -> None:
+    """Write the node's files to disk. Only then does a write through `mmap` change a file's time again."""
+    for name in sizes(node):
+        with (node.data_dir / name).open("rb") as file:
+            os.fsync(file.fileno())
+
+
 def measure(cluster: Cluster, seconds: float) -> list[Cost]:
     """Measure each node for `seconds` while nothing uses the cluster."""
     time.sleep(SETTLE_S)
+    for node in cluster.nodes:
+        flush(node)
     cpu, files = [cpu_seconds(node) for node in cluster.nodes], [sizes(node) for node in cluster.nodes]
     time.sleep(seconds)
     costs = []

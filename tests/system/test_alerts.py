@@ -166,6 +166,7 @@ def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
         print(f"{sent.total()} messages, {sent.total() - len(sent)} of them repeated; {kills} leaders killed")
         assert repeated, "no leader was killed while it waited for an answer"
         assert repeated <= last, "a message was repeated, although its leader had recorded that it was sent"
+        cluster.wait_ready()  # the last leader may have been killed a moment ago, and the snapshot asks a fixed node
         answer = cluster.request("POST", "/v1/channels/chat:test", {})
         assert not answer["sent"]
         views = [

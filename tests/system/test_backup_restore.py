@@ -139,9 +139,14 @@ def check_schedules(cluster: Cluster, old: ClusterState, beats: list[dict[str, A
 
 
 def check_long_run(cluster: Cluster) -> None:
-    """Check that the run of `long`, which was live when the snapshot was saved, gets a new attempt."""
+    """Check that the run of `long`, which was live in the snapshot, gets a new attempt after confirm-down."""
     (run,) = cluster.runs("long")
-    assert run["attempts"][0]["state"] == "lost"
+    assert [attempt["state"] for attempt in run["attempts"]] == ["started"], "its host may still run it"
+    ok(*cluster.nodes, args=("member", "confirm-down", run["attempts"][0]["node"]))
+    check_new_attempt(cluster)
+
+
+def check_new_attempt(cluster: Cluster) -> None:
     wait_for(lambda: cluster.runs("long")[0]["attempts"][-1]["state"] == "started", "the long run to start again")
     assert cluster.runs("long")[0]["attempts"][-1]["token"] >= SECOND_GENERATION
 
@@ -227,6 +232,6 @@ def test_a_forced_restore_replaces_a_running_cluster(tmp_path: Path) -> None:
         ok(*cluster.nodes, args=("snapshot", "restore", "--force", str(file)))
         assert cluster.nodes[0].request("GET", "/v1/state/load/k3")[0] == 200
         assert cluster.request("GET", "/v1/jobs/nightly")["name"] == "nightly"
-        check_long_run(cluster)
+        check_new_attempt(cluster)
         assert "overlap" not in (tmp_path / "attempts.log").read_text()
         assert len(set(cluster.digests().values())) == 1

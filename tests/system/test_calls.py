@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from peercron.errors import CallFailed, ResultDropped, ResultExpired
+from peercron.errors import CallFailed, ConfigError, ResultDropped, ResultExpired
+from tests.jobs import test_calls as other_module
 from tests.style.docs_pages import code_blocks
 from tests.system import called_jobs as jobs
 from tests.system.applications import ROOT
@@ -37,6 +38,9 @@ def test_result_returns_raises_or_has_expired_also_after_a_failover(tmp_path, mo
                 dropped.result_sync(WAIT)
 
         check()
+        with pytest.raises(ConfigError, match="called_jobs:add would get its calls"):
+            other_module.add.enqueue_sync(1)
+        assert other_module.add_twice.enqueue_sync(1).added, "a call may come before its job"
         delayed = jobs.add.using(delay="3s").enqueue_sync(20, 22)
         leader.kill()
         assert delayed.result_sync(WAIT) == 42

@@ -233,16 +233,20 @@ def test_the_first_program_of_0_3_0_works_unchanged_and_makes_four_calls_at_once
         wait_for(lambda: [run["state"] for run in app.cluster.jobs.runs("meet")] == ["succeeded"] * 4, "all", START_S)
 
 
-@pytest.mark.parametrize("folder", ["docs", OLD])
-def test_the_clients_of_the_python_page_use_jobs_on_a_plain_node(application, folder: str) -> None:
+@pytest.mark.parametrize(
+    ("folder", "clients_page", "classes"),
+    [("docs", "python-reference.md", "search_jobs"), (OLD, "python.md", "shop_jobs")],
+)
+def test_the_clients_of_the_python_pages_use_jobs_on_a_plain_node(application, folder, clients_page, classes) -> None:
     app = application(f"{folder}/python.md")
     assert "2 passed" in app.run("pytest", "-q", "-p", "no:cacheprovider")
+    app = application(f"{folder}/{clients_page}")
     app.environ["PEERCRON_PEERS"] = app.environ["PEERCRON_PEERS"].partition(",")[0]
-    with app.process("-m", "peercron", "--import", "shop_jobs", "--import", "mail_jobs", "--data-dir", "shop-node"):
+    with app.process("-m", "peercron", "--import", classes, "--import", "mail_jobs", "--data-dir", "shop-node"):
         wait_for(lambda: {"thumbnails", "daily-report"} <= app.jobs(), "the jobs", START_S)
         app.run("peercron", "job", "run", "daily-report", "--param", "day=tue", "--param", "copies=2")
         assert app.output("daily-report") == "2 reports of tue\n"
-        app.run("peercron", "job", "add", "reindex-shop", "--every", "30d", "--class", "shop_jobs:Reindex")
+        app.run("peercron", "job", "add", "reindex-shop", "--every", "30d", "--class", f"{classes}:Reindex")
         with app.server("uvicorn shop_api:app", "--port", str(app.port)):
             app.wait_for_port()
             assert app.request("/uploads/cat.png", "POST") == 200

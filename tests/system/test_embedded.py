@@ -92,15 +92,29 @@ def test_two_applications_never_run_each_others_calls_whichever_ports_they_get(t
         with App(tmp_path / "third", APP_PEERS=record.address) as third:  # takes the ports of staging
             third.attached()
             third.wait_for_slots(0)
-            assert staging.call("while down") != 0
-            assert "does not run: start the application" in staging.log
+            assert staging.call("while down") == 0
             staging.attached()
             assert staging.call("moved") == 0
             assert read_record(staging.folder)[0].address != record.address
             assert staging.get("/v1/state/default/kept") == 7
-            until(lambda: len(staging.calls) == 2, "the call")
+            until(lambda: len(staging.calls) == 3, "the calls")
             assert third.calls == []
-        assert (staging.calls, live.calls) == (["test in staging", "moved in staging"], ["order in live"])
+        assert sorted(staging.calls) == ["moved in staging", "test in staging", "while down in staging"]
+        assert live.calls == ["order in live"]
+
+
+def test_a_command_enqueues_while_the_application_is_down_and_runs_nothing(app) -> None:
+    process = app.attached(APP_OPTIONS="--log-level info")
+    app.wait_for_slots(1)
+    stop(process)
+    assert app.call("while down") == 0
+    slots, (storing,) = app.slots(), app.nodes()
+    assert app.call("again") == 0
+    assert (app.slots(), app.nodes(), app.calls) == (slots, [storing], [])
+    app.attached()
+    until(lambda: sorted(app.calls) == ["again in shop", "while down in shop"], "the calls")
+    until(lambda: len(found := app.slots()) > len(slots) and is_complete(found), "each slot to be there once")
+    assert "ERROR" not in app.log
 
 
 def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> None:
@@ -163,8 +177,7 @@ def test_the_node_survives_a_reload_of_its_server_and_no_server_hangs(server, ap
     command = SERVERS[server].format(address=address, port=address.rpartition(":")[2]).split()
     if not os.path.exists(command[0]):
         pytest.skip(f"{server} is not installed")
-    # The master of Gunicorn starts no node as root, because its workers may run as another user.
-    calls_at_import = server != "uvicorn" and (server != "gunicorn-preload" or os.geteuid() != 0)
+    calls_at_import = server != "uvicorn"
     master = app.start(*command, APP_CALLS_AT_IMPORT="1" if calls_at_import else "")
 
     def has_reports(count: int) -> bool:

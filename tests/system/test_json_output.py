@@ -16,11 +16,13 @@ from tests.system.processes import Cluster, wait_for
 #: Commands that print the user's own bytes, or a file of another format.
 RAW = {"job logs", "run logs", "run payload", "state get", "completion"}
 #: Commands that run until they are stopped, or that talk to a person.
-INTERACTIVE = {"node", "demo", "job edit"}
+INTERACTIVE = {"node", "demo", "job edit", "service install", "service upgrade", "service uninstall"}
 #: Commands that a cluster of one node refuses. `test_stop_and_confirm_down.py` checks their JSON.
 NEED_A_LOST_NODE = {"member confirm-down"}
 #: Commands that need a worker. `tests/cli/cluster/test_workers.py` checks their JSON.
 NEED_A_WORKER = {"worker show", "worker drain", "worker undrain", "worker remove", "worker confirm-down"}
+#: Commands that need --tls auto. `test_pinned_clients.py` checks their JSON.
+NEED_TLS = {"authority"}
 #: Commands that print one line of JSON for each item of a stream.
 STREAMS = {"events", "state watch"}
 
@@ -76,6 +78,8 @@ SCRIPT = """
     job export
     job explain load
     job explain load --at 1h
+    job check jobs.toml
+    job schema
     job simulate jobs.toml
     job simulate --cluster
     job history load
@@ -96,6 +100,7 @@ SCRIPT = """
     job move extra other
     job move other extra
     job rm extra --yes
+    exec true
     job run load
     run show {id}
     run shards {id}
@@ -143,6 +148,9 @@ SCRIPT = """
     queue set mail --max-attempts 1
     queue put mail a
     queue put mail b
+    queue put mail c
+    queue reschedule mail {id} --delay 1h
+    queue cancel mail {id}
     queue list
     queue peek mail
     queue get mail
@@ -184,7 +192,7 @@ def command_of(line):
 
 
 def test_each_command_is_in_the_script_or_an_exception():
-    need_more = NEED_A_LOST_NODE | NEED_A_WORKER
+    need_more = NEED_A_LOST_NODE | NEED_A_WORKER | NEED_TLS
     assert {command_of(line) for line in SCRIPT} == set(commands_in(cli)) - RAW - INTERACTIVE - need_more
 
 

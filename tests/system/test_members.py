@@ -202,11 +202,11 @@ def test_a_founder_with_an_empty_disk_must_be_removed_before_it_joins_again(tmp_
 
 
 def add_copy(cluster: Cluster, original: Node, folder: Path) -> Node:
-    """Add a node with a copy of the original's data directory. The new node is not started yet."""
+    """Add a node with a copy of the original's data directory, as if on another host. It is not started yet."""
     copy = cluster.add_node(name=original.name)
     copy.data_dir, copy.log = folder / "copy", folder / "copy.log"
     copy.command[copy.command.index("--data-dir") + 1] = str(copy.data_dir)
-    shutil.copytree(original.data_dir, copy.data_dir)
+    shutil.copytree(original.data_dir, copy.data_dir, ignore=shutil.ignore_patterns("guardian.lock"))
     return copy
 
 

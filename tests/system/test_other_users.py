@@ -41,6 +41,7 @@ def connection(uid, host="127.0.0.1"):
     """Yield a client's socket, and the server's transport."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.create_server((host, 0), family=family) as server, socket_of(uid, family) as client:
+        client.bind((host, free_port()))  # a port that the kernel chooses may belong to other connections too
         client.connect(server.getsockname())
         with server.accept()[0] as accepted:
             names = {"peername": accepted.getpeername(), "sockname": accepted.getsockname()}

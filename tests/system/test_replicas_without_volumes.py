@@ -99,7 +99,7 @@ def test_an_update_that_stops_the_old_replicas_when_the_new_ones_serve_keeps_a_d
     for number in old:
         deployment.start(number, str(size), **({} if number else {"DELAY": "30s"}))
     wait_for(lambda: deployment.count("queued"), "the call", 120)
-    assert "cluster_founded" in deployment.log(0)
+    assert any("cluster_founded" in deployment.log(number) for number in old)  # a late one joins instead
     for number in new:
         deployment.start(number, str(size))
     for number in new:

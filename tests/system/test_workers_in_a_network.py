@@ -89,7 +89,8 @@ def hosts(tmp_path):
 @pytest.mark.root
 def test_three_commands_give_a_job_on_five_workers_that_survives_their_faults(hosts, tmp_path):
     create_token, start_worker, add_job = re.search(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)[1].splitlines()
-    start_worker = re.sub(r"https://\S+", hosts.addresses, start_worker)
+    assert "add `--cacert ca.pem`" in PAGE.read_text()  # for certificates of your own, as here
+    start_worker = re.sub(r"https://\S+", hosts.addresses, start_worker) + " --cacert ca.pem"
     hosts.run(create_token)
     for number, host in enumerate(hosts.workers):
         hosts.spawn(host, f"w{number}", start_worker)

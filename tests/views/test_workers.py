@@ -234,6 +234,7 @@ def test_the_view_of_a_worker_has_its_facts_and_its_load():
     run_on_workers(state)
     done(state, DrainMember("w.1", drained=True))
     assert worker_view(state, state.workers["w.1"]) == {
+        "faults": [],
         "name": "w",
         "id": "w.1",
         "group": "web",

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -83,7 +84,7 @@ async def test_an_idle_worker_sends_only_heartbeats_and_writes_nothing(tmp_path,
     monkeypatch.setattr(LockedDirectory, "_store", lambda *_: work.append("write"))
     monkeypatch.setattr(stage.worker._reconciler, "after_turn", lambda *_, **__: work.append("turn"))
     await asyncio.sleep(60)
-    assert ([type(each) for each in stage.link.sent], work) == ([wire.Heartbeat] * 30, [])
+    assert (Counter(map(type, stage.link.sent)), work) == ({wire.Heartbeat: 30, wire.HostReport: 1}, [])
     stage.link.close()
     await until(lambda: len(stage.hellos) == 2)
     assert "write" not in work

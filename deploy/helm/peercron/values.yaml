@@ -15,7 +15,13 @@ replicas: 3
 existingSecret: ""
 
 tls:
-  # Name of a Secret with the keys tls.crt, tls.key and ca.crt. Empty: no TLS.
+  # true: the nodes issue their own certificates (--tls auto). false: they don't.
+  # null: true for a new cluster without tls.existingSecret and `insecure`, and an existing cluster stays as it is.
+  # `helm template` cannot tell the two apart, so null means false there.
+  auto: null
+  # Further names in these certificates, such as that of a load balancer. They always have the names of the services.
+  extraNames: []
+  # Name of a Secret with your own certificate, in the keys tls.crt, tls.key and ca.crt.
   existingSecret: ""
 
 # Accept workers without TLS, for a network that is encrypted otherwise.
@@ -41,6 +47,13 @@ persistence:
 # Seconds for which a stopping node waits for its runs. The pod's grace period is 30 seconds longer.
 stopWaitSeconds: 30
 
+# With OnDelete, an upgrade stops no voter. A pod gets the new settings when you delete it.
+updateStrategy: RollingUpdate
+
+# Let Kubernetes 1.30 or newer refuse changes that endanger the majority, also those of `helm rollback` and Argo CD.
+# The policy is outside the namespace. Set false if you may not create a ValidatingAdmissionPolicy.
+admissionPolicy: true
+
 # ScheduleAnyway prefers different zones and hosts for the pods. With DoNotSchedule, a pod waits for such a place.
 spread:
   zones: ScheduleAnyway
@@ -58,6 +71,10 @@ resources:
   requests:
     cpu: 100m
     memory: 256Mi
+
+# Overrides fields in the security context of all pods. runAsUser, runAsGroup and fsGroup are 10001 by default.
+# On OpenShift they have no default, because it assigns them.
+podSecurityContext: {}
 
 podAnnotations: {}
 priorityClassName: ""

@@ -35,6 +35,12 @@ def event_of(routing_key: str, message: Message, entry: Entry) -> dict[str, Any]
     return _alert(routing_key, "resolve" if notice.kind in OVER else "trigger", key, payload, entry.details.url)
 
 
+def without_details(event: dict[str, Any]) -> dict[str, Any]:
+    """Return the event with only the fields that PagerDuty requires. It belongs to the same incident."""
+    payload = {name: event["payload"][name] for name in ("summary", "source", "severity")}
+    return {name: event[name] for name in ("routing_key", "event_action", "dedup_key")} | {"payload": payload}
+
+
 def requests_without_problem(routing_key: str, url: str, message: Message) -> list[tuple[str, dict[str, Any]]]:
     """Return the URLs and events for a test message, or for the digest in a message. They leave no incident open.
 

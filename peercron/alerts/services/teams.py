@@ -11,11 +11,11 @@ from peercron.alerts.message import Message
 from peercron.alerts.services.quoting import ZERO_WIDTH_SPACE, links_of, one_line, pieces
 from peercron.alerts.shortening import shortened
 
-#: Teams refuses a message of more than 28 KB. The limit applies to the whole request, and leaves room for what a
-#: workflow adds.
-BODY_BYTES_MAX: Final = 26_000
+#: The limit of the whole request. Teams documents 28 KB, but a workflow adds to the message, and is reported to lose
+#: one of 24 KB after it has answered 202.
+BODY_BYTES_MAX: Final = 19_000
 #: The limit after Teams has refused a message as too large: some of its webhooks count two bytes for each character.
-SHORT_BODY_BYTES_MAX: Final = BODY_BYTES_MAX // 2
+SHORT_BODY_BYTES_MAX: Final = 13_000
 
 _STATUS: Final = re.compile(r"HTTP error ([45]\d\d)")
 _FAILURE: Final = re.compile(r"^(?![{\[]).*\b(failed|error|invalid|bad payload|is required)\b", re.IGNORECASE)

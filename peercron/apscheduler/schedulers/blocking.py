@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import os
-import sys
 import threading
 from typing import Any
 
 from peercron.apscheduler.schedulers.base import BaseScheduler
-from peercron.embedded.node_enabled import VARIABLE, is_enabled
+from peercron.client.launcher.node_enabled import why_not_attached
 
 
 class BlockingScheduler(BaseScheduler):
@@ -22,15 +20,14 @@ class BlockingScheduler(BaseScheduler):
         Returns at once if the node is disabled in this process, as in a worker that imports the program to run a job.
         """
         enabled: Any = self._node_arguments.get("enabled")
-        if enabled is None and not os.environ.get(VARIABLE) and "pytest" not in sys.modules:
-            # By default, no node starts in a management command of Django or Flask, but this scheduler needs one.
-            self._node_arguments["enabled"] = enabled = True
+        if attaches := why_not_attached(enabled, blocks=True, is_starting=True) is None:
+            self._node_arguments["enabled"] = True
         # If `start` is called on a running scheduler, `super().start` raises an error. In that case `_ended` must not
         # be replaced, because the earlier call of `start` is still waiting for it.
         if not self.running:
             self._ended = threading.Event()
         super().start(paused)
-        if is_enabled(enabled) and self._ended is not None:
+        if attaches and self._ended is not None:
             self._ended.wait()
 
     def shutdown(self, wait: bool = True) -> None:

@@ -59,7 +59,20 @@ def complete_name(ctx: click.Context, param: click.Parameter, incomplete: str) -
     words = ctx.command_path.split()[1:]
     if not param.name or not words or words[0] not in LISTS:
         return []
-    path, key, field = LISTS[words[0]]
+    return _names(ctx, incomplete, *LISTS[words[0]])
+
+
+def complete_channel(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Return the channels that begin with `incomplete`."""
+    return _names(ctx, incomplete, *LISTS["channel"])
+
+
+def complete_group(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Return the groups of workers that begin with `incomplete`."""
+    return _names(ctx, incomplete, "/v1/workers", "groups", "name")
+
+
+def _names(ctx: click.Context, incomplete: str, path: str, key: str, field: str) -> list[str]:
     options = options_of(ctx)
     options.timeout_s, options.stale = TIMEOUT_S, True
     try:
@@ -92,4 +105,6 @@ def completion(shell: str) -> None:
 
     complete = get_completion_class(shell)
     assert complete is not None, "click must support all shells of the argument SHELL"
-    click.echo(complete(cli, {}, PROGRAM, f"_{PROGRAM.upper()}_COMPLETE").source())
+    source = complete(cli, {}, PROGRAM, f"_{PROGRAM.upper()}_COMPLETE").source()
+    # The value of `--param day=` follows without a space.
+    click.echo(source.replace("COMPREPLY+=($value)", "COMPREPLY+=($value); [[ $value != *= ]] || compopt -o nospace"))

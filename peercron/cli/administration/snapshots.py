@@ -104,6 +104,7 @@ def restore(file: Path, force: bool, yes: bool) -> None:
         raise Conflict(error.message, error.index, "--force replaces the data of the cluster") from None
     row: Restored = answer.json
     lines = [("restored", _summary(header)), ("generation", str(row["generation"])), ("index", str(row["index"]))]
+    lines += [("note", note) for note in row.get("notes", ())]
     print_record(options, row, lines, name="generation")
 
 

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from peercron.cli.administration.authority import authorities_of, pin_for_secret, read_secret
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
-from peercron.cli.options import Options, common, options_of
+from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import Column, Row, format_instant, print_line, print_message, print_record, print_rows
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
@@ -31,6 +32,7 @@ def root_options(command: Command) -> Command:
     """Add the options --secret-file and --cluster, which authenticate with the cluster's secret instead of a token."""
     secret = click.option(
         "--secret-file",
+        type=PATH,
         metavar="FILE",
         help="Use the secret of the nodes instead of a token; see `token create --help`.",
     )
@@ -79,7 +81,10 @@ Examples:
 )
 @click.option("--expires", metavar="DURATION", help="Let the token expire after this time, like 90d.  [default: never]")
 @click.option(
-    "--out", metavar="FILE", help="Write the token to a new file that only you can read.  [default: print the token]"
+    "--out",
+    type=PATH,
+    metavar="FILE",
+    help="Write the token to a new file that only you can read.  [default: print the token]",
 )
 @root_options
 @common()
@@ -90,10 +95,11 @@ def create(
     """Create an access token and print it. It cannot be shown again.
 
     The first token must have the scope admin. Once it exists, requests need a token. The token is generated locally:
-    the cluster receives and stores only its digest.
+    the cluster receives and stores only its digest. With --tls auto, it ends with the pin of the cluster's authority.
     """
+    from peercron.client.pins import pin_in
     from peercron.formats.api import tokens as api
-    from peercron.formats.api.credentials import digest_of, fresh_token
+    from peercron.formats.api.credentials import digest_of, fresh_token, with_pin
     from peercron.formats.api.endpoint import NoQuery
 
     if "worker" in scopes and not group:
@@ -103,7 +109,8 @@ def create(
     if is_first and secret_file is None:
         # Without --secret-file, the request that creates the first token must authenticate with that new token. This
         # proves to the cluster that the caller has the token.
-        caller = replace(options, token=secret)
+        caller = replace(options, token=with_pin(secret, pin_in(options.access_token())))
+    secret = with_pin(secret, next(iter(authorities_of(options.connection())), ""))
     body = api.NewTokenBody(
         name, [Scope(scope) for scope in scopes], expires, digest_of(secret).hex(), group, namespace
     )
@@ -228,13 +235,8 @@ def _with_root_access(options: Options, secret_file: str | None, cluster: str) -
     if secret_file is None:
         return options
     from peercron.clock import SystemClock
-    from peercron.formats.api.credentials import root_credential
+    from peercron.formats.api.credentials import root_credential, with_pin
 
-    try:
-        with open(secret_file, "rb") as file:
-            secret = file.read().strip()
-    except OSError as error:
-        raise click.BadParameter(f"{secret_file}: {error.strerror}", param_hint="--secret-file") from None
-    if not secret:
-        raise click.BadParameter(f"{secret_file} is empty", param_hint="--secret-file")
-    return replace(options, token=root_credential(secret, cluster, SystemClock().wall_ms()))
+    secret = read_secret(secret_file)
+    pin = pin_for_secret(options, secret, cluster)
+    return replace(options, token=with_pin(root_credential(secret, cluster, SystemClock().wall_ms()), pin))

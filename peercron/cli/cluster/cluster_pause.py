@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from peercron.cli.instant_options import until_option
-from peercron.cli.options import common, duration, options_of
+from peercron.cli.options import Options, common, duration, options_of
 from peercron.cli.output import print_message, print_record
+
+if TYPE_CHECKING:
+    from peercron.formats.api.cluster import Status
+    from peercron.formats.api.jobs import JobView
 
 
 @click.command()
@@ -22,10 +28,23 @@ def pause(for_: float | None, until: str | None) -> None:
     from peercron.formats.api import cluster as api
 
     options = options_of()
+    before = options.connection().request("GET", "/v1/status").json if options.for_people else None
     status = options.call(api.PAUSE, api.ClusterPauseBody(for_, until))
     print_record(options, status, (), name="cluster")
     end = options.zone.phrase(until) if (until := status.get("paused_until")) else "`peercron resume`"
-    print_message(options, f"the cluster is paused: all slots are skipped until {end}")
+    replaced = replaced_pause(options, before, status)
+    print_message(options, f"the cluster is paused: all slots are skipped until {end}{replaced}")
+
+
+def replaced_pause(options: Options, before: Status | JobView | None, after: Status | JobView) -> str:
+    """Return the end of a sentence about the pause that a new one has replaced, or "" if nothing of it is lost."""
+    if before is None or not before["paused"]:
+        return ""
+    until, note = before.get("paused_until"), before.get("pause_note")
+    if until == after.get("paused_until") and note in (None, after.get("pause_note")):
+        return ""
+    end = f"until {options.zone.phrase(until)}" if until else "without an end"
+    return f"; this replaces the pause {end}{f' ({note})' if note else ''}"
 
 
 @click.command()

@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from peercron.cli.options import PATH
 from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS, Field, Kind
 from peercron.system.host.parent_process import end_with_parent, wait_for_parent
 from peercron.system.host.systems import require_linux
@@ -28,7 +29,7 @@ def setting_options(fields: tuple[Field, ...], file_name: str) -> Callable[[Comm
         for spec in reversed(fields):
             command = _option(spec)(command)
         text = f"Settings file ({file_name}).  [env var: {CONFIG_VARIABLE}]"
-        return click.option("--config", metavar="FILE", help=text)(command)
+        return click.option("--config", type=PATH, metavar="FILE", help=text)(command)
 
     return decorate
 
@@ -44,7 +45,8 @@ def _option(spec: Field) -> Callable[[Command], Command]:
     if spec.kind is Kind.SWITCH:
         return click.option(spec.flag, spec.key, is_flag=True, default=None, help=text)
     repeated = spec.kind in (Kind.LIST, Kind.TABLE)
-    return click.option(spec.flag, spec.key, metavar=spec.form, multiple=repeated, help=text)
+    value_type = PATH if spec.form in ("FILE", "DIR") else None
+    return click.option(spec.flag, spec.key, type=value_type, metavar=spec.form, multiple=repeated, help=text)
 
 
 @click.command(
@@ -72,10 +74,11 @@ def node(**flags: Any) -> int:
     # `import` statement here, and this command uses `import_module` instead.
     settings = import_module("peercron.system.config.settings").load(flags, os.environ)
     settings = replace(settings, has_parent=has_parent)
-    if settings.seed is not None:
-        import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)
-    import_module("peercron.system.telemetry.logging_setup").configure(settings)
-    run_node = import_module("peercron.daemon.run").run_node
+    with import_module("peercron.daemon.python_gc").few_collections():
+        if settings.seed is not None:
+            import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)
+        import_module("peercron.system.telemetry.logging_setup").configure(settings)
+        run_node = import_module("peercron.daemon.run").run_node
     wait_for_parent(os.environ)
     code: int = import_module("asyncio").run(run_node(settings))
     return code

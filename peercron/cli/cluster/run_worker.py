@@ -20,7 +20,7 @@ from peercron.system.host.systems import require_linux
 @click.command(
     epilog="""\b
 Examples:
-  peercron worker --addr https://a:8400,https://b:8400 --cacert ca.pem --token-file web.token
+  peercron worker --addr https://a:8400,https://b:8400 --token-file web.token
   peercron worker --config /etc/peercron/worker.toml
 
 A flag overrides the environment, and the environment overrides the file.""",

@@ -39,7 +39,7 @@ _NO_GROUP_OPTION: Final = (
     "a worker has no --group, because its token names the group:\n"
     "  peercron token create NAME --scope worker --group GROUP --out FILE"
 )
-STATES: Final = ("online", "offline", "stopping", "stopped", "lost", "drained", "removed")
+STATES: Final = ("online", "offline", "stopping", "stopped", "lost", "drained", "faulty", "removed")
 
 
 def _versions(group: WorkerGroup) -> str:
@@ -50,7 +50,19 @@ def _versions(group: WorkerGroup) -> str:
 
 
 def _state(row: WorkerView) -> str:
-    return row["state"] + ", drained" * row["drained"]
+    return row["state"] + ", drained" * row["drained"] + ", faulty" * bool(_faults(row))
+
+
+def _faults(row: WorkerView) -> list[str]:
+    return [f"{each['cause']}; {each['remedy']}" for each in row.get("faults", ())]  # a node of 0.4.0 sends none
+
+
+def _print_faults(options: Options, rows: list[WorkerView]) -> None:
+    lines = [f"{row['name']}: {fault}" for row in rows for fault in _faults(row)]
+    for line in ["", *lines[:LISTED_UNASKED]] if lines else ():
+        print_message(options, line)
+    if len(lines) > LISTED_UNASKED:
+        print_message(options, "and more faults; see those of one worker with: peercron worker show NAME")
 
 
 def _tags(row: WorkerView) -> str:
@@ -84,6 +96,8 @@ def print_groups(options: Options, summary: WorkerSummary) -> None:
 
 class WorkerCommands(click.Group):
     """Runs a subcommand if the first argument is no option. Otherwise runs a worker."""
+
+    default_command = run_worker.worker
 
     def make_context(
         self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
@@ -140,11 +154,13 @@ def list_workers(group: str | None, state: str | None, name: str | None, tag: st
     print_message(options, "")
     if "next" in first and not (filters or wants_all):
         _print_lost(options, first)
+        if "faults" in first["workers"][0]:
+            _print_faults(options, options.get(PATH, state="faulty", limit=LISTED_UNASKED + 1)["workers"])
     elif first["matching"]:
         rest: Iterator[list[WorkerView]] = pages(options, PATH, "workers", filters)
-        print_pages(
-            options, ([*chain.from_iterable(rest)] if "next" in first else first["workers"],), _columns(options)
-        )
+        rows = [*chain.from_iterable(rest)] if "next" in first else first["workers"]
+        print_pages(options, (rows,), _columns(options))
+        _print_faults(options, rows)
     else:
         print_message(options, "no worker matches")
 
@@ -188,6 +204,7 @@ def show(name: str) -> None:
         ("id", row["id"]),
         ("group", row["group"]),
         ("state", _state(row)),
+        *(("fault", fault) for fault in _faults(row)),
         ("since", options.zone.sentences(row["since"])),
         ("ephemeral", "yes" * row["ephemeral"]),
         ("running", f"{running_text(row)} of at most {row['runs_max']}"),
@@ -261,7 +278,7 @@ Examples:
 @yes_option
 @common()
 def remove(name: str | None, offline: bool, group: str | None, yes: bool) -> None:
-    """Remove a worker for good. Its active runs end with its lease.
+    """Remove a worker for good. It ends its active runs, and they go on elsewhere.
 
     Its host can join again with a valid token and an empty --data-dir. To prevent that, revoke the token too.
     """
@@ -279,7 +296,10 @@ def remove(name: str | None, offline: bool, group: str | None, yes: bool) -> Non
         raise click.UsageError("give either the NAME of a worker, or --offline with --group")
     confirm(f"remove worker {name} for good?", yes=yes)
     one = options.call(api.REMOVE, NoQuery(), {"name": checked_name("worker", name)})
-    active = f"\n{counted(one['running'], 'attempt')} may still run there" if one["running"] else ""
+    active = (
+        f"\n{counted(one['running'], 'attempt')} may still run there until the worker learns of its removal;"
+        f" if its host is off: peercron worker confirm-down {one['removed']}"
+    ) * bool(one["running"])
     text = f"worker {one['removed']} removed; to join again, it needs a token and an empty --data-dir{active}"
     print_result(options, one, text, "removed")
 

@@ -28,6 +28,7 @@ from peercron.cli.pagination import pages
 from peercron.cli.route_paths import queue_path
 from peercron.client.request_encoding import format_duration, name_parameters
 from peercron.clock import SystemClock
+from peercron.errors import Refused
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from peercron.cli.options import Options
     from peercron.formats.api.queues import (
         ItemBody,
+        ItemChanged,
         ItemView,
         Peeked,
         PeekedItem,
@@ -115,6 +117,49 @@ def put(
     body = api.ItemBody(key=key, priority=priority or 0, group=group, delay=_milliseconds(delay) or "0s")
     row = options.call(api.PUT_ITEM, _with_payload(body, content), _path(name))
     print_record(options, row, [("item", str(row["id"])), ("queue", row["queue"])], name="id")
+
+
+_item = click.argument("item", type=click.IntRange(1), required=False)
+_item_key = click.option("--key", help="The deduplication key of the item, instead of its ID.")
+
+
+@queue.command()
+@_queue
+@_item
+@_item_key
+@common()
+def cancel(name: str, item: int | None, key: str | None) -> None:
+    """Delete a waiting item or call. ITEM is its ID."""
+    from peercron.formats.api import queues as api
+
+    body = api.WaitingItemBody(*_id_or_key(item, key))
+    _print_change(options_of().call(api.CANCEL_ITEM, body, _path(name)), "cancelled")
+
+
+@queue.command()
+@_queue
+@_item
+@_item_key
+@duration("--delay", help="Deliver the item after this time from now.  [default: 0s]")
+@common()
+def reschedule(name: str, item: int | None, key: str | None, delay: float | None) -> None:
+    """Give a waiting item or call another delay. ITEM is its ID."""
+    from peercron.formats.api import queues as api
+
+    body = api.RescheduleBody(*_id_or_key(item, key), delay=_milliseconds(delay) or "0s")
+    _print_change(options_of().call(api.RESCHEDULE_ITEM, body, _path(name)), "rescheduled")
+
+
+def _id_or_key(item: int | None, key: str | None) -> tuple[int, str | None]:
+    if bool(item) == bool(key):
+        raise click.UsageError("give either ITEM or --key")
+    return item or 0, key
+
+
+def _print_change(row: ItemChanged, verb: str) -> None:
+    if row["id"] is None:
+        raise Refused("not_found", f"no such item waits in queue {row['queue']}: it is in flight, or has left")
+    print_result(options_of(), row, f"item {row['id']} {verb}", name="id")
 
 
 def _with_payload(body: ItemBody, content: bytes) -> ItemBody:

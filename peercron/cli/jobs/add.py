@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from peercron.cli.administration.completion import named
+from peercron.cli.administration.completion import complete_channel, complete_group, named
 from peercron.cli.errors import Conflict
 from peercron.cli.instant_options import Time
-from peercron.cli.options import Options, common, name_and_value, options_of
+from peercron.cli.jobs.older_nodes import upgrade_advice
+from peercron.cli.jobs.scripts import script_option
+from peercron.cli.options import PATH, Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, instant_in_words, print_message, print_record
 from peercron.cli.route_paths import job_path
 from peercron.errors import Refused
@@ -80,6 +82,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
     help="Time zone of the schedule, and of local times.  [default: UTC; for --at, that of this machine]",
 )
 @click.option("--shell", metavar="TEXT", help="Run this line with /bin/sh, instead of CMD.")
+@script_option
 @click.option("--http-url", metavar="URL", help="Call this URL, instead of CMD.")
 @click.option("--class", metavar="MODULE:CLASS", help="Run this Python class, a subclass of Job, instead of CMD.")
 @click.option("--timeout", metavar="DURATION", help="End an attempt that takes longer.  [default: no limit]")
@@ -107,11 +110,16 @@ A job has more settings than these options. Write them into a jobs.toml, and use
     "--workers",
     multiple=True,
     metavar="GROUP",
+    shell_complete=complete_group,
     help="Run on the workers of this group. Repeatable.  [default: on members]",
+)
+@click.option("--where", metavar="EXPRESSION", help="Run only on nodes that match, like 'tag.disk == \"ssd\"'.")
+@click.option(
+    "--param", "params", multiple=True, metavar="NAME=VALUE", help="Default of a param of the runs. Repeatable."
 )
 @click.option("--env", multiple=True, metavar="NAME=VALUE", help="Environment variable for the runs. Repeatable.")
 @click.option("--user", metavar="NAME", help="Run as this user.  [default: the user of the node]")
-@click.option("--cwd", metavar="DIR", help="Working directory of the runs.")
+@click.option("--cwd", type=PATH, metavar="DIR", help="Working directory of the runs.")
 @click.option(
     "--memory-max",
     metavar="SIZE",
@@ -171,6 +179,13 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option("--count", type=click.IntRange(1), metavar="N", help="Mode parallel: run on N nodes.  [default: all]")
 @click.option("--shards", type=click.IntRange(1), metavar="N", help="Mode parallel: split each run into N parts.")
 @click.option("--sync", is_flag=True, default=None, help="Mode parallel: start on all nodes together.")
+@click.option(
+    "--notify",
+    multiple=True,
+    metavar="CHANNEL",
+    shell_complete=complete_channel,
+    help="Tell this channel of the job's problems. Repeatable.",
+)
 @click.option("--description", metavar="TEXT", help="What the job is for.")
 @click.option("--tag", "tags", multiple=True, metavar="TAG", help="Tag by which jobs can be selected. Repeatable.")
 @click.option("--paused", is_flag=True, default=None, help="Add the job paused; `job resume` starts its schedule.")
@@ -179,14 +194,15 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     """Add a job.
 
-    It runs CMD, a --shell line, an HTTP call or a Python class. Without --schedule, --every, --at, --after or --queue,
-    the job runs only when `job run` starts it.
+    It runs CMD, a --shell line, a --script, an HTTP call or a Python class. Without --schedule, --every, --at, --after
+    or --queue, the job runs only when `job run` starts it.
     """
     options = options_of()
     definition = _definition(name, words, given | _instants(options, given))
     method, path = ("PUT", job_path(name)) if replace else ("POST", "/v1/jobs")
     try:
-        answer = options.connection().request(method, path, definition)
+        with upgrade_advice({"jobs": [definition]}):
+            answer = options.connection().request(method, path, definition)
     except Refused as error:
         _note_missing_jobs(options, definition, error)
         if error.code != "conflict" or replace:
@@ -196,7 +212,7 @@ def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     if not options.for_people:
         print_record(options, row, ())
         return
-    version = f"revision {row['revision']}, index {answer.headers['peercron-index']}"
+    version = f"revision {row['revision_number']}, index {answer.headers['peercron-index']}"
     print_message(options, f'job "{row["name"]}" saved ({version})')
     slots: Slots = options.get(job_path(row["key"], "/next"), n=SLOTS_SEARCHED)
     if "in_words" in row:
@@ -259,7 +275,8 @@ def _definition(name: str, words: tuple[str, ...], given: dict[str, Any]) -> dic
     misfire = {"policy": given.pop("misfire"), "window": given.pop("misfire_window")}
     codes = {key: given.pop(f"{key}_codes") for key in ("success", "retry", "no_retry")}
     given |= {"retry": _given(retry), "misfire": _given(misfire), "exit_codes": _given(codes)}
-    given["workers"] = tuple([group.strip() for text in given["workers"] for group in text.split(",")])
+    given |= {key: [name.strip() for text in given[key] for name in text.split(",")] for key in ("workers", "notify")}
+    given["params"] = dict(name_and_value(text, "--param") for text in given["params"])
     given["schedule"] = "; ".join(given["schedule"])
     table |= {key: list(value) if isinstance(value, tuple) else value for key, value in _given(given).items()}
     table |= {"after": [each.strip() for each in given["after"].split(",")]} if given["after"] else {}

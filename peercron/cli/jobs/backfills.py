@@ -41,16 +41,19 @@ def backfill() -> None:
 @common()
 def list_backfills(job_name: str | None, count: int) -> None:
     """List the live backfills, and then those that have ended."""
+    from peercron.cli.terminal.time_zones import named_zone
     from peercron.formats.api import backfills as api
 
     options = options_of()
     rows = options.call(api.LIST, api.BackfillsQuery(job=job_name, limit=count))["backfills"]
+    if job_name and rows:
+        options.use_zone(rows[0]["timezone"])
     columns: tuple[Column[BackfillView], ...] = (
         Column("ID", lambda row: row["id"]),
         Column("JOB", lambda row: short_name(row["job"])),
         Column("STATE", lambda row: row["state"]),
-        Column("FROM", lambda row: options.zone.word(row["slots"][0]["slot"]), priority=2),
-        Column("TO", lambda row: options.zone.word(row["slots"][-1]["slot"]), priority=2),
+        Column("FROM", lambda row: named_zone(row["timezone"]).word(row["slots"][0]["slot"]), priority=2),
+        Column("TO", lambda row: named_zone(row["timezone"]).word(row["slots"][-1]["slot"]), priority=2),
         Column("STARTED", lambda row: format_instant(row["created_at"], options), priority=3),
         Column("SLOTS", _counts, below=True),
     )

@@ -13,12 +13,15 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from peercron.cli.administration.completion import named
+from peercron.cli.cluster.cluster_pause import replaced_pause
 from peercron.cli.instant_options import GivenTime, Time, instant_text, now, until_option
 from peercron.cli.jobs.add import add
 from peercron.cli.jobs.edit import edit
 from peercron.cli.jobs.explain_and_simulate import explain, simulate
 from peercron.cli.jobs.job_zones import range_in_errors, use_zone_of_job, zone_of
 from peercron.cli.jobs.jobs_toml import apply, export, plan
+from peercron.cli.jobs.offline_checks import check, schema
+from peercron.cli.jobs.params import CommandWithParams, complete_param, declared_in_words, warn_of_unknown
 from peercron.cli.jobs.revisions import move, revisions, rollback
 from peercron.cli.jobs.runs import print_new_run, run_columns
 from peercron.cli.monitoring.health_checks import summary_by_node
@@ -70,6 +73,8 @@ ORDERS: Final[Mapping[str, Callable[[JobView], str]]] = {
 }
 #: Fields of a job that can have instants, besides those whose names end in `_at`.
 _WITH_INSTANTS: Final = frozenset({"at", "anchor", "not_before", "not_after", "paused_until", "in_words"})
+#: Fields that `job show` prints under another name. For people, a revision is the number that `job rollback` takes.
+_LABELS: Final = {"revision": "etag", "revision_number": "revision"}
 
 
 @click.group()
@@ -77,7 +82,7 @@ def job() -> None:
     """Manage jobs. Write NAME as namespace/name; the namespace "default" can be left out."""
 
 
-for command in (add, edit, apply, plan, export, explain, simulate, history, revisions, rollback, move):
+for command in (add, edit, apply, plan, check, schema, export, explain, simulate, history, revisions, rollback, move):
     job.add_command(command)
 
 
@@ -109,7 +114,7 @@ def list_jobs(state: str | None, sort: str | None, **filters: str | None) -> Non
         Column("OVERLAP", lambda row: row.get("overlap", "forbid"), wide=True),
         Column("TAGS", lambda row: ",".join(row.get("tags", ())) or "–", wide=True),
         Column("OWNER", lambda row: row.get("owner") or "–", wide=True),
-        Column("REVISION", lambda row: str(row["revision"]), wide=True),
+        Column("REVISION", lambda row: str(row["revision_number"]), wide=True),
     )
     found: Iterator[list[JobView]] = pages(
         options, "/v1/jobs", "jobs", {key: value for key, value in filters.items() if value}
@@ -126,7 +131,7 @@ def all_jobs(options: Options) -> list[JobView]:
 
 
 def _kind(row: JobView) -> str:
-    kinds = ("command", "shell", "http", "tcp", "class", "container", "application")
+    kinds = ("command", "shell", "script", "http", "tcp", "class", "container", "application")
     return next((kind for kind in kinds if kind in row), "–")
 
 
@@ -167,8 +172,10 @@ def show(name: str) -> None:
     options = options_of()
     row: JobView = options.get(job_path(name))
     options.use_zone(zone_of(row))
-    hidden = ("last", "next", "name", "namespace", "key")
-    lines = [("job", row["key"]), *((key, _field_text(key, value)) for key, value in row.items() if key not in hidden)]
+    hidden: tuple[str, ...] = ("last", "next", "name", "namespace", "key")
+    hidden += ("params", "declared_params") if "declared_params" in row else ()
+    fields = {_LABELS.get(key, key): _field_text(key, value) for key, value in row.items() if key not in hidden}
+    lines = [("job", row["key"]), *fields.items(), *declared_in_words(row)]
     if "references" in (http := row.get("http", {})):
         lines = [(key, _value_text(_with_references(http)) if key == "http" else text) for key, text in lines]
     if options.for_people and row.get("checks"):
@@ -184,7 +191,7 @@ def _field_text(key: str, value: object) -> str:
     """Format a field of a job. The user's own texts, such as the command, stay as they are."""
     if isinstance(value, str) and (key.endswith("_at") or key in _WITH_INSTANTS):
         return in_zone(value)
-    return _value_text(value)
+    return _value_text(value).removesuffix("\n") if key == "script" else _value_text(value)
 
 
 def _with_references(http: dict[str, Any]) -> dict[str, Any]:
@@ -282,22 +289,32 @@ def logs(name: str, follow: bool) -> None:
         click.echo(f'job "{name}" has not run yet', err=True)
 
 
-@job.command("run")
+@job.command("run", cls=CommandWithParams)
 @named("name")
 @click.option("-f", "--follow", is_flag=True, help="Print the output of the run, and exit with its exit code.")
 @duration("--wait", help="With --follow: exit with 124 after this time; the run continues.  [default: no limit]")
-@click.option("--param", "params", multiple=True, metavar="NAME=VALUE", help="Parameter for this run. Repeatable.")
+@click.option(
+    "--param",
+    "params",
+    multiple=True,
+    metavar="NAME=VALUE",
+    shell_complete=complete_param,
+    help="Parameter for this run. Repeatable.",
+)
 @common()
 def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]) -> int:
     """Run a job now, in addition to its schedule. Its overlap policy applies.
 
     The run gets each --param as PEERCRON_PARAM_<NAME> in its environment. Do not pass secrets: everyone with read
-    access can see the parameters.
+    access can see the parameters. A job that declares its parameters refuses unknown and invalid ones; `job show`
+    lists them.
     """
     from peercron.formats.api import jobs as api
 
     options = options_of()
     given = dict(name_and_value(text, "--param") for text in params)
+    if given:
+        warn_of_unknown(options.get(job_path(name)), given)
     row = options.call(api.RUN, api.RunBody({**given}), job_parameters(name))
     return print_new_run(options, row, follow=follow, wait_s=wait)
 
@@ -404,9 +421,11 @@ def _change_each(names: tuple[str, ...], endpoint: Endpoint[In, JobView], body: 
     options = options_of()
     with printed_rows(options) as rows:
         for name in names:
+            may_replace = result == "paused" and options.for_people
+            before = options.connection().request("GET", job_path(name)).json if may_replace else None
             rows.append(row := options.call(endpoint, body, job_parameters(name)))
             end = f" until {options.zone.phrase(until)}" if (until := row.get("paused_until")) else ""
-            print_message(options, f'job "{name}" {result}{end}')
+            print_message(options, f'job "{name}" {result}{end}{replaced_pause(options, before, row)}')
 
 
 @job.command()

@@ -12,8 +12,8 @@ from peercron.cli.administration.completion import named
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.instant_options import GivenTime, Time
 from peercron.cli.jobs.job_zones import use_zone_of_job
-from peercron.cli.jobs.jobs_toml import located_problems
-from peercron.cli.options import Options, common, duration, name_and_value, options_of
+from peercron.cli.jobs.jobs_toml import located_problems, open_files
+from peercron.cli.options import PATH, Options, common, duration, name_and_value, options_of
 from peercron.cli.output import Column, Row, in_zone, print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.route_paths import job_path
 from peercron.errors import ConfigError, PeercronError, Problem
@@ -75,7 +75,7 @@ def explain(name: str, at: GivenTime | None) -> None:
     "never succeeded, its runs take as long as --lasting says. In mode contend, the simulation lets the first node in "
     "the list of members win; in reality the fastest one wins."
 )
-@click.argument("file", required=False)
+@click.argument("file", type=PATH, required=False)
 @click.option("--cluster", is_flag=True, help="Simulate the jobs of the cluster, from a copy of its state.")
 @click.option(
     "--days", type=click.FloatRange(0, 366, min_open=True), default=2.0, help="How many days to simulate.  [default: 2]"
@@ -154,17 +154,21 @@ def _now_ms() -> int:
 
 def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...], now_ms: int) -> Any:
     """Return the state of a new cluster that has the jobs in this file."""
-    from peercron.formats.jobspec.jobs_toml import open_jobs_file
+    from peercron.core.model.resources import DeclaredCalendar, DeclaredPool
     from peercron.formats.jobspec.parse import read_document
     from peercron.views.schedule_simulator import simulated_cluster
 
-    jobs = open_jobs_file(file)
+    jobs = open_files([file], options_of())
     with located_problems(jobs, options_of()):
-        definitions = read_document(jobs.document).definitions
+        document = read_document(jobs.document)
+    definitions = document.definitions
     named = {name: None for definition in definitions if not definition.workers for name in definition.nodes}
-    days = dict(map(_read_calendar, calendars))
+    days = {each.name: each.rules for each in document.resources if isinstance(each, DeclaredCalendar)}
+    days |= dict(map(_read_calendar, calendars))
+    pools = {each.name: each.size for each in document.resources if isinstance(each, DeclaredPool)}
     try:
-        return simulated_cluster(definitions, nodes or tuple(dict.fromkeys((*DEFAULT_NODES, *named))), now_ms, days)
+        nodes = nodes or tuple(dict.fromkeys((*DEFAULT_NODES, *named)))
+        return simulated_cluster(definitions, nodes, now_ms, days, pools)
     except ValueError as error:
         used = {name for each in definitions for name in (*each.include, *each.exclude)}
         advice = "; in a simulation define it with --calendar NAME=FILE" if used - days.keys() else ""

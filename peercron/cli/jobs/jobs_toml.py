@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
@@ -9,16 +10,18 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from peercron.cli.errors import CHANGES, OK
-from peercron.cli.options import Options, common, options_of
+from peercron.cli.jobs.older_nodes import TOO_NEW, upgrade_advice
+from peercron.cli.jobs.scripts import print_script_diff
+from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.progress import while_waiting
-from peercron.errors import ConfigError, OutcomeUnknown, Unreachable
+from peercron.errors import ConfigError, OutcomeUnknown, Problem, Refused, Unreachable
 from peercron.system.text.credentials import without_passwords
 from peercron.units import counted
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs_toml import Applied, Change, Plan
-    from peercron.formats.jobspec.jobs_toml import JobsFile
+    from peercron.formats.jobspec.file_sets import FileSet
 
 #: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
 JOBS_PER_SECOND = 200
@@ -26,25 +29,52 @@ JOBS_PER_SECOND = 200
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
 #: After a change of one of these keys, the schedule is printed in words.
 _SCHEDULE_KEYS = {"schedule", "every", "at", "anchor", "timezone", "dst", "calendar"}
-_file = click.option(
-    "-f", "--file", required=True, metavar="FILE", help="A jobs.toml or JSON file, or - for standard input."
+_files = click.option(
+    "-f",
+    "--file",
+    "paths",
+    required=True,
+    multiple=True,
+    type=PATH,
+    metavar="PATH",
+    help="A jobs.toml or JSON file, a directory of *.toml files, or - for standard input. May be repeated.",
 )
 _prune = click.option(
-    "--prune", is_flag=True, help="Also delete jobs that are not in the file but have the same `owner` as the file."
+    "--prune", is_flag=True, help="Also delete jobs that are in no file but have the `owner` of one of the files."
 )
+
+
+def open_files(paths: Sequence[str], options: Options) -> FileSet:
+    """Read job files and directories, and tell people what was skipped in these."""
+    from peercron.formats.jobspec.file_sets import open_file_set
+
+    files = open_file_set(paths)
+    for message in files.skipped if options.for_people else ():
+        print_line(f"skipped {message}", err=True)
+    return files
 
 
 @contextmanager
-def located_problems(file: JobsFile, options: Options) -> Iterator[None]:
-    """Add line numbers and job names to a ConfigError. With JSON output, the error stays unchanged."""
+def located_problems(files: FileSet, options: Options) -> Iterator[None]:
+    """Add files, lines and job names to a ConfigError or a refusal. JSON output keeps the key paths, for programs."""
     try:
-        yield
+        with upgrade_advice(files.document):
+            yield
     except ConfigError as error:
-        if options.output in ("json", "jsonl"):
+        if any(
+            each.path == "more_owners" and each.message.startswith(("unknown key", TOO_NEW)) for each in error.problems
+        ):
+            cure = "upgrade the cluster, or apply the files of each owner on their own"
+            raise ConfigError([Problem("--prune", f"several owners need a node of release 0.5.0; {cure}")]) from None
+        raise (files.with_file_names if options.output in ("json", "jsonl") else files.located)(error) from None
+    except Refused as error:
+        if error.code != "invalid" or options.output in ("json", "jsonl"):
             raise
-        from peercron.formats.jobspec.problem_locations import located
+        from peercron.formats.jobspec.refusals import problem_of_refusal
 
-        raise located(error, file) from None
+        if (problem := problem_of_refusal(files.document, error.message)) is None:
+            raise
+        raise files.located(ConfigError([problem])) from None
 
 
 def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> list[Change]:
@@ -70,25 +100,28 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
     params = {"prune": 1} if prune else {}
     with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
-        return connection.request("POST", f"/v1/{action}", document, params=params, answer_s=answer_s, again=again).json
+        sent = connection.request("POST", f"/v1/{action}", document, params=params, answer_s=answer_s, again=again)
+    answer = sent.json
+    # Programs expect the key `job` in each row, and only jobs in the plan of an unchanged export.
+    others = [{"job": ""} | each for each in answer.get("resource_changes", ()) if each["action"] != "unchanged"]
+    return answer | {"changes": [*others, *answer["changes"]]}
 
 
 @click.command()
-@_file
+@_files
 @_prune
 @click.option("--dry-run", is_flag=True, help="Only show what would change.")
 @common()
-def apply(file: str, prune: bool, dry_run: bool) -> None:
-    """Create or update all jobs of a file. If one of them is invalid, nothing changes."""
-    from peercron.formats.jobspec.jobs_toml import open_jobs_file
-
+def apply(paths: tuple[str, ...], prune: bool, dry_run: bool) -> None:
+    """Create or update all jobs of some files, as one change. If one of them is invalid, nothing changes."""
     options = options_of()
-    jobs = open_jobs_file(file)
-    with located_problems(jobs, options):
+    files = open_files(paths, options)
+    document = files.document_to_prune() if prune else files.document
+    with located_problems(files, options):
         if dry_run:
-            answer: Applied = {"changed": 0, "changes": plan_changes(options, jobs.document, prune=prune)}
+            answer: Applied = {"changed": 0, "changes": plan_changes(options, document, prune=prune)}
         else:
-            answer = apply_changes(options, jobs.document, prune=prune)
+            answer = apply_changes(options, document, prune=prune)
     print_changes(options, answer["changes"])
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
     if not changed and (count := answer["changed"]):
@@ -99,41 +132,76 @@ def apply(file: str, prune: bool, dry_run: bool) -> None:
 
 
 @click.command()
-@_file
+@_files
 @_prune
 @click.option("--detailed-exitcode", is_flag=True, help="Exit with 10 if `apply` would change something.")
 @common()
-def plan(file: str, prune: bool, detailed_exitcode: bool) -> int:
+def plan(paths: tuple[str, ...], prune: bool, detailed_exitcode: bool) -> int:
     """Show what `apply` would change. Changes nothing."""
-    from peercron.formats.jobspec.jobs_toml import open_jobs_file
-
     options = options_of()
-    jobs = open_jobs_file(file)
-    with located_problems(jobs, options):
-        changes = plan_changes(options, jobs.document, prune=prune)
+    files = open_files(paths, options)
+    document = files.document_to_prune() if prune else files.document
+    with located_problems(files, options):
+        changes = plan_changes(options, document, prune=prune)
     print_changes(options, changes)
     counts = _counts(changes, "to {}")
-    command = f"peercron apply -f {file}{' --prune' * prune}"
+    command = "peercron apply" + "".join(f" -f {shlex.quote(path)}" for path in paths) + " --prune" * prune
     print_message(options, f"plan: {counts}.   Apply with: {command}" if counts else "no change")
     return CHANGES if counts and detailed_exitcode else OK
 
 
 def print_changes(options: Options, changes: Sequence[Change]) -> None:
-    """Print the planned or applied changes of jobs. Unchanged jobs appear only in formats for programs."""
+    """Print the planned or applied changes. Unchanged jobs appear only in formats for programs, or for their notes."""
     if not options.for_people:
-        print_rows(options, changes, (), name="job")
+        print_rows(options, [each for each in changes if each["job"] or options.output != "name"], (), name="job")
         return
     for change in changes:
-        if change["action"] in _SIGNS:
-            name = short_name(change["job"])
+        name = short_name(change["job"]) if change["job"] else "{kind} {name}".format_map(change)
+        if change["action"] == "unchanged":
+            for note in change.get("notes", ()):
+                print_line(f"note: {name}: {note}")
+        elif change["action"] in _SIGNS:
             fields = change.get("fields", {}).items()
-            print_line(f"{_SIGNS[change['action']]} {name}{'' if fields else '  ' + change['action']}")
+            remark = "" if fields else f"  {change['action']}"
+            if "moved_from" in change:
+                remark = f"  moved from {short_name(change['moved_from'])}"
+            print_line(f"{_SIGNS[change['action']]} {name}{remark}")
             for key, (before, after) in fields:
-                print_line(without_passwords(f"    {key}: {_value_text(before)} → {_value_text(after)}"))
+                if key == "script":
+                    print_script_diff(before or "", after or "")
+                elif key == "days":
+                    print_line(f"    days: {_days_text(before, after)}")
+                else:
+                    for line in _changed_values(key, before, after):
+                        print_line(without_passwords(f"    {line}"))
             if not fields or _SCHEDULE_KEYS & change["fields"].keys():
                 _print_schedule(options, change)
             for note in change.get("notes", ()):
                 print_line(f"    note: {options.zone.sentences(note)}")
+
+
+def _changed_values(path: str, before: object, after: object, *, is_nested: bool = False) -> Iterator[str]:
+    """Yield a line for a changed value. A changed table gets one for each key that differs, such as `env.PATH`."""
+    from peercron.formats.jobspec.jobs_toml import key_to_toml, value_to_toml
+
+    if isinstance(before, dict) and isinstance(after, dict) and before != after:
+        for key in before | after:
+            if before.get(key) != after.get(key):
+                yield from _changed_values(
+                    f"{path}.{key_to_toml(key)}", before.get(key), after.get(key), is_nested=True
+                )
+    else:
+        texts = [
+            value_to_toml(each) if is_nested and each is not None else _value_text(each) for each in (before, after)
+        ]
+        yield f"{path}: {' → '.join(texts)}"
+
+
+def _days_text(before: Sequence[str], after: Sequence[str]) -> str:
+    """Name the days that a calendar loses and gains. It may have a thousand others."""
+    lost, gained = [day for day in before if day not in after], [day for day in after if day not in before]
+    parts = [f"{verb} {', '.join(days)}" for verb, days in (("adds", gained), ("removes", lost)) if days]
+    return "; ".join(parts) or "the same days, listed differently"
 
 
 def _print_schedule(options: Options, change: Change) -> None:
@@ -167,7 +235,9 @@ def _counts(changes: Sequence[Change], form: str) -> str:
 @click.option("--tag", metavar="TAG", help="Only jobs with this tag.")
 @common()
 def export(**filters: str | None) -> None:
-    """Print all jobs as a jobs.toml.
+    """Print all jobs, calendars, pools and channels as a jobs.toml.
+
+    With a filter, it has only the calendars, pools and channels that the chosen jobs use.
 
     If you pass the output to `peercron apply`, nothing changes. -o json prints JSON, which `apply` also accepts.
     """

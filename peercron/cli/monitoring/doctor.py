@@ -76,7 +76,8 @@ def _verdict_text(diagnosis: Diagnosis, findings: list[FindingView]) -> str:
         return "fine"
     verdict = diagnosis.get("verdict", "degraded")
     only_work = all(place.startswith(("job ", "queue ", "others")) for place in places)
-    return VERDICTS[verdict] if verdict == "no_leader" or (verdict == "attention" and only_work) else "degraded"
+    is_outage = verdict in ("no_leader", "not_planning")
+    return VERDICTS[verdict] if is_outage or (verdict == "attention" and only_work) else "degraded"
 
 
 def _print_findings(options: Options, findings: list[FindingView]) -> None:

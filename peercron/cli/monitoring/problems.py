@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from peercron.formats.api.cluster import Status
     from peercron.formats.api.problems import ProblemGroup, Problems
 
-VERDICTS: Final = {"attention": "needs attention", "no_leader": "no leader"}
+VERDICTS: Final = {"attention": "needs attention", "no_leader": "no leader", "not_planning": "plans no slots"}
 #: The notes with which a node ends the reason of a problem.
 _NOTES: Final = re.compile(r"(; a later slot succeeded)?(; runs again now)?\Z")
 
@@ -52,7 +52,9 @@ def verdict_text(cluster: Status, problems: Problems | None) -> str:
     """Return the verdict in words. A node of release 0.4.0 sends none, so it is derived from the rest."""
     if cluster["leader"] is None:
         return VERDICTS["no_leader"]
-    if not cluster.get("healthy"):
+    if not cluster.get("planning", True):
+        return VERDICTS["not_planning"]
+    if not cluster.get("healthy") or "workers_awaited" in cluster.get("note_codes", ()):
         return "degraded"
     if problems is not None and "verdict" in problems:
         return VERDICTS.get(problems["verdict"], problems["verdict"])

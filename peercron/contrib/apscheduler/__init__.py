@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from typing import Any, Final
 
 if find_spec("apscheduler") is None or find_spec("apscheduler.jobstores") is None:
-    raise ImportError("peercron.contrib.apscheduler needs APScheduler 3: pip install 'peercron[apscheduler]'")
+    raise ImportError("peercron.contrib.apscheduler needs APScheduler 3: pip install 'apscheduler>=3.11,<4'")
 
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, LocalJobStore
 from peercron.contrib.apscheduler.schedulers import (

@@ -7,15 +7,19 @@ import os
 import socket
 import threading
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from peercron.clock import Clock
 from peercron.contrib.apscheduler.cluster import JOBS, OLD_OWNER, Body, Cluster
+from peercron.contrib.apscheduler.identity import function_text, schedule_text
 from peercron.contrib.apscheduler.slots import Slot, next_slot, to_ms
+from peercron.contrib.apscheduler.standby import Standby
+from peercron.core.model.application_jobs import SCRIPT
 from peercron.errors import ConfigError, PeercronError, Refused
 
 if TYPE_CHECKING:
@@ -25,6 +29,8 @@ if TYPE_CHECKING:
 TTL_S, RENEW_S = 15.0, 3.0
 #: Changes that other processes have made arrive after at most this time.
 REFRESH_S: Final = 1.0
+#: While requests wait, the results of the answered ones are read at this interval. Only then can their jobs go on.
+SETTLE_S: Final = 0.2
 RETRY_S: Final = 0.3
 #: A lack of contact is logged after the first of these times, and then at the interval of the second.
 WARN_AFTER_S, WARN_EVERY_S = 10.0, 60.0
@@ -34,9 +40,12 @@ STARTED_S: Final = 10.0
 DROPPED_S: Final = 3.0
 #: A closed scheduler tries this long to send its last reports.
 CLOSE_S: Final = 5.0
+#: So many claims, or outcomes, are sent at once. The node writes those that arrive together as one entry of its log.
+REQUESTS_MAX: Final = 32
 #: Codes of refusals that concern one job. After other errors, the same request is sent again.
 _OF_JOB: Final = frozenset({"invalid", "not_found", "conflict", "limit", "too_large", "internal"})
 
+T = TypeVar("T")
 log = logging.getLogger("peercron.apscheduler")
 
 
@@ -50,6 +59,12 @@ class Claim:
     due: datetime
     now: datetime
     asked_s: float
+    #: The progress of the search for the slot; see `next_slot`.
+    passed: deque[datetime]
+    #: The function and the kind of schedule.
+    group: tuple[str, str]
+    #: True: the trigger has raised an exception.
+    has_failed: bool = False
     #: The slot of the last try. None: no try has begun.
     slot: Slot | None = None
     #: The answer. None: the cluster does not have the job, or the trigger has failed.
@@ -82,22 +97,31 @@ class Claimer:
     """Keeps a session, and sends declarations, claims and outcomes in the background.
 
     A job has at most one waiting claim and one waiting change. `wake` is called when there is news.
+
+    Claims of jobs with the same function and schedule form a group. The groups and the changes take turns, so that a
+    thousand reminders delay another job by one round of requests.
     """
 
-    def __init__(self, cluster: Cluster, clock: Clock, wake: Callable[[], None], *, is_active: bool) -> None:
+    def __init__(
+        self, cluster: Cluster, clock: Clock, wake: Callable[[], None], *, is_active: bool, is_script: bool = False
+    ) -> None:
         self.cluster, self.clock, self._wake = cluster, clock, wake
+        self._standby = Standby(cluster, clock) if is_script else None
         #: False: the scheduler has been paused since its start. It has no session, so the cluster does not count on it.
         self.is_active = is_active
         self._changed = threading.Condition()
         self._session, self._news = 0, News()
         self._claims: dict[str, Claim] = {}
+        #: The groups in the order of their turns. They may still have claims that were taken back.
+        self._groups: dict[tuple[str, str], deque[Claim]] = {}
+        self._is_turn_of_changes = False
         #: Name -> its declaration, or None if the job is withdrawn.
         self._changes: dict[str, Body | None] = {}
         #: Names whose requests were answered after the last refresh, so their jobs in `cluster` are outdated.
         self._unsettled: set[str] = set()
         self._runs: dict[str, Run] = {}
         self._reports: deque[Body] = deque()
-        self._renew_s = self._refresh_s = 0.0
+        self._renew_s = self._refresh_s = self._settle_s = 0.0
         self._look_for_old_s: float | None = clock.monotonic() + STARTED_S
         self._warn_s: float | None = None
         self._takes_claims, self._is_closed, self._must_read_all = True, False, False
@@ -119,10 +143,16 @@ class Claimer:
 
     def claim(self, name: str, job: Any, version: str, now: datetime) -> None:
         """Claim the job's due slot, unless that must wait for a run of this process that was granted later."""
+        if self._standby is not None and self._standby.must_wait(name, job):
+            return
         with self._changed:
             earlier = (run.claim for run in self._runs.values() if run.claim.name == name)
             if self._takes_claims and not any(to_ms(job.next_run_time) <= to_ms(each.now) for each in earlier):
-                self._claims[name] = Claim(name, job, version, job.next_run_time, now, self.clock.monotonic())
+                due = job.next_run_time
+                group = function_text(job.func), schedule_text(job.trigger, exact=False)
+                claim = Claim(name, job, version, due, now, self.clock.monotonic(), deque([due]), group)
+                self._claims[name] = claim
+                self._groups.setdefault(group, deque()).append(claim)
                 self._changed.notify_all()
 
     def is_busy(self, name: str) -> bool:
@@ -173,7 +203,7 @@ class Claimer:
     # Methods that wait.
 
     def stop_claiming(self, timeout_s: float) -> None:
-        """Begin no further claim, and wait for the answer to the one that is under way."""
+        """Begin no further claim, and wait for the answers to those that are under way."""
         with self._changed:
             self._takes_claims = False
             self._claims = {name: claim for name, claim in self._claims.items() if claim.slot is not None}
@@ -231,9 +261,10 @@ class Claimer:
             (self._session and now_s >= self._renew_s, self._renew),
             (self._reports, self._report),
             # After an outage the refresh comes first. It waits for the node, so that a claim has a current slot.
-            (now_s >= self._refresh_s and (self._warn_s is not None or not self._claims), self._refresh),
+            (now_s >= (self._settle_s if self._unsettled else self._refresh_s), self._refresh),
             (not self._session and (self._claims or (self.is_active and not self._is_closed)), self._open),
-            (self._claims, self._send_claim),
+            (self._changes and self._is_turn_of_changes, self._send_change),
+            (self._claims, self._send_claims),
             (self._changes, self._send_change),
             (self._unsettled, self._refresh),
             (self._look_for_old_s is not None and now_s >= self._look_for_old_s, self._name_old_jobs),
@@ -241,7 +272,7 @@ class Claimer:
         return next((request for is_due, request in due if is_due), None)
 
     def _note_failure(self, error: Exception) -> None:
-        now_s = self._refresh_s = self.clock.monotonic()
+        now_s = self._refresh_s = self._settle_s = self.clock.monotonic()
         if self._warn_s is None:
             self._warn_s = now_s + WARN_AFTER_S
         if now_s >= self._warn_s:
@@ -250,7 +281,7 @@ class Claimer:
             log.warning("jobs wait, because the scheduler cannot use the cluster: %s", error, exc_info=trace)
 
     def _open(self) -> None:
-        label = f"{socket.gethostname()[:100]}:{os.getpid()}"
+        label = f"{socket.gethostname()[:100]}:{os.getpid()}{SCRIPT if self._standby else ''}"
         body = {"namespace": self.cluster.namespace, "label": label, "ttl": TTL_S}
         self._session = self.cluster.request("POST", "/v1/schedulers", body)["scheduler"]
         self._renew_s = self.clock.monotonic() + RENEW_S
@@ -260,41 +291,102 @@ class Claimer:
         self._renew_s = self.clock.monotonic() + RENEW_S
 
     def _report(self) -> None:
-        report = self._reports[0]
+        """Send the oldest outcomes together. After an error, the same outcome is sent again."""
+        with self._changed:
+            reports = list(islice(self._reports, REQUESTS_MAX))
+        try:
+            _call_together(self._send_report, reports)
+        finally:
+            self._wake()  # the next slot of a backlog may have waited for these runs
+
+    def _send_report(self, report: Body) -> None:
         try:
             self.cluster.request("POST", f"{JOBS}:finish", report)
         except (Refused, ConfigError) as error:
-            if (
-                not _is_of_job(error) and error.code != "stale_token"
-            ):  # the run was lost, or an earlier try has ended it
+            # With `stale_token`, the run was lost, or an earlier try has ended it.
+            if not _is_of_job(error) and error.code != "stale_token":
                 raise
-        self._reports.popleft()
-        self._wake()  # the next slot of a backlog may have waited for this run
-
-    def _send_claim(self) -> None:
         with self._changed:
-            if (claim := next(iter(self._claims.values()), None)) is None:
-                return
-            claim.slot = Slot(claim.due, None, ())  # from here on, the claim is not taken back
+            self._reports.remove(report)
+
+    def _send_claims(self) -> None:
+        """Send the claims whose turn it is together. After an error, the same claim is tried again."""
+        with self._changed:
+            claims = self._next_claims()
+        ready = [claim for claim in claims if self._find_slot(claim)]
+        answered: set[str] = set()
+
+        def send(claim: Claim) -> None:
+            if claim.slot is not None and not claim.has_failed:
+                claim.answer = self._answer(claim, claim.slot)
+            answered.add(claim.name)
+
+        try:
+            _call_together(send, ready)
+        finally:
+            with self._changed:
+                for claim in claims:
+                    if claim.name in answered:
+                        self._note_answer(claim)
+                    elif self._is_waiting(claim):
+                        self._groups.setdefault(claim.group, deque()).append(claim)
+                self._changed.notify_all()
+            self._is_turn_of_changes = True
+            self._wake()
+
+    def _next_claims(self) -> list[Claim]:
+        """Take up to REQUESTS_MAX claims out of the groups, which take turns."""
+        taken: list[Claim] = []
+        seen = set()
+        while len(taken) < REQUESTS_MAX and (group := self._first_group()) is not None:
+            claims = self._groups[group] = self._groups.pop(group)
+            # A job that has become due behind a backlog of its group does not wait for the whole backlog.
+            is_newer = (
+                group not in seen and self._is_waiting(claims[-1]) and to_ms(claims[-1].due) > to_ms(claims[0].now)
+            )
+            taken.append(claims.pop() if is_newer else claims.popleft())
+            seen.add(group)
+        return taken
+
+    def _first_group(self) -> tuple[str, str] | None:
+        while self._groups:
+            group, claims = next(iter(self._groups.items()))
+            while claims and not self._is_waiting(claims[0]):
+                claims.popleft()
+            if claims:
+                return group
+            del self._groups[group]
+        return None
+
+    def _is_waiting(self, claim: Claim) -> bool:
+        return self._claims.get(claim.name) is claim
+
+    def _find_slot(self, claim: Claim) -> bool:
+        """Go on with the search for the claim's slot. Returns True if the claim can be sent."""
         now_s = self.clock.monotonic()
         claim.now = (claim.now.astimezone() + timedelta(seconds=now_s - claim.asked_s)).astimezone(claim.now.tzinfo)
         claim.asked_s = now_s
         try:
-            claim.slot = next_slot(claim.job, claim.due, claim.now)
+            if (slot := next_slot(claim.job, claim.passed, claim.now)) is None:
+                return False
         except Exception:
             log.exception("job %s does not run, because its trigger has failed", claim.name)
-        else:
-            claim.answer = self._answer(claim, claim.slot)
+            slot = None
         with self._changed:
-            run_id = claim.answer and claim.answer["run"]
-            # The cluster repeats a grant to a process that asks again.
-            if not run_id or not (run_id in self._runs or any(each["run"] == run_id for each in self._reports)):
-                self._runs |= {run_id: Run(claim, self._session)} if run_id else {}
-                self._news.claims.append(claim)
-            del self._claims[claim.name]
-            self._unsettled.add(claim.name)
-            self._changed.notify_all()
-        self._wake()
+            if not self._is_waiting(claim):
+                return False
+            claim.has_failed = slot is None
+            claim.slot = slot or Slot(claim.due, None, ())  # from here on, the claim is not taken back
+            return True
+
+    def _note_answer(self, claim: Claim) -> None:
+        run_id = claim.answer and claim.answer["run"]
+        # The cluster repeats a grant to a process that asks again.
+        if not run_id or not (run_id in self._runs or any(each["run"] == run_id for each in self._reports)):
+            self._runs |= {run_id: Run(claim, self._session)} if run_id else {}
+            self._news.claims.append(claim)
+        del self._claims[claim.name]
+        self._unsettled.add(claim.name)
 
     def _answer(self, claim: Claim, slot: Slot) -> Claimed | None:
         body = {
@@ -313,21 +405,29 @@ class Claimer:
             if error.code != "not_found":
                 log.error("the cluster has refused a claim of job %s: %s", claim.name, error)  # noqa: TRY400
             return None
+        if self._standby is not None:
+            self._standby.note_outcome(claim.name, answer["outcome"])
         return answer
 
     def _send_change(self) -> None:
         with self._changed:
-            name, body = next(iter(self._changes.items()))
+            self._is_turn_of_changes = False
+            # A job's claim is older than its change, so it goes first.
+            if (name := next((each for each in self._changes if each not in self._claims), None)) is None:
+                return
+            body = self._changes[name]
         refusal = ""
         try:
             if body is None:
                 self.cluster.send("withdraw", name, {})
             else:
-                self.cluster.send("declare", name, body | {"scheduler": self._session})
+                takes_job = self._standby is None or self._standby.takes_job(name, is_stored="store" in body)
+                self.cluster.send("declare", name, body | {"scheduler": self._session if takes_job else 0})
         except (Refused, ConfigError) as error:
             if not _is_of_job(error):
                 raise
-            refusal = str(error) if body is not None else ""
+            was_offer = body is not None and body.get("if_exists") is False and getattr(error, "code", "") == "conflict"
+            refusal = str(error) if body is not None and not was_offer else ""
         with self._changed:
             if self._changes[name] is body:
                 del self._changes[name]
@@ -338,7 +438,7 @@ class Claimer:
     def _refresh(self) -> None:
         live = self.cluster.refresh(self._session, whole=self._must_read_all)
         now_s = self.clock.monotonic()
-        self._refresh_s, self._must_read_all = now_s + REFRESH_S, False
+        self._refresh_s, self._settle_s, self._must_read_all = now_s + REFRESH_S, now_s + SETTLE_S, False
         with self._changed:
             self._news.changed |= self._unsettled
             has_news, self._unsettled = bool(self._unsettled), set()
@@ -373,6 +473,32 @@ class Claimer:
                 "give your jobs these ids, or delete the old ones with `peercron job rm NAME`",
                 *(", ".join(job["name"] for job in found["jobs"]), found["total"]),
             )
+
+
+def _call_together(function: Callable[[T], None], items: Sequence[T]) -> None:
+    """Call the function for each item, each in a thread. Raises the first exception once all calls have ended."""
+    errors: list[Exception] = []
+    threads = []
+
+    def call(item: T) -> None:
+        try:
+            function(item)
+        except Exception as error:  # noqa: BLE001 - it is raised below
+            errors.append(error)
+
+    for item in items[1:]:
+        thread = threading.Thread(target=call, args=(item,), name="peercron-request", daemon=True)
+        try:
+            thread.start()
+            threads.append(thread)
+        except RuntimeError:  # the program is ending, or has too many threads
+            call(item)
+    for item in items[:1]:
+        call(item)
+    for thread in threads:
+        thread.join()
+    if errors:
+        raise errors[0]
 
 
 def _is_of_job(error: Refused | ConfigError) -> bool:

@@ -17,7 +17,7 @@ from apscheduler.triggers.date import DateTrigger
 from peercron.contrib.apscheduler.claimer import Claim, Claimer, News
 from peercron.contrib.apscheduler.identity import Call, digest, function_text, name_of_id, schedule_text, slug
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, next_run_time_of
-from peercron.contrib.apscheduler.slots import from_ms, is_too_late, to_ms, zone_of
+from peercron.contrib.apscheduler.slots import first_after, from_ms, is_too_late, to_ms, zone_of
 
 #: While a due job waits for the cluster, the scheduler looks for other due jobs at this interval.
 TICK: Final = timedelta(seconds=0.2)
@@ -40,6 +40,13 @@ class Addition:
     #: The caller has given neither a trigger nor a `run_date`.
     runs_now: bool = False
     replaces: bool = False
+    #: The master of a server has added the job, so each of its workers adds it.
+    is_inherited: bool = False
+
+    @property
+    def is_own_call(self) -> bool:
+        """Whether the job is a call that only this process has, and no slot."""
+        return self.runs_now and not (self.has_id or self.is_before_start)
 
     def timing(self, job: Any) -> str:
         """Return how the job's first instant relates to the cursor that other processes have left."""
@@ -54,18 +61,14 @@ def generated_name(job: Any, addition: Addition) -> str:
     return f"{slug(job.name)}-{digest(job.name, Call(job).digest, schedule)[:12]}"
 
 
-class ClaimingStore(BaseJobStore):
+class WrappedStore(BaseJobStore):
     """The base of the wrappers. The scheduler calls all methods with its lock of the job stores."""
 
-    def __init__(self, inner: Any, claimer: Claimer) -> None:
+    def __init__(self, inner: Any) -> None:
         super().__init__()
-        self.inner, self._claimer = inner, claimer
+        self.inner = inner
         #: Set by the scheduler during `add_job`.
         self.addition: Addition | None = None
-        self._now: datetime | None = None
-        self._search_s = 0.0
-        #: Name -> an instant that was claimed without a decision, and the monotonic time of its next claim.
-        self._retries: dict[str, tuple[int, float]] = {}
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.inner, name)
@@ -97,6 +100,18 @@ class ClaimingStore(BaseJobStore):
 
     def remove_all_jobs(self) -> None:
         self.inner.remove_all_jobs()
+
+
+class ClaimingStore(WrappedStore):
+    """The base of the wrappers in a process that claims slots."""
+
+    def __init__(self, inner: Any, claimer: Claimer) -> None:
+        super().__init__(inner)
+        self._claimer = claimer
+        self._now: datetime | None = None
+        self._search_s = 0.0
+        #: Name -> an instant that was claimed without a decision, and the monotonic time of its next claim.
+        self._retries: dict[str, tuple[int, float]] = {}
 
     def get_due_jobs(self, now: datetime) -> list[Any]:
         """Claim the due jobs. Returns those that need no claim."""
@@ -156,6 +171,8 @@ class StoredJobs(ClaimingStore):
         addition, self.addition = self.addition, None
         if addition is not None and addition.replaces:
             self.inner.put_job(job, addition.timing(job), waits=not addition.is_before_start)
+        elif addition is not None and addition.is_inherited:
+            self.inner.offer_job(job)
         else:
             self.inner.add_job(job)
 
@@ -207,6 +224,11 @@ class DeclaredJobs(ClaimingStore):
     def add_job(self, job: Any) -> None:
         self.inner.add_job(job)
         self._added(job, self.addition or Addition(has_time=True))
+
+    def inherit(self, job_id: str, addition: Addition) -> None:
+        """Declare a job that the master of this worker has put into the shared store."""
+        if (job := self.inner.lookup_job(job_id)) is not None:
+            self._added(job, addition)
 
     def update_job(self, job: Any) -> None:
         self.inner.update_job(job)
@@ -371,9 +393,7 @@ class DeclaredJobs(ClaimingStore):
 
     def _skip(self, entry: _Entry, job: Any, now: datetime) -> bool:
         """Move the job past `now` in this store only. Returns False if the job has ended."""
-        following = job.next_run_time
-        while following is not None and following.timestamp() <= now.timestamp():
-            following = job.trigger.get_next_fire_time(following, now)
+        following = job.next_run_time and first_after(job.trigger, job.next_run_time, now)
         if following is None:
             self._remove(entry)
         else:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client import own_cluster
+from peercron.client.launcher.node_for_calls import start_if_down
 from peercron.contrib.apscheduler.identity import function_text, printable
 from peercron.contrib.apscheduler.slots import to_ms
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
@@ -24,19 +25,24 @@ Body = dict[str, Any]
 class Cluster:
     """All methods but `declaration` block, and raise the errors of the client. Any thread may call them.
 
-    `notify`: the channels that get the alerts of the declared jobs.
+    `notify`: the channels that get the alerts of the declared jobs. `starts_node`: this process is not attached, so a
+    request starts a node if the application is down, as `enqueue` does.
     """
 
-    def __init__(self, namespace: str, notify: Sequence[str] = ()) -> None:
-        self.namespace, self._notify = namespace, list(notify)
+    def __init__(self, namespace: str, notify: Sequence[str] = (), *, starts_node: bool = False) -> None:
+        self.namespace, self._notify, self._starts_node = namespace, list(notify), starts_node
         #: Name -> job, as of the last `refresh`.
         self.jobs: dict[str, ApplicationJob] = {}
+        #: The number of schedulers that run in the namespace, without those of scripts.
+        self.servers = 0
         #: Each is called with the names of the jobs that a `refresh` has changed or removed.
         self.listeners: list[Callable[[Collection[str]], None]] = []
         self._position = ""
         self._refreshing = threading.Lock()
 
     def request(self, method: str, path: str, body: object = None, *, again: bool = True, **params: object) -> Any:
+        if self._starts_node:
+            start_if_down()
         return own_cluster.request(method, path, body, params=params or None, again=again)
 
     def send(self, action: str, name: str, body: Mapping[str, object], *, again: bool = True) -> Any:
@@ -76,7 +82,7 @@ class Cluster:
                     self.jobs.pop(name, None)
                 else:
                     self.jobs[name] = job
-            self._position = position
+            self._position, self.servers = position, page.get("servers", 0)  # release 0.4.0 does not tell
             for listener in tuple(self.listeners) if changed else ():
                 listener(changed.keys())
             return page["runs"]

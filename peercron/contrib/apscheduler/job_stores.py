@@ -99,6 +99,12 @@ class ClusterJobStore(BaseJobStore):
             self._unsent.append(name := name_of_id(self._alias, job.id))
             self._claimer.change(name, body)
 
+    def offer_job(self, job: Any) -> None:
+        """Add a job in the background, unless the cluster has one with this id."""
+        assert self._claimer is not None
+        self._unsent.append(name := name_of_id(self._alias, job.id))
+        self._claimer.change(name, self._declaration(job) | {"if_exists": False})
+
     def update_job(self, job: Any) -> None:
         self._change("declare", job.id, self._declaration(job) | {"if_exists": True, "resume": True})
 

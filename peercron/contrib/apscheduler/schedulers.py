@@ -7,15 +7,19 @@ import os
 import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Literal
 
 from apscheduler import util
 from apscheduler.events import EVENT_SCHEDULER_SHUTDOWN
+from apscheduler.jobstores.base import ConflictingIdError, JobLookupError
 from apscheduler.jobstores.memory import MemoryJobStore
-from apscheduler.schedulers import asyncio, background, base, blocking
+from apscheduler.schedulers import SchedulerAlreadyRunningError, asyncio, background, base, blocking
 
 from peercron.client.application import arguments_of_own_node
+from peercron.client.launcher import server_processes
+from peercron.client.launcher.node_enabled import VARIABLE, Reason, is_test_run, why_not_attached
 from peercron.clock import SystemClock
 from peercron.contrib.apscheduler import runs
 from peercron.contrib.apscheduler.claimer import CLOSE_S, Claimer
@@ -24,12 +28,13 @@ from peercron.contrib.apscheduler.claiming_stores import (
     ClaimingStore,
     DeclaredJobs,
     StoredJobs,
+    WrappedStore,
     generated_name,
 )
 from peercron.contrib.apscheduler.cluster import Cluster
+from peercron.contrib.apscheduler.held_jobs import CommandJobs, HeldJobs
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, LocalJobStore
 from peercron.core.names import is_valid_name
-from peercron.embedded import server_processes
 from peercron.embedded.node_for_threads import NodeInThread, call_at_exit, start_in_thread
 from peercron.system.text.type_hints import signature_of
 
@@ -52,7 +57,7 @@ util.signature = signature_of
 class Clustered(base.BaseScheduler):
     """Makes a scheduler run a due job only if the cluster grants it. Further arguments are those of APScheduler.
 
-    Where no node is enabled, as in tests and management commands, the scheduler is a plain one.
+    A process that does not attach, such as a management command, runs no slots. In a test the scheduler is a plain one.
 
     Args:
         node: arguments of `peercron.Node`, such as {"peers": "a:7400,b:7400,c:7400"}. False: start no node, and use the
@@ -81,31 +86,37 @@ class Clustered(base.BaseScheduler):
         self._unnamed: dict[str, bool] = {}
         #: Ids that were derived for the jobs in shared stores during the start.
         self._derived: set[str] = set()
-        #: In the master of a server: the node that its workers will use.
-        self._node_of_workers: list[NodeInThread | None] = []
+        #: Why the scheduler has started without claims, and must run no slots. None: it may run slots.
+        self._held_for: Reason | None = None
+        #: True: this is a server's worker, which adds the jobs of its master now.
+        self._is_inheriting = False
         self._pid = os.getpid()
         super().__init__(gconfig or {}, **options)
 
     def start(self, paused: bool = False) -> None:
         """Start the scheduler and the node of this host. The master of Gunicorn or uWSGI leaves this to its workers."""
         if self.running:
-            super().start(paused)  # raises
-        arguments = self._node_arguments
-        node = None if arguments is False else start_in_thread(**(arguments or arguments_of_own_node()))
-        if node is not None and not node.enabled:
-            level = logging.WARNING if os.environ.get("PEERCRON_ADDR") else logging.INFO
-            log.log(level, "this process has no node, so it runs all jobs itself; node=False uses another cluster")
-            self._start_with(None, paused)
-        elif server_processes.is_master() and isinstance(self, background.BackgroundScheduler):
-            self._node_of_workers = [node]
-            server_processes.call_in_workers(partial(self._start_in_worker, paused))
-        else:
+            raise SchedulerAlreadyRunningError
+        if self._node_arguments is False:
+            self._start_in_cluster(None, paused)
+            return
+        arguments = dict(self._node_arguments or arguments_of_own_node())
+        reason = why_not_attached(arguments.get("enabled"), blocks=self._blocks, is_starting=True)
+        node = start_in_thread(**(arguments if reason else arguments | {"enabled": True}))
+        is_chosen = reason in (Reason.ARGUMENT, Reason.SWITCHED_OFF)
+        if reason is None:
             self._start_in_cluster(node, paused)
+        elif is_test_run():
+            log.info("this process runs tests, so the scheduler runs all jobs itself")
+            self._start_with(None, paused)
+        elif is_chosen and os.environ.get("PEERCRON_ADDR"):
+            self._start_in_cluster(None, paused)
+        else:
+            if is_chosen:
+                log.warning("the scheduler runs no slots, because %s: name a cluster in PEERCRON_ADDR", reason.value)
+            self._start_with(None, paused, held_for=reason)
 
     def shutdown(self, wait: bool = True) -> None:
-        if self._node_of_workers:
-            self._node_of_workers = []
-            return
         claimer, waits = self._claimer, not self._has_event_loop
         if claimer is not None and self.running:
             claimer.stop_claiming(LAST_CLAIM_S * waits)
@@ -135,22 +146,24 @@ class Clustered(base.BaseScheduler):
             raise
 
     def add_jobstore(self, jobstore: Any, alias: str = "default", **options: Any) -> None:
-        if self.running or self._claimer is not None:
+        if self.state != base.STATE_STOPPED or self._claimer is not None or self._held_for is not None:
             if isinstance(jobstore, str):
                 jobstore = self._create_plugin_instance("jobstore", jobstore, options)
             jobstore = self._wrapped(jobstore) if isinstance(jobstore, base.BaseJobStore) else jobstore
         super().add_jobstore(jobstore, alias, **options)
 
     @property
+    def _blocks(self) -> bool:
+        return isinstance(self, blocking.BlockingScheduler) and not isinstance(self, background.BackgroundScheduler)
+
+    @property
     def _has_event_loop(self) -> bool:
         return any(hasattr(self, name) for name in _LOOPS)
 
-    def _start_in_worker(self, paused: bool) -> None:
-        if self._node_of_workers:
-            self._start_in_cluster(self._node_of_workers.pop(), paused)
-
     def _start_in_cluster(self, node: NodeInThread | None, paused: bool) -> None:
-        claimer = Claimer(Cluster(self._namespace, self._notify), SystemClock(), self._wake, is_active=not paused)
+        is_script = not self._blocks and os.environ.get(VARIABLE) != "1" and server_processes.is_imported_by_script()
+        cluster = Cluster(self._namespace, self._notify)
+        claimer = Claimer(cluster, SystemClock(), self._wake, is_active=not paused, is_script=is_script)
         thread = threading.Thread(target=_serve, args=(claimer, node), name="peercron-claims", daemon=True)
         self._claimer_thread, self._pid = thread, os.getpid()
         thread.start()
@@ -165,8 +178,8 @@ class Clustered(base.BaseScheduler):
                 claimer.close()
             raise
 
-    def _start_with(self, claimer: Claimer | None, paused: bool) -> None:
-        self._claimer = claimer
+    def _start_with(self, claimer: Claimer | None, paused: bool, *, held_for: Reason | None = None) -> None:
+        self._claimer, self._held_for = claimer, held_for
         self._derived.clear()
         with self._jobstores_lock:
             for alias, store in self._jobstores.items():
@@ -174,15 +187,25 @@ class Clustered(base.BaseScheduler):
         super().start(paused)
 
     def _wrapped(self, store: Any) -> Any:
-        store = store.inner if isinstance(store, ClaimingStore) else store
+        store = store.inner if isinstance(store, WrappedStore) else store
         if isinstance(store, ClusterJobStore):
             if self._claimer is not None:
                 return StoredJobs(store, self._claimer)
+            if self._held_for is not None:
+                store.use(self._idle_claimer(starts_node=True))
+                return CommandJobs(store, self._held_for)
             log.warning("this process has no node, so ClusterJobStore keeps its jobs only in memory")
-            return MemoryJobStore()
-        return (
-            store if self._claimer is None or isinstance(store, LocalJobStore) else DeclaredJobs(store, self._claimer)
-        )
+            store = MemoryJobStore()
+        if isinstance(store, LocalJobStore):
+            return store
+        if self._claimer is not None:
+            return DeclaredJobs(store, self._claimer)
+        return HeldJobs(store) if self._held_for is not None else store
+
+    def _idle_claimer(self, *, starts_node: bool = False) -> Claimer:
+        """Return the connection for a store in a process that makes no claims."""
+        cluster = Cluster(self._namespace, self._notify, starts_node=starts_node)
+        return Claimer(cluster, SystemClock(), self._wake, is_active=False)
 
     def _end_at_exit(self, claimer: Claimer, thread: threading.Thread) -> None:
         if self._pid != os.getpid() or not thread.is_alive():
@@ -229,10 +252,10 @@ class Clustered(base.BaseScheduler):
     def _real_add_job(self, job: Any, jobstore_alias: str, replace_existing: bool) -> None:
         runs_now = self._unnamed.pop(job.id, None)
         store = self._jobstores.get(jobstore_alias)
-        if not isinstance(store, ClaimingStore):
+        if not isinstance(store, WrappedStore):
             super()._real_add_job(job, jobstore_alias, replace_existing)
             return
-        has_id, is_before_start = runs_now is None, not self.running
+        has_id, is_before_start = runs_now is None, self.state == base.STATE_STOPPED
         addition = partial(Addition, is_before_start, has_time=hasattr(job, "next_run_time"), runs_now=bool(runs_now))
         if not isinstance(store.inner, MemoryJobStore) and not has_id:
             has_id = True
@@ -241,7 +264,7 @@ class Clustered(base.BaseScheduler):
                 while job.id in self._derived:
                     job.id += "_"
                 self._derived.add(job.id)
-        store.addition = addition(has_id=has_id, replaces=replace_existing)
+        store.addition = addition(has_id=has_id, replaces=replace_existing, is_inherited=self._is_inheriting)
         try:
             super()._real_add_job(job, jobstore_alias, replace_existing)
         finally:
@@ -275,8 +298,143 @@ class BlockingScheduler(Clustered, blocking.BlockingScheduler):
     """Runs in the thread that calls `start`."""
 
 
+@dataclass(slots=True)
+class _Master:
+    """The arguments with which the workers of a server start their schedulers."""
+
+    node: NodeInThread | None
+    paused: bool
+    #: False: a node that the master starts would belong to root, and workers of another user could not attach to it.
+    has_cluster: bool
+
+
 class BackgroundScheduler(Clustered, background.BackgroundScheduler):
-    """Runs in a thread of its own."""
+    """Runs in a thread of its own.
+
+    The master of a server must start no thread, so each of its workers starts the scheduler. For the program it runs
+    in the master too: jobs in memory wait for the workers, and the stores that outlive a process are used at once.
+    """
+
+    #: Not None: this is a master, and the program has started the scheduler.
+    _master: _Master | None = None
+
+    @property
+    def running(self) -> bool:
+        return self._master is not None or bool(super().running)
+
+    def shutdown(self, wait: bool = True) -> None:
+        if self._master is None:
+            super().shutdown(wait)
+        self._master = None
+
+    def pause(self) -> None:
+        if self._master is None:
+            super().pause()
+        else:
+            self._master.paused = True
+
+    def resume(self) -> None:
+        if self._master is None:
+            super().resume()
+        else:
+            self._master.paused = False
+
+    def add_job(self, *args: Any, **options: Any) -> Any:
+        job = super().add_job(*args, **options)
+        if self._master is not None:
+            self._settle_pending_jobs()
+        return job
+
+    def get_jobs(self, jobstore: str | None = None, *args: Any, **options: Any) -> list[Any]:
+        jobs = list(super().get_jobs(jobstore, *args, **options))
+        pending = {job.id for job in jobs}
+        stores = self._stores_of_master(jobstore).values()
+        return jobs + [job for store in stores for job in store.get_all_jobs() if job.id not in pending]
+
+    def remove_job(self, job_id: str, jobstore: str | None = None) -> None:
+        for store in self._stores_of_master(jobstore).values():
+            if store.lookup_job(job_id) is not None:
+                store.remove_job(job_id)
+                with suppress(JobLookupError):  # a pending job may have been about to replace it
+                    super().remove_job(job_id, jobstore)
+                return
+        super().remove_job(job_id, jobstore)
+
+    def remove_all_jobs(self, jobstore: str | None = None) -> None:
+        for store in self._stores_of_master(jobstore).values():
+            store.remove_all_jobs()
+        super().remove_all_jobs(jobstore)
+
+    def _lookup_job(self, job_id: str, jobstore_alias: str | None) -> Any:
+        try:
+            return super()._lookup_job(job_id, jobstore_alias)
+        except JobLookupError:
+            for alias, store in self._stores_of_master(jobstore_alias).items():
+                if (job := store.lookup_job(job_id)) is not None:
+                    return job, alias
+            raise
+
+    def _start_in_cluster(self, node: NodeInThread | None, paused: bool) -> None:
+        if not server_processes.is_master():
+            super()._start_in_cluster(node, paused)
+            return
+        self._master = _Master(node, paused, has_cluster=node is None or not server_processes.may_change_user())
+        self._derived.clear()
+        if not self._master.has_cluster and any(isinstance(each, ClusterJobStore) for each in self._jobstores.values()):
+            log.warning(
+                "this master cannot read the jobs in ClusterJobStore, because it runs as root and does not know the "
+                "user of its workers yet: start the scheduler in the application, not in Gunicorn's configuration"
+            )
+        self._settle_pending_jobs(is_start=True)
+        server_processes.call_in_workers(self._start_in_worker)
+
+    def _stores_of_master(self, only: str | None = None) -> dict[str, HeldJobs]:
+        """In a master, return the stores that outlive a process, each started. Elsewhere, return none."""
+        if (master := self._master) is None:
+            return {}
+        for alias, store in self._jobstores.items():
+            if isinstance(store, HeldJobs | MemoryJobStore):
+                continue
+            if isinstance(store, ClusterJobStore):
+                if not master.has_cluster:
+                    continue
+                store.use(self._idle_claimer())
+            store.start(self, alias)
+            self._jobstores[alias] = HeldJobs(store)
+        stores = self._jobstores.items()
+        return {alias: store for alias, store in stores if isinstance(store, HeldJobs) and only in (None, alias)}
+
+    def _settle_pending_jobs(self, *, is_start: bool = False) -> None:
+        """In a master, put new jobs into the stores that outlive it. Raises ConflictingIdError as APScheduler does."""
+        stores, pending = self._stores_of_master(), self._pending_jobs
+        new = pending[0 if is_start else -1 :]
+        del pending[len(pending) - len(new) :]
+        for job, alias, replaces in new:
+            # The workers send these in the background, so that the start of a server needs no leader.
+            may_wait = replaces or is_start or job.id in self._unnamed
+            if alias in stores and not (may_wait and isinstance(stores[alias].inner, ClusterJobStore)):
+                self._real_add_job(job, alias, replaces)
+            elif replaces or not any((other.id, store) == (job.id, alias) for other, store, _ in pending):
+                pending.append((job, alias, replaces))
+            else:
+                raise ConflictingIdError(job.id)
+
+    def _start_in_worker(self) -> None:
+        held, master, self._master = self._stores_of_master(), self._master, None
+        if master is None:
+            return
+        for store in held.values():
+            store.drop_connections()
+        self._is_inheriting = True
+        try:
+            super()._start_in_cluster(master.node, master.paused)
+        finally:
+            self._is_inheriting = False
+        with self._jobstores_lock:
+            for alias, store in held.items():
+                if isinstance(own := self._jobstores[alias], DeclaredJobs):
+                    for job_id, addition in store.added.items():
+                        own.inherit(job_id, addition)
 
 
 class AsyncIOScheduler(Clustered, asyncio.AsyncIOScheduler):

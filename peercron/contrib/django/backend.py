@@ -8,6 +8,7 @@ import secrets
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import sync_to_async
@@ -15,10 +16,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
 from peercron.contrib.django.framework import BaseTaskBackend, InvalidTask, exceptions, normalize_json, signals
+from peercron.contrib.django.moved_tasks import namesakes
 from peercron.contrib.django.task_results import Payload, find_task, new_result, result_of_call
 from peercron.errors import Refused
-from peercron.jobs.calls import check_size, own_queues
-from peercron.jobs.interfaces import Options
+from peercron.jobs.calls import LOCAL_QUEUES, check_size, own_queues
+from peercron.jobs.interfaces import Options, has_one_run
 from peercron.jobs.keys import JobKeys
 
 if TYPE_CHECKING:
@@ -55,13 +57,13 @@ class Backend(BaseTaskBackend):  # type: ignore[misc] # Django has no type hints
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         queue, payload, options = self._item(task, args, kwargs)
-        result = new_result(task, payload, own_queues().put_sync(queue, payload, options))
+        result = new_result(task, payload, own_queues().put_sync(queue, payload, options).id)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
     async def aenqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
-        queue, payload, options = self._item(task, args, kwargs)
-        result = new_result(task, payload, await own_queues().put(queue, payload, options))
+        queue, payload, options = await sync_to_async(self._item, thread_sensitive=False)(task, args, kwargs)
+        result = new_result(task, payload, (await own_queues().put(queue, payload, options)).id)
         await sync_to_async(signals.task_enqueued.send)(type(self), task_result=result)
         return result
 
@@ -87,6 +89,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc] # Django has no type hints
         queue = self.queue_key(self._job_name(task.queue_name if self.queues else "default"))
         payload: Payload = {
             "task": task.module_path,
+            "namesakes": namesakes(task.module_path),
             "args": normalize_json(args),
             "kwargs": normalize_json(kwargs),
             "queue_name": task.queue_name,
@@ -95,8 +98,14 @@ class Backend(BaseTaskBackend):  # type: ignore[misc] # Django has no type hints
             "id_prefix": _checksum(queue) + secrets.token_hex(12),
         }
         check_size(task.module_path, payload)
-        delay_s = task.run_after.timestamp() - timezone.now().timestamp() if task.run_after is not None else 0
-        return queue, payload, Options(delay=max(0, math.ceil(delay_s * 1_000)) / 1_000, priority=payload["priority"])
+        is_once = has_one_run(self.options.get("retry"), self.options.get("guarantee"))
+        options = Options(priority=payload["priority"], has_one_run=is_once)
+        if task.run_after is None:
+            return queue, payload, options
+        if LOCAL_QUEUES:  # the clock of a LocalCluster is not the one from which the test has computed `run_after`
+            delay_s = task.run_after.timestamp() - timezone.now().timestamp()
+            return queue, payload, replace(options, delay=max(0, math.ceil(delay_s * 1_000)) / 1_000)
+        return queue, payload, replace(options, at=task.run_after.astimezone())
 
     def _place(self, result_id: str) -> tuple[str, int]:
         """Return the queue and the id of the item that the id of a result names."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, TypedDict
+from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict
 
 from django.conf import settings
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from peercron.contrib.django.framework import InvalidTask, base
+from peercron.contrib.django.moved_tasks import new_path
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
@@ -25,6 +26,8 @@ class Payload(TypedDict):
 
     #: Module and name of the task.
     task: str
+    #: See `moved_tasks`. None or missing: they are not known, so the task does not follow its function.
+    namesakes: NotRequired[list[str] | None]
     args: list[Any]
     kwargs: dict[str, Any]
     queue_name: str
@@ -66,10 +69,21 @@ def find_task(path: str) -> Any:
     return found
 
 
+def _called_task(payload: Payload) -> Any:
+    """Return the task that was called, also if it has moved to another module since. Raises InvalidTask."""
+    try:
+        return find_task(payload["task"])
+    except InvalidTask:
+        earlier = payload.get("namesakes")
+        if earlier is None or (moved := new_path(payload["task"], earlier)) is None:
+            raise
+    return find_task(moved)
+
+
 def task_of(payload: Payload, alias: str) -> Any:
     """Return the task of an item, with the options with which it was enqueued. Raises InvalidTask."""
     run_after = datetime.fromisoformat(payload["run_after"]) if payload["run_after"] else None
-    return find_task(payload["task"]).using(
+    return _called_task(payload).using(
         priority=payload["priority"], queue_name=payload["queue_name"], run_after=run_after, backend=alias
     )
 

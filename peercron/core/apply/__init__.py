@@ -7,7 +7,8 @@ A refused command has no effect, except in two cases:
 The outcome depends only on the state, the command and `now_ms`.
 
 If a command assigns an attempt, grants a lock or delivers a queue item, the command's index becomes the fencing
-token. Tokens must be unique, so a command can make only one such grant.
+token. Tokens must be unique, so a command can make only one such grant. Only a PlaceRun of several shards makes more:
+it takes one index for each.
 """
 
 from __future__ import annotations
@@ -43,6 +44,7 @@ from peercron.core.apply import (  # noqa: F401
     shared_state,
     snapshot_restore,
     tokens,
+    waiting_items,
 )
 from peercron.core.apply.alerts import (  # noqa: F401
     channels,

@@ -81,7 +81,8 @@ def attempt_started(state: ClusterState, command: AttemptStarted) -> Verdict:
         return stale_attempt(state, command.run_id, command.token)
     if attempt.state in UNSTARTED:
         if command.lost_after_ms:
-            attempt = replace(attempt, lost_after_ms=lost_after_in_range(command.lost_after_ms))
+            lost_after_ms = max(attempt.lost_after_ms, lost_after_in_range(command.lost_after_ms))
+            attempt = replace(attempt, lost_after_ms=lost_after_ms)
         _start(state, run, attempt, command.started_ms)
         use_room(state, attempt.member)
     return Done(state.index, command.token)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable
 from functools import cache
 from typing import Final
@@ -20,6 +21,7 @@ from peercron.core.commands.message_queues import AckItems, ExtendDelivery, Nack
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.commands.workers import RemoveWorker
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.resources import NOUNS
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import shortened
 from peercron.units import counted
@@ -90,7 +92,8 @@ def _name_in(command: Command) -> str:
         case PutJob() | DeclareJob():
             return command.definition.key
         case ApplyJobs():
-            return counted(len(command.definitions), "job")
+            others = Counter(NOUNS[type(resource)] for resource in command.resources)
+            return ", ".join(counted(n, noun) for noun, n in [("job", len(command.definitions)), *others.items()])
         case MoveJob():
             return f"{command.key} to {command.namespace}/{command.name}"
         case RouteAlerts():

@@ -22,6 +22,7 @@ from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.runs import entries_of, live_runs
 from peercron.core.queries.slot_outcomes import jobs_of_slot, live_slots
 from peercron.core.reasons import coded
+from peercron.core.validation.params import flaw_of_run
 
 #: From this feature level on, the command says when its slots were judged.
 JUDGED_LEVEL = 4
@@ -120,4 +121,6 @@ def _refusal(state: ClusterState, job: Job, command: Backfill) -> Refused | None
         return refuse(state.index, Refusal.CONFLICT, "slices_run_by_nodes", job.key)
     if job.definition.overlap is Overlap.REPLACE:
         return refuse(state.index, Refusal.CONFLICT, "backfill_with_replace", job.key)
+    if problem := flaw_of_run(job.definition, (), state.level):
+        return Refused(state.index, Refusal.INVALID, problem)
     return None

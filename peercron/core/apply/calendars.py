@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
-from peercron.core.limits import CALENDAR_RULES_MAX, CALENDARS_MAX
+from peercron.core.limits import CALENDARS_MAX
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
@@ -18,7 +18,7 @@ from peercron.core.preconditions import refusal_of_existence
 from peercron.core.queries.runs import newest_slot_ms, oldest_slot_of_trigger_ms, runs_of
 from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
 from peercron.core.reasons import coded
-from peercron.core.schedule.calendars import flaw_of_rule, has_moves
+from peercron.core.schedule.calendars import has_moves
 from peercron.core.schedule.edits import (
     EDITS_LEVEL,
     Calendars,
@@ -30,6 +30,7 @@ from peercron.core.schedule.edits import (
 )
 from peercron.core.schedule.slots import without_dates
 from peercron.core.struct_rows import replace
+from peercron.core.validation.resources import flaw_of_rules
 
 
 @applies(SetCalendar)
@@ -37,11 +38,17 @@ def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
     """Create or replace a calendar. The new rules apply to all slots that have no run or ledger entry yet."""
     if refused := refusal_of_calendar(state, command):
         return refused
-    if state.calendars.get(command.name, command.rules) != command.rules:
-        _follow_edit_of_calendar(state, command.name, state.calendars | {command.name: command.rules})
-    state.calendars[command.name] = command.rules
-    state.record_event("calendar", "set", command.name, rules=len(command.rules))
+    store_calendars(state, {command.name: command.rules})
     return Done(state.index, command.name)
+
+
+def store_calendars(state: ClusterState, calendars: Calendars) -> None:
+    """Create or replace valid calendars. A job that uses several of them sees one edit."""
+    if edited := [name for name, rules in calendars.items() if state.calendars.get(name, rules) != rules]:
+        _follow_edit_of_calendars(state, edited, {**state.calendars, **calendars})
+    for name, rules in calendars.items():
+        state.calendars[name] = rules
+        state.record_event("calendar", "set", name, rules=len(rules))
 
 
 def refusal_of_calendar(state: ClusterState, command: SetCalendar) -> Refused | None:
@@ -51,24 +58,22 @@ def refusal_of_calendar(state: ClusterState, command: SetCalendar) -> Refused | 
     exists = command.name in state.calendars
     if refused := refusal_of_existence(state, "calendar", command.name, if_exists=command.if_exists, exists=exists):
         return refused
-    if not 0 < len(command.rules) <= CALENDAR_RULES_MAX:
-        return refuse(state.index, Refusal.INVALID, "calendar_rules", CALENDAR_RULES_MAX)
-    problem = next(filter(None, (flaw_of_rule(rule, state.level) for rule in command.rules)), "")
-    if problem:
-        return refuse(state.index, Refusal.INVALID, "labelled", "days", problem)
+    if problem := flaw_of_rules(command.rules, state.level):
+        return Refused(state.index, Refusal.INVALID, problem)
     if command.name not in state.calendars and len(state.calendars) >= CALENDARS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_calendars", CALENDARS_MAX)
     return None
 
 
-def jobs_of_calendar(state: ClusterState, name: str) -> list[Job]:
-    """Return the jobs that include or exclude this calendar."""
-    return [job for job in state.jobs.values() if name in job.definition.include or name in job.definition.exclude]
+def jobs_of_calendar(state: ClusterState, *names: str) -> list[Job]:
+    """Return the jobs that include or exclude one of these calendars."""
+    lacks = frozenset(names).isdisjoint
+    return [job for job in state.jobs.values() if not (lacks(job.definition.include) and lacks(job.definition.exclude))]
 
 
-def _follow_edit_of_calendar(state: ClusterState, name: str, calendars: Calendars) -> None:
-    """Let the leader plan the jobs of this calendar again. Their cursors stay, so no slot is lost."""
-    for job in jobs_of_calendar(state, name):
+def _follow_edit_of_calendars(state: ClusterState, names: Iterable[str], calendars: Calendars) -> None:
+    """Let the leader plan the jobs of these calendars again. Their cursors stay, so no slot is lost."""
+    for job in jobs_of_calendar(state, *names):
         edited, cursor = after_edit(state, job, job.definition, calendars, state.now_ms)
         if edited is not job or has_moves(job):
             next_ms = None if has_moves(edited) else cursor.next_ms
@@ -153,10 +158,10 @@ def delete_calendar(state: ClusterState, command: DeleteCalendar) -> Verdict:
     return Done(state.index, name)
 
 
-def unknown_calendar(state: ClusterState, definitions: Iterable[Definition]) -> str:
-    """Return an error if one of these definitions uses a calendar that does not exist, otherwise an empty text."""
+def unknown_calendar(state: ClusterState, definitions: Iterable[Definition], declared: Container[str] = ()) -> str:
+    """Return an error if a definition uses a calendar that neither exists nor is `declared`, otherwise ""."""
     for definition in definitions:
         for name in (*definition.include, *definition.exclude):
-            if name not in state.calendars:
+            if name not in state.calendars and name not in declared:
                 return coded("unknown_calendar", name)
     return ""

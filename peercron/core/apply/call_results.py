@@ -13,6 +13,7 @@ from peercron.core.limits import (
     CALL_RESULTS_BYTES_MAX,
     CALL_RESULTS_EXPIRED_AT_ONCE,
     ITEM_VARIABLE_BYTES_MAX,
+    KEEP_RESULT_MS,
     REASON_LENGTH_MAX,
     RESULT_BYTES_MAX,
 )
@@ -20,8 +21,8 @@ from peercron.core.model.call_results import CallResult, CallResultIndex
 from peercron.core.model.flows import RESULT_DROPPED
 from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.calls import keep_result_ms, tries_with
-from peercron.core.reasons import coded, shortened
+from peercron.core.queries.calls import CANCELLED, keep_result_ms, tries_with
+from peercron.core.reasons import coded, shortened, stored
 
 
 def call_of(state: ClusterState, run: Run) -> tuple[str, Item] | None:
@@ -54,7 +55,7 @@ def keep_result(
     row = CallResult(
         queue=queue,
         succeeded=succeeded,
-        reason=shortened(reason or ("" if succeeded else outcome.value), REASON_LENGTH_MAX),
+        reason=stored(state.level, shortened(reason or ("" if succeeded else outcome.value), REASON_LENGTH_MAX)),
         value=value,
         arguments=b"" if item.binary or len(item.payload) > ITEM_VARIABLE_BYTES_MAX else item.payload,
         run_id=run.id,
@@ -65,6 +66,15 @@ def keep_result(
     )
     _store(state, item.id, row)
     state.notify("call", queue, str(item.id))
+
+
+def keep_cancellation(state: ClusterState, queue: str, item: Item) -> None:
+    """Store that an item was cancelled. A dead letter keeps the failure that its caller reads."""
+    if not item.origin:
+        reason, until_ms = stored(state.level, CANCELLED), state.now_ms + KEEP_RESULT_MS
+        row = CallResult(queue, False, reason, "", b"", "", item.put_ms, state.now_ms, until_ms, item.tries)
+        _store(state, item.id, row)
+        state.notify("call", queue, str(item.id))
 
 
 def _store(state: ClusterState, id_: int, row: CallResult) -> None:

@@ -16,9 +16,10 @@ from peercron.core.commands.members import ConfirmDown
 from peercron.core.commands.runs import ExpireAttempt, ExtendAttempt
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.runs import Attempt, AttemptState, Run
-from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected
+from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected, is_of_old_cluster
 from peercron.core.queries.member_names_and_sessions import find_node, name_of, node_of
 from peercron.core.reasons import coded
+from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.core.struct_rows import replace
 
 
@@ -82,16 +83,27 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
     `ended`: the member as it was before the command. `successor`: the node that has replaced the session, after it has
     adopted all that it holds. None: the session has expired.
     """
-    are_dead = successor is not None and _is_same_host(ended.info, successor)
+    are_dead = successor is not None and is_same_host(ended.info, successor)
     for listed, attempt in disconnected_on(state, ended.info.id):
         if not _is_of(ended, attempt):
             continue
         run = state.runs[listed.id]  # the loss of another shard may have changed the row
-        if are_dead or not attempt.lost_after_ms:
+        lost_after_ms = (
+            possible_lost_after_ms(state, run) if is_of_old_cluster(state, attempt) else attempt.lost_after_ms
+        )
+        if are_dead or not lost_after_ms:
             lose_attempt(state, run, reason)
         elif ended.open:
-            _record(state, "disconnected", run, attempt, lost_after_ms=attempt.lost_after_ms)
+            if lost_after_ms != attempt.lost_after_ms:
+                _store(state, run, replace(attempt, lost_after_ms=lost_after_ms))
+            _record(state, "disconnected", run, attempt, lost_after_ms=lost_after_ms)
             state.touch(run.job_uid)
+
+
+def possible_lost_after_ms(state: ClusterState, run: Run) -> int:
+    """Return the `lost_after` that the run's live attempt may have got by now, in writes that this cluster lacks."""
+    attempt = run.attempts[-1]
+    return max(attempt.lost_after_ms, lost_after_range(state, run).wanted_ms(state.now_ms - attempt.assigned_ms))
 
 
 def _is_of(member: Member, attempt: Attempt) -> bool:
@@ -99,7 +111,7 @@ def _is_of(member: Member, attempt: Attempt) -> bool:
     return attempt.session == member.session
 
 
-def _is_same_host(old: MemberInfo, new: MemberInfo) -> bool:
+def is_same_host(old: MemberInfo, new: MemberInfo) -> bool:
     """Return whether both sessions are of one host. If not, the new one may be a clone whose original still runs."""
     return bool((old.place and old.place == new.place) or (old.machine and old.machine == new.machine))
 

@@ -23,7 +23,7 @@ from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.misfire_and_overlap import Gap, misses, window_ms
 from peercron.core.queries.pauses import paused_until_ms
-from peercron.core.queries.runs import entries_of, find_entry
+from peercron.core.queries.runs import entries_of
 from peercron.core.reasons import code_of, coded
 from peercron.core.schedule.dropped_slots import is_rescheduled
 from peercron.core.schedule.edits import EDITS_LEVEL
@@ -60,9 +60,11 @@ def fire_slots(state: ClusterState, command: Fire) -> Verdict:
     flaw = _flaw(command)
     if flaw:
         return Refused(state.index, Refusal.INVALID, flaw)
-    fired = _decide_slots(state, job, cursor, _undecided(state, job, command) if command.backlog else command)
-    if command.dropped_ms:
-        _record_dropped_slot(state, job, command)
+    if command.backlog is not None:
+        command = replace(command, slots=_without_known(state, job, command.slots))
+    fired = _decide_slots(state, job, cursor, command)
+    if command.dropped:
+        _record_dropped_slots(state, job, command)
     state.touch(job.uid)
     return Done(state.index, fired)
 
@@ -78,30 +80,26 @@ def _is_current(command: Fire, job: Job, cursor: Cursor) -> bool:
     return planned_from == (job.revision, (command.backlog or cursor).after_ms, cursor.calendars_index)
 
 
-def _undecided(state: ClusterState, job: Job, command: Fire) -> Fire:
-    """Return the plan of a backlog without the slots that have a run or an entry. A new `at` may name such a slot."""
-    if not command.slots:
-        return command
+def _without_known(state: ClusterState, job: Job, slots: tuple[int, ...]) -> tuple[int, ...]:
+    """Return the slots that have neither a run nor an entry. A new `at` may name a slot that has one."""
+    if not slots:
+        return ()
     known = {entry.run_id for entry in entries_of(state, job.uid)}.union(state.live_runs.get(job.uid, ()))
-    slots = [slot_ms for slot_ms in command.slots if ledger.run_id_of_slot(job.uid, slot_ms) not in known]
-    return replace(command, slots=tuple(slots))
+    return tuple([at_ms for at_ms in dict.fromkeys(slots) if ledger.run_id_of_slot(job.uid, at_ms) not in known])
 
 
-def _record_dropped_slot(state: ClusterState, job: Job, command: Fire) -> None:
-    """Record the slot that an edit of the trigger has cost the job, unless it has a run or an entry."""
-    slot_ms, cursor = command.dropped_ms, state.cursors[job.uid]
-    run_id = ledger.run_id_of_slot(job.uid, slot_ms)
-    if run_id in state.runs or find_entry(state, run_id) is not None:
-        return
+def _record_dropped_slots(state: ClusterState, job: Job, command: Fire) -> None:
+    """Record the slots that an edit of the trigger has cost the job."""
+    outcome, reason = RunState.MISSED, coded("due_at_edit")
     if job.paused or state.paused:
-        _record(state, job, slot_ms, RunState.SKIPPED, ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED)
-        return
-    if command.backlog is not None and is_rescheduled(command.backlog.trigger, job.definition.trigger):
-        _record(state, job, slot_ms, RunState.SKIPPED, coded("due_at_edit"))
-        return
-    _record(state, job, slot_ms, RunState.MISSED, coded("due_at_edit"))
-    if command.last_origin_ms:
-        state.cursors[job.uid] = replace_row(cursor, last_slot_ms=slot_ms, last_origin_ms=slot_ms)
+        outcome, reason = RunState.SKIPPED, ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
+    elif command.backlog is not None and is_rescheduled(command.backlog.trigger, job.definition.trigger):
+        outcome = RunState.SKIPPED
+    slots = _without_known(state, job, command.dropped)
+    for slot_ms in slots:
+        _record(state, job, slot_ms, outcome, reason)
+    if slots and outcome is RunState.MISSED and command.last_origin_ms:
+        state.cursors[job.uid] = replace_row(state.cursors[job.uid], last_slot_ms=slots[-1], last_origin_ms=slots[-1])
 
 
 def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) -> int:
@@ -228,9 +226,10 @@ def _flaw(command: Fire) -> str:
         return coded("plan_left_out")
     if command.through_ms < (command.slots[-1] if command.slots else command.after_ms):
         return coded("plan_through")
-    if command.backlog is not None and command.through_ms > command.backlog.through_ms:
+    edited_ms = command.backlog.through_ms if command.backlog is not None else 0
+    if command.backlog is not None and command.through_ms > edited_ms:
         return coded("plan_through")
-    if not 0 <= command.dropped_ms <= (command.backlog.through_ms if command.backlog is not None else 0):
+    if len(command.dropped) > GAP_SLOTS_MAX or not all(0 < at_ms <= edited_ms for at_ms in command.dropped):
         return coded("plan_through")
     if command.next_ms != -1 and command.next_ms <= command.through_ms:
         return coded("plan_next")

@@ -4,15 +4,24 @@ from __future__ import annotations
 
 from peercron.core.apply.backfill_rows import outcome_of_flow
 from peercron.core.apply.flows.lifecycle import mark_as_repair
+from peercron.core.apply.queue_deliveries import remove_item_of_run
 from peercron.core.apply.runs import update_turns
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.repairs import BackfillRow, Repair, backfill_of
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.admission import has_repairs, is_under_way, origin_of, success_of
+from peercron.core.queries.admission import (
+    WAITS_FOR_FLOWS,
+    has_repairs,
+    is_under_way,
+    origin_of,
+    success_of,
+    waits_for_flow,
+)
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.queries.packed_runs import has_outcome, slot_ms_of
+from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.runs import entries_of, find_run, packed_since
-from peercron.core.reasons import first_code
+from peercron.core.reasons import first_code, stored
 from peercron.core.struct_rows import replace
 
 
@@ -44,8 +53,28 @@ def adopt_repairs(state: ClusterState) -> None:
     live |= {flow.id: (flow.slot_ms, flow.created_ms) for flow in state.flows.values() if flow.job_uid in state.jobs}
     for backfill_id in dict.fromkeys(filter(None, map(backfill_of, live))):
         _record_backfill(state, backfill_id, live)
+    for run in runs:
+        _withdraw_early_item(state, state.runs[run.id])
     for uid in [uid for uid in state.live_runs if has_repairs(state, uid)]:
         update_turns(state, state.jobs[uid], granting=False)
+
+
+def _withdraw_early_item(state: ClusterState, run: Run) -> None:
+    """Delete the item of a run that waits for earlier flows. The run gets a new item when its turn comes.
+
+    The older level has put the item at once, where it can block the item of a repair for which the run waits.
+    """
+    if not run.posted or not waits_for_flow(state, run):
+        return
+    index = queue_index(state, run.posted)
+    if run.id in index.keys and index.items[index.keys[run.id]].token not in (0, run.delivery):
+        return  # a consumer outside the job is doing the work
+    remove_item_of_run(state, run)
+    done_keys = state.done_keys.get(run.posted, {})
+    if done_keys.pop(run.id, None) is not None and not done_keys:  # the key would refuse the new item
+        del state.done_keys[run.posted]
+    state.runs[run.id] = replace(run, posted="", delivery=0, reason=stored(state.level, WAITS_FOR_FLOWS))
+    state.touch(run.job_uid)
 
 
 def _is_retry(run: Run | None) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import apply_file
+from peercron.core.apply.resources import refusal_of_count, refusal_of_resource
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
@@ -25,6 +26,9 @@ def stage_jobs(state: ClusterState, command: StageJobs) -> Verdict:
     for definition in command.part.definitions:
         if problem := flaw(definition, state.level):
             return refuse(state.index, Refusal.INVALID, "invalid_job", definition.key, problem)
+    for resource in command.part.resources:
+        if refused := refusal_of_resource(state, resource):
+            return refused
     others = {
         file_id: file
         for file_id, file in state.staged_files.items()
@@ -35,6 +39,8 @@ def stage_jobs(state: ClusterState, command: StageJobs) -> Verdict:
     file = replace(file, touched_ms=state.now_ms, parts=(*parts, command.part))
     if file.size > JOBS_PER_FILE_MAX:
         return refuse(state.index, Refusal.LIMIT, "apply_max", JOBS_PER_FILE_MAX)
+    if refused := refusal_of_count(state, [resource for part in file.parts for resource in part.resources]):
+        return refused
     if len(others) >= STAGED_FILES_MAX:
         return refuse(state.index, Refusal.LIMIT, "staged_files_max", STAGED_FILES_MAX)
     state.staged_files = others | {command.file_id: file}
@@ -53,6 +59,10 @@ def adopt_jobs(state: ClusterState, command: AdoptJobs) -> Verdict:
         tuple(definition for part in in_order for definition in part.definitions),
         command.prune_owner,
         paused=tuple(pair for part in in_order for pair in part.paused),
+        more_prune_owners=command.more_prune_owners,
+        moves=tuple(pair for part in in_order for pair in part.moves),
+        statuses=tuple(pair for part in in_order for pair in part.statuses),
+        resources=tuple(resource for part in in_order for resource in part.resources),
     )
     verdict = apply_file(state, whole, checked=True)
     if isinstance(verdict, Done):

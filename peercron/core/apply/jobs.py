@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from peercron.core.apply import ledger, placement_history, revisions
-from peercron.core.apply.alerts.edited_jobs import follow_former_steps, forget_alerts, move_alerts
+from peercron.core.apply.alerts.edited_jobs import follow_former_steps, forget_alerts
 from peercron.core.apply.alerts.pings import forget_pings
 from peercron.core.apply.application_jobs.changes import note_change, note_deletion
 from peercron.core.apply.backfill_rows import forget_backfills
@@ -14,15 +15,25 @@ from peercron.core.apply.calendars import after_edit, first_cursor_ms, unknown_c
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
-from peercron.core.apply.flows.edited_jobs import move_in_nights, note_steps_at_risk
+from peercron.core.apply.flows.edited_jobs import note_steps_at_risk
 from peercron.core.apply.flows.lifecycle import flow_to_repeat, reopen_step
 from peercron.core.apply.health_results import drop_results_of_changed_checks, drop_results_of_job
 from peercron.core.apply.incoming_payloads import keep_payload, payload_to_repeat
 from peercron.core.apply.job_locks import leave_lock_queue
+from peercron.core.apply.job_moves import (
+    Moves,
+    due_moves,
+    keys_in_live_flows,
+    move_keys,
+    obstacle_to_move,
+    obstacles_to_moves,
+    with_moved_upstreams,
+)
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.modes.slice_mode import arrange
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
+from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_resources
 from peercron.core.apply.runs import (
     admit,
     advance,
@@ -38,25 +49,32 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PauseJob, PutJob, ResumeJob, RollBackJob
 from peercron.core.commands.runs import RunJob
-from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX, REASON_LENGTH_MAX
+from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX, PAUSE_MS_MAX, REASON_LENGTH_MAX
 from peercron.core.model import params
+from peercron.core.model.application_jobs import PAUSED_BY
 from peercron.core.model.flows import ALONE
-from peercron.core.model.history_rows import JobMove
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.repairs import REPAIRS_LEVEL
+from peercron.core.model.resources import DeclaredCalendar
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.preconditions import PRECONDITIONS_LEVEL, is_expected
 from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.calls import former_targets
 from peercron.core.queries.job_keys import UIDS_LEVEL
+from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
+from peercron.core.queries.run_params import params_of_retry
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
 from peercron.core.struct_rows import replace
+from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
+from peercron.core.validation.params import flaw_of_run
 
 
 @applies(PutJob)
@@ -66,8 +84,7 @@ def put_job(state: ClusterState, command: PutJob) -> Verdict:
     if refused := refusal_of_put(state, present, command):
         return refused
     job = _put(state, present, command.definition, uid=f"{state.index:x}")
-    if command.paused is not None:
-        _set_paused(state, job, command.paused)
+    _set_status(state, job, command.paused, command.status, is_new=present is None)
     return Done(state.index, job.revision)
 
 
@@ -77,7 +94,7 @@ def refusal_of_put(state: ClusterState, present: Job | None, command: PutJob) ->
     leaving = (present.key,) if present is not None and present.key != definition.key else ()
     problem = flaw(definition, state.level) or _flaw_of_change(present, definition)
     problem = problem or flaw_of_dependencies(state, {definition.key: definition}, leaving)
-    problem = problem or unknown_calendar(state, (definition,))
+    problem = problem or unknown_calendar(state, (definition,)) or _flaw_of_status(state, command.status)
     if problem:
         return Refused(state.index, Refusal.INVALID, problem)
     if not is_expected(state, command.if_revision, present.revision if present is not None else 0):
@@ -128,37 +145,18 @@ def move_job(state: ClusterState, command: MoveJob) -> Verdict:
         return present
     wanted = command.definition or present.definition
     definition = dataclasses.replace(wanted, namespace=command.namespace, name=command.name)
-    if problem := _obstacle_to_move(state, present, definition.key):
+    if definition.key in state.job_uids:
+        return refuse(state.index, Refusal.INVALID, "move_name_taken", definition.key)
+    if problem := obstacle_to_move(state, present, keys_in_live_flows(state)):
         return Refused(state.index, Refusal.INVALID, problem)
-    if refused := refusal_of_put(state, present, PutJob(definition)):
+    if refused := refusal_of_put(state, present, PutJob(definition, status=command.status)):
         return refused
-    state.job_uids[definition.key] = state.job_uids.pop(present.key)
-    state.flow_graph = None
-    if state.level >= UIDS_LEVEL:
-        move_alerts(state, present, definition.key)
-        move_in_nights(state, present.key, definition.key)
-        state.rewired.append(definition.key)  # a live flow may have a step of a deleted job with this key
-    else:
+    move_keys(state, {present.key: definition.key})
+    if state.level < UIDS_LEVEL:
         _forget_key(state, present)
-    if state.unwritten is not None:
-        state.unwritten.append(JobMove(state.now_ms, present.uid, present.key, definition.key))
     job = _edit(state, present, definition)
-    if command.paused is not None:
-        _set_paused(state, job, command.paused)
+    _set_status(state, job, command.paused, command.status, is_new=False)
     return Done(state.index, job.uid)
-
-
-def _obstacle_to_move(state: ClusterState, job: Job, key: str) -> str:
-    """Return why the job cannot get this key now, or "". Other jobs, live runs and live flows know a job by its key."""
-    if key in state.job_uids:
-        return coded("move_name_taken", key)
-    if is_application_job(job):
-        return coded("move_application_job", job.key)
-    if followers := state.followers.get(job.key):
-        return coded("move_followers", job.key, state.jobs[followers[0]].key)
-    if job.uid in state.live_runs or any(job.key in steps for steps in state.flow_steps.values()):
-        return coded("move_live_runs", job.key)
-    return ""
 
 
 def _find_expected(state: ClusterState, key: str, if_revision: int | None) -> Job | Refused:
@@ -179,19 +177,21 @@ def apply_jobs(state: ClusterState, command: ApplyJobs) -> Verdict:
 
 def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False) -> Verdict:
     """Check a file of jobs, and apply all its definitions or none. `checked`: see `checks_of_file`."""
-    wanted, pruned = _requested_changes(command, state.jobs.values())
-    for refused in _checks(state, command, wanted, pruned, checked=checked):
+    wanted, pruned, moves = changes = _requested_changes(state, command, state.jobs.values())
+    for refused in _checks(state, command, changes, checked=checked):
         if refused is not None:
             return refused
     note_steps_at_risk(state, pruned)
     for job in pruned:
         _delete(state, job)
-    changed, paused = len(pruned), dict(command.paused)
+    store_resources(state, command.resources, only_new=command.only_if_empty)
+    if moves:
+        move_keys(state, moves)
+    changed, paused, statuses = len(pruned), dict(command.paused), dict(command.statuses)
     for at, (key, definition) in enumerate(wanted.items()):
         before = find(state, key)
-        job = _put(state, before, definition, uid=f"{state.index:x}-{at}", is_applied=True)
-        if key in paused:
-            _set_paused(state, job, paused[key])
+        job = _put(state, before, definition, uid=f"{state.index:x}-{at}", is_applied=True, moves=moves)
+        _set_status(state, job, paused.get(key), statuses.get(key), is_new=before is None)
         changed += state.jobs[job.uid] is not before
     if pruned:
         follow_former_steps(state)
@@ -229,13 +229,38 @@ def pause_job(state: ClusterState, command: PauseJob) -> Verdict:
     for name, text in (("why", command.why), ("by", command.by)):
         if len(text) > REASON_LENGTH_MAX:
             return refuse(state.index, Refusal.INVALID, "chars_max", name, REASON_LENGTH_MAX)
+    _pause(state, job, end_ms, note=command.why, by=command.by)
+    return Done(state.index, job.revision)
+
+
+def _pause(state: ClusterState, job: Job, end_ms: int, *, note: str, by: str) -> None:
     _set_paused(state, job, paused=True)
     paused = state.jobs[job.uid]
-    if (end_ms, command.why, command.by) != (paused.pause_end_ms, paused.pause_note, paused.paused_by):
-        noted = replace(paused, pause_end_ms=end_ms, pause_note=command.why, paused_by=command.by)
+    if (end_ms, note, by) != (paused.pause_end_ms, paused.pause_note, paused.paused_by):
+        noted = replace(paused, pause_end_ms=end_ms, pause_note=note, paused_by=by)
         state.jobs[job.uid] = replace(noted, updated_ms=state.now_ms)
         state.touch(job.uid)
-    return Done(state.index, job.revision)
+
+
+def _flaw_of_status(state: ClusterState, status: JobStatus | None) -> str:
+    if status is None or status.pause is None:
+        return ""
+    if not 0 <= status.pause.end_ms <= state.now_ms + PAUSE_MS_MAX:
+        return coded("labelled", "pause", coded("pause_until_range", PAUSE_MS_MAX // 86_400_000))
+    return coded("chars_max", "pause.why", REASON_LENGTH_MAX) if len(status.pause.note) > REASON_LENGTH_MAX else ""
+
+
+def _set_status(state: ClusterState, job: Job, paused: bool | None, status: JobStatus | None, *, is_new: bool) -> None:
+    """Give a job the pause that came with its definition. A new job that is done gets no slot from the past."""
+    if status is not None and status.is_done and is_new:
+        state.cursors[job.uid] = Cursor(state.now_ms)
+    if status is None or status.pause is None:
+        if paused is not None:
+            _set_paused(state, job, paused)
+    elif (pause := pause_after(None if is_new else job, status.pause, state.now_ms)) is not None:
+        _pause(state, job, pause.end_ms, note=pause.note, by=PAUSED_BY if pause.by_application else state.actor)
+    elif is_new:  # the pause is over, but the slot of an `at` may lie in it
+        state.cursors[job.uid] = replace(state.cursors[job.uid], paused_through_ms=status.pause.end_ms)
 
 
 @applies(ResumeJob)
@@ -265,7 +290,7 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
         return before
     slot_ms, given = before
     given = command.params or given
-    problem = params.flaw(given, job.definition.task, state.level)
+    problem = flaw_of_run(job.definition, given, state.level)
     if problem:
         return Refused(state.index, Refusal.INVALID, problem)
     payload = payload_to_repeat(state, command.again)
@@ -316,8 +341,7 @@ def _rejoin_flow(state: ClusterState, job: Job, run_id: str) -> str | None:
 def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, params.Params] | Refused:
     """Return the slot and the params of the run to repeat, or why it cannot be repeated.
 
-    If only the run's ledger entry is left, the params are those of its flow, if that is kept. If `run_id` is empty, the
-    slot is the current time, and there are no params.
+    If `run_id` is empty, the slot is the current time, and there are no params.
     """
     if not run_id:
         return state.now_ms, ()
@@ -327,12 +351,12 @@ def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, par
             return refuse(state.index, Refusal.CONFLICT, "run_not_ended", run_id, run.state.value)
         if run.payload_bytes and run_id not in state.payloads:
             return refuse(state.index, Refusal.NOT_FOUND, "payload_dropped", run_id)
-        return run.slot_ms, run.params
+        return run.slot_ms, params_of_retry(state, job, run, None)
     entry = find_entry(state, run_id)
     if entry is None or run_id.partition("/")[0] != job.uid:
         return refuse(state.index, Refusal.NOT_FOUND, "no_such_run_of_job", job.key, run_id)
     known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level >= REPAIRS_LEVEL else None
-    return entry.slot_ms, known.flow.params if known is not None else ()
+    return entry.slot_ms, params_of_retry(state, job, None, known.flow if known is not None else None)
 
 
 def find(state: ClusterState, key: str) -> Job | None:
@@ -342,12 +366,20 @@ def find(state: ClusterState, key: str) -> Job | None:
 
 
 def _put(
-    state: ClusterState, present: Job | None, definition: Definition, *, uid: str, is_applied: bool = False
+    state: ClusterState,
+    present: Job | None,
+    definition: Definition,
+    *,
+    uid: str,
+    is_applied: bool = False,
+    moves: Moves | None = None,
 ) -> Job:
     """Create the job or replace its definition. If the definition is the same, the job stays unchanged."""
     if present is None:
         return _create(state, definition, uid, is_applied=is_applied)
-    return present if present.definition == definition else _edit(state, present, definition, is_applied=is_applied)
+    if present.definition == definition:
+        return present
+    return _edit(state, present, definition, is_applied=is_applied, moves=moves)
 
 
 def _create(state: ClusterState, definition: Definition, uid: str, *, is_applied: bool) -> Job:
@@ -369,13 +401,20 @@ def _create(state: ClusterState, definition: Definition, uid: str, *, is_applied
 
 
 def _edit(
-    state: ClusterState, present: Job, definition: Definition, *, is_applied: bool = False, restored: int = 0
+    state: ClusterState,
+    present: Job,
+    definition: Definition,
+    *,
+    is_applied: bool = False,
+    restored: int = 0,
+    moves: Moves | None = None,
 ) -> Job:
     job, state.cursors[present.uid] = after_edit(state, present, definition, state.calendars, state.now_ms)
-    job = replace(job, revision=state.index, updated_ms=state.now_ms)
+    targets = former_targets(state, present, definition)
+    job = replace(job, revision=state.index, updated_ms=state.now_ms, former_targets=targets)
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
     state.jobs[job.uid] = job
-    follow_upstreams(state, job, present.definition)
+    follow_upstreams(state, job, with_moved_upstreams(present.definition, moves))
     revisions.follow_default_params(state, job, present.definition)
     if definition.pool != present.definition.pool:
         for run in live_runs_and_shards(state, job.uid):
@@ -457,13 +496,24 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
         update_turns(state, state.jobs[job.uid], granting=False)
 
 
-def _requested_changes(command: ApplyJobs, candidates: Iterable[Job]) -> tuple[dict[str, Definition], list[Job]]:
-    """Return the requested definitions by key, and those of the candidates that must be deleted."""
+class _Changes(NamedTuple):
+    """The changes that a file of jobs asks for."""
+
+    #: The definitions by key.
+    wanted: dict[str, Definition]
+    pruned: list[Job]
+    moves: Moves
+
+
+def _requested_changes(state: ClusterState, command: ApplyJobs, candidates: Iterable[Job]) -> _Changes:
+    """Return the changes. Only jobs among the candidates are pruned."""
     wanted = {definition.key: definition for definition in command.definitions}
-    owner = command.prune_owner
-    if owner is None:
-        return wanted, []
-    return wanted, [job for job in candidates if job.definition.owner == owner and job.key not in wanted]
+    moves = due_moves(state, command.moves, wanted)
+    if command.prune_owner is None:
+        return _Changes(wanted, [], moves)
+    owners = {command.prune_owner, *command.more_prune_owners}
+    owned = [job for job in candidates if job.definition.owner in owners]
+    return _Changes(wanted, [job for job in owned if job.key not in wanted and job.key not in moves], moves)
 
 
 def checks_of_file(
@@ -473,19 +523,18 @@ def checks_of_file(
 
     This function changes nothing, so `peercron job plan` uses it. The state may change between two steps.
 
-    `owned`: the jobs of `command.prune_owner`.
+    `owned`: the jobs of the owners that the command prunes.
     `checked`: True if each definition is validated elsewhere, as in an upload in parts. This function then skips that
     validation, and allows JOBS_PER_FILE_MAX definitions instead of JOBS_PER_APPLY_MAX.
     """
-    wanted, pruned = _requested_changes(command, owned)
+    changes = _requested_changes(state, command, owned)
     yield None
-    yield from _checks(state, command, wanted, pruned, checked=checked)
+    yield from _checks(state, command, changes, checked=checked)
 
 
-def _checks(
-    state: ClusterState, command: ApplyJobs, wanted: dict[str, Definition], leaving: list[Job], *, checked: bool
-) -> Iterator[Refused | None]:
+def _checks(state: ClusterState, command: ApplyJobs, changes: _Changes, *, checked: bool) -> Iterator[Refused | None]:
     """Yield the steps of `checks_of_file`. The caller must stop at the first refusal."""
+    wanted, leaving, moves = changes
     if command.only_if_empty and state.jobs:
         yield refuse(state.index, Refusal.CONFLICT, "not_empty")
     most = JOBS_PER_FILE_MAX if checked else JOBS_PER_APPLY_MAX
@@ -493,16 +542,28 @@ def _checks(
         yield refuse(state.index, Refusal.LIMIT, "apply_max", most)
     if len(wanted) < len(command.definitions):
         yield refuse(state.index, Refusal.INVALID, "repeated_job")
-    new = 0
+    for resource in () if checked else command.resources:
+        yield refusal_of_resource(state, resource)
+    yield refusal_of_count(state, command.resources)
+    for key, status in command.statuses:
+        if problem := _flaw_of_status(state, status):
+            yield refuse(state.index, Refusal.INVALID, "invalid_job", key, problem)
+    for key, problem in flaws_of_moves(wanted, command.moves):
+        yield refuse(state.index, Refusal.INVALID, "invalid_job", key, problem)
+    pruned = dict.fromkeys([job.key for job in leaving])  # an ordered set
+    for problem in obstacles_to_moves(state, moves, wanted, pruned):
+        yield Refused(state.index, Refusal.INVALID, problem) if problem else None
+    new, former_keys = 0, {key: old for old, key in moves.items()}
     for key, definition in wanted.items():
-        present = find(state, key)
+        present = find(state, former_keys.get(key, key))
         new += present is None
         problem = ("" if checked else flaw(definition, state.level)) or _flaw_of_change(present, definition)
         yield refuse(state.index, Refusal.INVALID, "invalid_job", key, problem) if problem else None
-    no_room = too_many_listeners(state, wanted.values())
+    no_room = too_many_listeners(state, wanted.values(), former_keys)
     yield Refused(state.index, Refusal.LIMIT, no_room) if no_room else None
-    pruned = dict.fromkeys([job.key for job in leaving])  # an ordered set
-    problem = flaw_of_dependencies(state, wanted, pruned) or unknown_calendar(state, wanted.values())
+    gone = pruned | dict.fromkeys(moves)
+    declared = {each.name for each in command.resources if isinstance(each, DeclaredCalendar)}
+    problem = flaw_of_dependencies(state, wanted, gone) or unknown_calendar(state, wanted.values(), declared)
     yield Refused(state.index, Refusal.INVALID, problem) if problem else None
     if len(state.jobs) - len(pruned) + new > JOBS_MAX:
         yield _too_many(state)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -34,13 +34,19 @@ def unindex_triggers(state: ClusterState, job: Job) -> None:
     _note_watches(state, (), job.definition)
 
 
-def too_many_listeners(state: ClusterState, definitions: Collection[Definition]) -> str:
-    """Return an error if these definitions would give a topic too many listening jobs, otherwise ""."""
+def too_many_listeners(
+    state: ClusterState, definitions: Collection[Definition], former_keys: Mapping[str, str] | None = None
+) -> str:
+    """Return an error if these definitions would give a topic too many listening jobs, otherwise "".
+
+    `former_keys`: the present key of each job that is moved, by its new key.
+    """
+    former = former_keys or {}
     new = Counter(
         topic
         for each in definitions
         for topic in topics(each)
-        if state.job_uids.get(each.key) not in state.listening.get(topic, {})
+        if state.job_uids.get(former.get(each.key, each.key)) not in state.listening.get(topic, {})
     )
     for topic, more in new.items():
         most = _MOST.get(topic, LISTENERS_MAX)

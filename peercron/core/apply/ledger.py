@@ -18,8 +18,9 @@ from peercron.core.limits import (
     RUNS_KEPT_PER_JOB,
 )
 from peercron.core.model.flows import End
+from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
-from peercron.core.queries.admission import result_of
+from peercron.core.queries.admission import origin_in_ledger, result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
 from peercron.core.queries.packed_runs import is_of, pack_entry, pack_run
 from peercron.core.reasons import coded, stored
@@ -103,6 +104,7 @@ def record_run(state: ClusterState, run: Run) -> None:
         token=last[0].token if last else 0,
         decided_ms=state.now_ms,
         revision_number=run.revision_number,
+        origin=origin_in_ledger(run) if state.level >= REPAIRS_LEVEL else "",
     )
     note_run(state, run, entry)
     if not run.flow:

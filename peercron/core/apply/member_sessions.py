@@ -27,6 +27,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.workers import Worker
+from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
 from peercron.core.validation.members import flaw_of_info
@@ -54,6 +55,7 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
     note_opened(state, opened, known)
     if known is not None and known.info.name != info.name:
         forget_node(state, known.info.name)
+        worker_rows.return_name(state, known.info.name)
     note_node(state, info.name, lost=False)
     state.roster_revision = state.index
     state.results.pop(info.id, None)
@@ -194,7 +196,7 @@ def _refusal(state: ClusterState, command: OpenSession, known: Member | None) ->
         return refuse(state.index, Refusal.STALE_SESSION, "session_has_expired", session, known.info.name)
     members = [member for member in state.members.values() if not _stays_for_attempts(state, member)]
     for other in members:
-        if other.info.name == info.name and other.info.id != info.id:
+        if other.info.name == info.name and other.info.id != info.id and not _gives_up_name(state, other):
             return refuse(state.index, Refusal.CONFLICT, "member_name_taken", info.name, other.info.id)
     if known is None and len(members) >= MEMBERS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_members", MEMBERS_MAX)
@@ -208,6 +210,11 @@ def _stays_for_attempts(state: ClusterState, member: Member) -> bool:
     """
     is_removed = bool(state.seats) and member.info.id not in state.seats
     return is_removed and not member.open and member.info.id in state.live_attempts
+
+
+def _gives_up_name(state: ClusterState, member: Member) -> bool:
+    """Return whether the member was removed. If only its successors are up, none of them could end its session."""
+    return state.level >= OLD_CLUSTER_LEVEL and bool(state.seats) and member.info.id not in state.seats
 
 
 def _free_name(state: ClusterState, successor: MemberInfo) -> None:

@@ -21,7 +21,14 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import drop_lease
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.message_queues import DeleteQueue, PurgeQueue, PutItem, PutQueue, ReplayItems
+from peercron.core.commands.message_queues import (
+    DeleteQueue,
+    PurgeQueue,
+    PutItem,
+    PutQueue,
+    ReplayItems,
+    RescheduleItem,
+)
 from peercron.core.limits import (
     ATTEMPTS_PER_ITEM,
     ATTEMPTS_PER_ITEM_MAX,
@@ -74,6 +81,9 @@ def enqueue(
     priority: int = 0,
     group: str = "",
     delay_ms: int = 0,
+    id_min: int = 0,
+    callee: str = "",
+    has_one_run: bool = False,
 ) -> int | Refused:
     """Put an item into a queue, and create the queue if necessary. Returns the id of the item, or a refusal.
 
@@ -83,15 +93,16 @@ def enqueue(
     queue_key = f"{namespace}/{name}"
     if key and (present := item_with_key(state, queue_key, key)) is not None:
         return present
-    item = Item(0, 0, payload, binary, key, priority, group, state.now_ms, state.now_ms + delay_ms)
+    item = Item(0, 0, payload, binary, key, priority, group, state.now_ms, state.now_ms + delay_ms, callee=callee)
     refused = _refused_item(state, item, delay_ms) or refused_queue(state, namespace, name)
     if refused is not None:
         return refused
     queue = state.queues.get(queue_key) or _create_queue(state, namespace, name)
+    state.last_place = max(state.last_place, id_min - 1)
     place = next_place(state)
     state.item_count += 1
     state.item_bytes += len(payload)
-    add_to_queue(state, queue, replace(item, id=place, place=place))
+    add_to_queue(state, queue, replace(item, id=place, place=place, has_one_run=has_one_run))
     return place
 
 
@@ -180,6 +191,9 @@ def next_place(state: ClusterState) -> int:
 @applies(PutItem)
 def put_item(state: ClusterState, command: PutItem) -> Verdict:
     """Put an item into a queue. Returns the id of the item."""
+    queue_key = f"{command.namespace}/{command.name}"
+    if command.marks_duplicate and command.key and (present := item_with_key(state, queue_key, command.key)):
+        return Done(state.index, -present)
     put = enqueue(
         state,
         command.namespace,
@@ -189,9 +203,17 @@ def put_item(state: ClusterState, command: PutItem) -> Verdict:
         key=command.key,
         priority=command.priority,
         group=command.group,
-        delay_ms=command.delay_ms,
+        delay_ms=delay_of(state, command),
+        callee=command.callee,
+        has_one_run=command.has_one_run,
+        id_min=state.now_ms * 1_000 if command.has_lasting_id else 0,
     )
     return put if isinstance(put, Refused) else Done(state.index, put)
+
+
+def delay_of(state: ClusterState, command: PutItem | RescheduleItem) -> int:
+    """Return how long the item of a command waits, in ms. An instant in the past means at once."""
+    return command.delay_ms if command.at_ms is None else max(0, command.at_ms - state.now_ms)
 
 
 def no_queue(state: ClusterState, key: str) -> Refused:
@@ -235,6 +257,8 @@ def _flaw(item: Item, delay_ms: int) -> str:
         return coded("item_key_length", KEY_BYTES_MAX)
     if len(item.group.encode()) > KEY_BYTES_MAX:
         return coded("group_length", KEY_BYTES_MAX)
+    if len(item.callee.encode()) > KEY_BYTES_MAX:
+        return coded("callee_length", KEY_BYTES_MAX)
     if not -PRIORITY_MAX <= item.priority <= PRIORITY_MAX:
         return coded("priority_range", item.priority, -PRIORITY_MAX, PRIORITY_MAX)
     return "" if 0 <= delay_ms <= DELAY_MS_MAX else coded("delay_range", delay_ms, DELAY_MS_MAX)

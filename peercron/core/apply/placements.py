@@ -10,10 +10,11 @@ from peercron.core.apply.runs import advance, end, place, settle, shard_waits_fo
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import PlaceRun
-from peercron.core.limits import REASON_LENGTH_MAX
+from peercron.core.limits import REASON_LENGTH_MAX, SHARDS_PER_PLACEMENT_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Run, RunState
+from peercron.core.placement.shard_actions import shard_id
 from peercron.core.queries.admission import turn_has_come
 from peercron.core.queries.capacity import ROOM_LEVEL, awaited_members
 from peercron.core.queries.counted_shards import COUNTS_LEVEL
@@ -45,15 +46,30 @@ def _is_simple(job: Job, run: Run) -> bool:
 
 @applies(PlaceRun)
 def place_run(state: ClusterState, command: PlaceRun) -> Verdict:
+    """Place the run, and then each further shard as if it had a command of its own."""
+    parent_id, mark, _ = command.run_id.partition("#")
+    if command.more_shards and (not mark or len(command.more_shards) >= SHARDS_PER_PLACEMENT_MAX):
+        return refuse(state.index, Refusal.INVALID, "shards_per_placement", SHARDS_PER_PLACEMENT_MAX)
+    verdict = _place(state, command.run_id)
+    for n in command.more_shards:
+        if parent_id not in state.runs:  # the jobs that follow the run start with the index at which it has ended
+            break
+        state.index += 1
+        last = _place(state, shard_id(parent_id, n))
+        verdict = Done(state.index, state.last_token) if type(verdict) is Done else last
+    return verdict
+
+
+def _place(state: ClusterState, run_id: str) -> Verdict:
     """Start the run if it can start now. Otherwise update why it waits, and in which queues.
 
     If no node will ever take the run, for example because all have refused it, the run fails.
     """
     # Many plans can arrive for the shards of a run that has just ended. Each search would unpack all its shards.
-    is_only_live = state.level >= COUNTS_LEVEL and "#" in command.run_id
-    run = state.runs.get(command.run_id) if is_only_live else find_run(state, command.run_id)
+    is_only_live = state.level >= COUNTS_LEVEL and "#" in run_id
+    run = state.runs.get(run_id) if is_only_live else find_run(state, run_id)
     if run is None:
-        return refuse(state.index, Refusal.NOT_FOUND, "no_run", command.run_id)
+        return refuse(state.index, Refusal.NOT_FOUND, "no_run", run_id)
     if barrier_is_due(state, run):
         settle(state, run)
         if run.id not in state.runs and state.level >= REPAIRS_LEVEL:

@@ -6,15 +6,16 @@ from itertools import islice, takewhile
 
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Done, Refusal, Verdict, refuse
+from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.pools import DeletePool, SetPool
-from peercron.core.limits import POOL_SIZE_MAX, POOLS_MAX
+from peercron.core.limits import POOLS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
 from peercron.core.queries.capacity import job_full, pool_full, pool_use
 from peercron.core.queries.retries import start_delay
+from peercron.core.validation.resources import flaw_of_size
 
 
 @applies(SetPool)
@@ -25,14 +26,18 @@ def set_pool(state: ClusterState, command: SetPool) -> Verdict:
     exists = command.name in state.pools
     if refused := refusal_of_existence(state, "pool", command.name, if_exists=command.if_exists, exists=exists):
         return refused
-    if not 0 <= command.size <= POOL_SIZE_MAX:
-        return refuse(state.index, Refusal.INVALID, "pool_size_range", POOL_SIZE_MAX)
+    if problem := flaw_of_size(command.size):
+        return Refused(state.index, Refusal.INVALID, problem)
     if command.name not in state.pools and len(state.pools) >= POOLS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_pools", POOLS_MAX)
-    state.pools[command.name] = command.size
-    state.record_event("pool", "set", command.name, size=command.size)
-    notify_pool_queue(state, command.name)
+    store_pool(state, command.name, command.size)
     return Done(state.index, command.size)
+
+
+def store_pool(state: ClusterState, name: str, size: int) -> None:
+    state.pools[name] = size
+    state.record_event("pool", "set", name, size=size)
+    notify_pool_queue(state, name)
 
 
 @applies(DeletePool)

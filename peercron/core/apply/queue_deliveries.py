@@ -38,6 +38,7 @@ from peercron.core.model.leases import Lease, LeaseKind
 from peercron.core.model.message_queues import Delivery, Item, Queue
 from peercron.core.model.policies import Retry
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.calls import has_had_its_run
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.retries import ITEM_PAUSES_LEVEL, has_failed_for_good, item_pause_ms
 from peercron.core.reasons import coded, free_text, shortened, stored
@@ -199,16 +200,19 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
     - The item was created for the run (mode queue). It becomes a dead letter if a node had received it and the run
       neither succeeded nor was cancelled. Otherwise it is deleted.
     - The run was created for the item. The item is deleted after a success. After any other outcome, `return_items`
-      returns it to the queue. But it becomes a dead letter at once if the exit code is not worth a retry.
+      returns it to the queue. But it becomes a dead letter at once if the exit code is not worth a retry, or if it
+      was put for one run only.
     """
     delivery, call = state.deliveries.get(run.delivery), call_of(state, run)
     is_final = outcome is RunState.FAILED and has_failed_for_good(run)
+    if delivery is not None and outcome is not RunState.SUCCEEDED:
+        is_final = is_final or has_had_its_run(state.items[delivery.queue][delivery.items[0]], run)
     if not run.posted and not is_final:
         delay_ms = pause_of_item_ms(state, run, outcome)
         settle_item(state, run.delivery, reason, done=outcome is RunState.SUCCEEDED, delay_ms=delay_ms)
     elif run.posted and not run.delivery:
         remove_item_of_run(state, run)
-    elif delivery is not None and outcome in {RunState.SUCCEEDED, RunState.CANCELLED}:
+    elif delivery is not None and not is_final and outcome in {RunState.SUCCEEDED, RunState.CANCELLED}:
         _remove_done_items(state, delivery, take_from_delivery(state, run.delivery, ()))
     elif delivery is not None:
         kept = stored(state.level, shortened(reason, REASON_LENGTH_MAX))

@@ -38,6 +38,7 @@ from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.modes.queue import free_capacity
 from peercron.core.queries.admission import success_of
+from peercron.core.queries.calls import callee_mismatch
 from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_to_continue, slot_of_item, waits_in_queue
 from peercron.core.queries.retries import has_failed_for_good
 from peercron.core.queries.runs import live_runs
@@ -86,7 +87,11 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
         if done_by := success_of(state, run):
             settle_item(state, token, "", done=True)
             run = replace(run, delivery=0, done_by=done_by)
-    begin(state, job, run)
+    mismatch = callee_mismatch(job, item)
+    begin(state, job, run, granting=not mismatch)
+    if mismatch and run_id in state.runs:  # the call returns to its queue: its function may yet become the job's
+        end(state, state.runs[run_id], RunState.FAILED, mismatch)
+        advance(state, job.uid)
 
 
 def return_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:

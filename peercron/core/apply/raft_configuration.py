@@ -5,16 +5,21 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from peercron.core import struct_rows
 from peercron.core.apply.alerts.problems import forget_node
+from peercron.core.apply.awaited_workers import await_workers
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_results_about
 from peercron.core.apply.modes import slice_mode
 from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.shared_state_history import forget_changes
+from peercron.core.apply.workers.rows import return_name
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, REMOVED_KEPT
 from peercron.core.model.members import Configuration, Seat
+from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL, all_disconnected
 from peercron.core.queries.member_names_and_sessions import NAMES_LEVEL
+from peercron.core.reconciler.lost_after import lost_after_range
 
 
 def configure(state: ClusterState, configuration: Configuration) -> None:
@@ -28,6 +33,8 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
         state.recoveries = configuration.recoveries
         _forget_directories(state)
         begin_generation(state, state.generation + 1)
+        await_workers(state)
+        _extend_disconnected(state)
         state.record_event("cluster", "recovered", "", generation=state.generation)
     before, state.seats = state.seats, {seat.id: seat for seat in configuration.seats}
     for member_id in before:
@@ -71,7 +78,10 @@ def forget_if_removed(state: ClusterState, member_id: str) -> None:
     if member_id in state.live_attempts:
         return
     if state.seats and member_id not in state.seats and not state.members[member_id].open:
-        forget_node(state, state.members.pop(member_id).info.name)
+        name = state.members.pop(member_id).info.name
+        forget_node(state, name)
+        if all(member.info.name != name for member in state.members.values()):
+            return_name(state, name)
         state.results.pop(member_id, None)
         state.floors.pop(member_id, None)
         drop_results_about(state, member_id)
@@ -88,6 +98,17 @@ def _record_seat_events(state: ClusterState, before: dict[str, Seat]) -> None:
     for member_id, seat in before.items():
         if member_id not in state.seats:
             state.record_event("member", "left", seat.name or seat.address, address=seat.address)
+
+
+def _extend_disconnected(state: ClusterState) -> None:
+    """Give disconnected attempts their longest `lost_after`. The lost entries may have adopted and extended them."""
+    if state.level < OLD_CLUSTER_LEVEL:
+        return
+    for run, attempt in tuple(all_disconnected(state)):
+        lost_after_ms = max(attempt.lost_after_ms, lost_after_range(state, run).longest_ms)
+        extended = struct_rows.replace(attempt, lost_after_ms=lost_after_ms)
+        state.runs[run.id] = struct_rows.replace(run, attempts=(*run.attempts[:-1], extended))
+        state.touch(run.job_uid)
 
 
 def _forget_directories(state: ClusterState) -> None:

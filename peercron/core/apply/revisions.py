@@ -14,13 +14,16 @@ from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import merged
 from peercron.core.model.revisions import OWN_HOSTS_LEVEL, REVISIONS_LEVEL, Revision
 from peercron.core.queries.revisions import current_revision
+from peercron.core.queries.run_params import params_of_step
 from peercron.core.queries.runs import live_runs
 from peercron.core.struct_rows import replace
 
 #: About the memory of a revision without its texts.
 ROW_BYTES: Final = 1_024
 #: The fields of a definition that can be long. Measuring all fields would delay a file that changes thousands of jobs.
-_long_fields: Final = attrgetter("task", "params", "checks", "description", "nodes", "order", "after", "where")
+_long_fields: Final = attrgetter(
+    "task", "params", "declared_params", "checks", "description", "nodes", "order", "after", "where"
+)
 
 
 def as_first_revision(state: ClusterState, job: Job, *, is_applied: bool) -> Job:
@@ -57,7 +60,8 @@ def follow_default_params(state: ClusterState, job: Job, before: Definition) -> 
         is_of_schedule = name.isdecimal() or (run.manual and "-" in name)  # a slot, or one of a backfill
         is_step = flow is not None and not run.manual
         if run.definition is None and (is_of_schedule or is_step):
-            state.runs[run.id] = replace(run, params=merged(job.definition.params, flow.params if flow else ()))
+            given = params_of_step(state, flow, job) if flow else ()
+            state.runs[run.id] = replace(run, params=merged(job.definition.params, given))
 
 
 def forget_revisions(state: ClusterState, job_uid: str) -> None:

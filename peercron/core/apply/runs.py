@@ -85,6 +85,7 @@ from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.misfire_and_overlap import Admission, admission
 from peercron.core.queries.queue_item_runs import waits_in_queue
 from peercron.core.queries.retries import jittered_start_ms
+from peercron.core.queries.run_params import flaw_in_command
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import coded, stored, words
 from peercron.core.struct_rows import replace
@@ -270,6 +271,10 @@ def enqueue(
     if is_application_job(job):  # for example, a flow is retried from its first step
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.CANCELLED, coded("runs_in_application", job.key))
+    elif job.definition.declared_params and (problem := flaw_in_command(state, job, params)):
+        # A step or a probe has no caller whom a refusal could reach. A failed run causes an alert, and fails its flow.
+        begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
+        end(state, state.runs[run.id], RunState.FAILED, problem)
     elif job.definition.mode is Mode.QUEUE and not _must_wait_for_item(state, run):
         _begin_with_item(state, job, run)
     else:

@@ -5,6 +5,7 @@ restore, which first cancels all runs with EndRuns.
 
 The snapshot replaces all tables of ClusterState except those in KEPT. Some rows of the snapshot depend on members or
 attempts of the old cluster, in which it was taken. `_release_old_cluster` must remove or update these rows.
+If that was another cluster, its attempts may still run: see `old_cluster_nodes` and `awaited_workers`.
 """
 
 from __future__ import annotations
@@ -18,10 +19,17 @@ from typing import Final
 from peercron.core.apply.alerts.problems import end_replaced_problems
 from peercron.core.apply.application_jobs.claims import lose_claimed_runs
 from peercron.core.apply.attempts import lose_attempt
+from peercron.core.apply.awaited_workers import await_workers
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.earlier_repairs import adopt_repairs
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.locks import drop_waiters_of_member
+from peercron.core.apply.old_cluster_nodes import (
+    disconnect_attempts,
+    forget_former_holders,
+    is_same_cluster,
+    keep_inherited_attempts,
+)
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
 from peercron.core.apply.runs import advance, cancel
 from peercron.core.cluster_state import ClusterState
@@ -37,6 +45,7 @@ from peercron.core.limits import (
 from peercron.core.model.alerts import OF_JOBS, Problem
 from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.snapshot_restore import Stage
+from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL, attempts_before_restore, inherited_tokens
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import CODES_LEVEL, coded
 from peercron.units import counted
@@ -47,13 +56,13 @@ GROWING: Final = frozenset({"index", "now_ms", "last_token", "generation"})
 #: Fields that the snapshot does not replace: the counters above, and what belongs to the running cluster.
 KEPT: Final = GROWING | frozenset({
     "members", "seats", "removed", "former_names", "invitations", "drained",  # Members.
-    "workers", "removed_workers",  # Workers.
+    "workers", "removed_workers", "awaited_grace_ms",  # Workers.
     "recoveries", "roster_revision",  # Forced recoveries, and the last change of the members.
     "level",  # The feature level that all members support.
     "results", "floors", "answers", "answer_keys", "answer_count", "answers_floor",  # Results for repeated requests.
     "changes", "change_count", "changes_bytes", "changes_floor",  # The change history of the keys; a restore clears it.
     "wellness", "lacking",  # The health history of the members, and the job classes that they lack.
-    "stage", "staged", "adopted",  # The restore itself.
+    "stage", "staged", "adopted", "restored_attempts",  # The restore itself.
     "staged_files",  # Job files that their senders may still be uploading.
     "health", "edges",  # The results of health checks and probes; a restore clears them.
     "watch_revision",  # The last change of the health checks and probes.
@@ -125,7 +134,7 @@ def end_runs(state: ClusterState, command: EndRuns) -> Verdict:
         for run in live_runs(state, job_uid):
             cancelled += not run.cancel_requested
             cancel(state, run, ENDING)
-    return Done(state.index, len_of(state.live_attempts))
+    return Done(state.index, attempts_before_restore(state))
 
 
 @applies(AdoptSnapshot)
@@ -139,8 +148,8 @@ def adopt_snapshot(state: ClusterState, command: AdoptSnapshot) -> Verdict:
     refused = _incomplete(state, stage, command) or _occupied(state, command.restore_id, force=command.force)
     if refused is not None:
         return refused
-    if state.live_attempts:
-        return refuse(state.index, Refusal.NOT_READY, "restore_waits_for_attempts", len_of(state.live_attempts))
+    if left := attempts_before_restore(state):
+        return refuse(state.index, Refusal.NOT_READY, "restore_waits_for_attempts", left)
     if state.staged_state is None:
         return refuse(state.index, Refusal.INVALID, "not_a_snapshot")
     refused = _refusal_of_level(state, state.staged_state.level)
@@ -172,9 +181,12 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     """
     tokens, is_older = state.tokens or restored.tokens, restored.level < REPAIRS_LEVEL <= state.level
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
+    may_still_run = state.level >= OLD_CLUSTER_LEVEL and not is_same_cluster(state, restored)
+    old_nodes, holders = (restored.members, restored.workers, restored.drained), tuple(state.live_attempts)
+    inherited = {token: state.restored_attempts[token] for token in inherited_tokens(state)}
     for name in KEPT - GROWING:
         setattr(restored, name, getattr(state, name))
-    restored.tokens = tokens
+    restored.tokens, restored.restored_attempts = tokens, {}
     remember_names(restored, names)
     restored.stage, restored.staged, restored.health, restored.edges = None, {}, {}, {}
     restored.now_ms = max(state.now_ms, restored.now_ms)
@@ -184,13 +196,18 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     restored.roster_revision = restored.index
     if is_older:
         adopt_repairs(restored)
-    _release_old_cluster(restored)
+    if may_still_run:
+        await_workers(restored)
+        _release_old_cluster(restored, disconnect_attempts(restored, *old_nodes))
+    else:
+        _release_old_cluster(restored, keep_inherited_attempts(restored, inherited) if inherited else None)
     of_jobs = {name: problem for name, problem in restored.problems.items() if problem.kind in OF_JOBS}
     restored.problems = of_jobs | _problems_of_cluster(state)
     end_replaced_problems(state, restored)
     for name in (*taken(), *KEPT):
         setattr(state, name, getattr(restored, name))
     state.occupied = state.worker_index = None
+    forget_former_holders(state, holders)
     for worker_id in state.workers:
         state.touch_worker(worker_id)
     state.job_order = None
@@ -211,11 +228,12 @@ def len_of(table: Mapping[str, Sized]) -> int:
     return sum(map(len, table.values()))
 
 
-def _release_old_cluster(restored: ClusterState) -> None:
+def _release_old_cluster(restored: ClusterState, over: Iterable[str] | None) -> None:
     """Release what depends on the old cluster, in which the snapshot was taken.
 
-    Attempts that were live there are lost, and their runs are retried as their policies say. Clients that waited for
-    locks must ask again. Clients that held locks keep them until their leases end.
+    The live attempts of the runs in `over` are lost, or all of them if it is None. Their runs are retried as their
+    policies say. Clients that waited for locks must ask again. Clients that held locks keep them until their leases
+    end.
     """
     restored.turns, restored.incumbents, restored.contests, restored.room_queues = {}, {}, {}, {}
     restored.worker_queues, restored.awaited_workers, restored.worker_index = {}, {}, None
@@ -223,7 +241,7 @@ def _release_old_cluster(restored: ClusterState) -> None:
     lost: Iterable[str] = (run_id for held in tuple(restored.live_attempts.values()) for run_id in tuple(held))
     if restored.level >= LOST_ONCE_LEVEL:
         lost = tuple(lost)  # copy now, so that the retries that `lose_attempt` starts are not included
-    for run_id in lost:
+    for run_id in lost if over is None else over:
         lose_attempt(restored, restored.runs[run_id], LOST)
     for scheduler in tuple(restored.claimed_runs):
         lose_claimed_runs(restored, scheduler, LOST)

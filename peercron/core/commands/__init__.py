@@ -8,8 +8,6 @@ The leader adds a timestamp to each batch of commands. Time in the state never g
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 # These modules declare the commands. Importing them fills COMMANDS.
 from peercron.core.commands import (  # noqa: F401
     alerts,
@@ -41,7 +39,6 @@ __all__ = ["COMMANDS", "Command", "Proposal"]
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Proposal:
     """A command with its sender. A repeated proposal is not applied again, but gets the original result."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import ClassVar, Final, NamedTuple, TypeVar, dataclass_transform
 
 from peercron.core.limits import KEY_BYTES_MAX, NAME_LENGTH_MAX, PARAMS_BYTES_MAX
@@ -54,7 +53,7 @@ def command(
     """
 
     def declare(plain: type[CommandT]) -> type[CommandT]:
-        kind = tagged(tag, since=since)(as_struct(dataclass(frozen=True, slots=True)(plain)))
+        kind = tagged(tag, since=since)(as_struct(plain))
         kind.is_data, kind.bounds = is_data, bounds or {}
         COMMANDS.append(kind)
         return kind

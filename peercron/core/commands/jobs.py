@@ -5,7 +5,9 @@ from __future__ import annotations
 from peercron.core.commands.declaration import Bound, Command, command
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.job_file_uploads import JobsPart
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Backlog, Definition
+from peercron.core.model.resources import Resource
 from peercron.core.stored_format import since
 
 
@@ -19,6 +21,8 @@ class PutJob(Command):
     if_revision: int | None = None
     #: True: also pause the job. False: also resume the job. None: do neither.
     paused: bool | None = None
+    #: If it has a pause, that replaces `paused`.
+    status: JobStatus | None = since(5, default=None)
 
 
 @command("roll_back_job", since=4)
@@ -45,6 +49,7 @@ class MoveJob(Command):
     definition: Definition | None = None
     #: As in PutJob.
     paused: bool | None = None
+    status: JobStatus | None = since(5, default=None)
 
 
 @command("apply_jobs", since=1)
@@ -59,6 +64,14 @@ class ApplyJobs(Command):
     #: Pairs of (job key, paused): True pauses the job, and False resumes it. Other jobs stay paused or unpaused as they
     #: are, so that a pause by an operator is not undone.
     paused: tuple[tuple[str, bool], ...] = ()
+    #: Pairs of (job key, status), as in PutJob.
+    statuses: tuple[tuple[str, JobStatus], ...] = since(5, default=())
+    #: Create or replace these too. With `only_if_empty`, those that exist stay as they are.
+    resources: tuple[Resource, ...] = since(5, default=())
+    #: Further owners that are pruned like `prune_owner`.
+    more_prune_owners: tuple[str, ...] = since(5, default=())
+    #: Pairs of (former key, key in `definitions`). A job that has the former key is moved, as by MoveJob.
+    moves: tuple[tuple[str, str], ...] = since(5, default=())
 
 
 @command("stage_jobs", since=3, is_data=True)
@@ -80,6 +93,7 @@ class AdoptJobs(Command):
     #: Number of parts of the file.
     parts: int
     prune_owner: str | None = None
+    more_prune_owners: tuple[str, ...] = since(5, default=())
 
 
 @command("delete_job", since=1)
@@ -160,8 +174,8 @@ class Fire(Command):
     last_origin_ms: int = since(4, default=0)
     #: The first of `Cursor.backlogs`, if the slots are from there. The positions above are then those in this backlog.
     backlog: Backlog | None = since(5, default=None)
-    #: A slot that the edit at the end of `backlog` has cost the job; see `schedule.dropped_slots`. 0: none.
-    dropped_ms: int = since(5, default=0)
+    #: The slots that the edit at the end of `backlog` has cost the job; see `schedule.dropped_slots`.
+    dropped: tuple[int, ...] = since(5, default=())
 
     @property
     def included_slots(self) -> list[int]:

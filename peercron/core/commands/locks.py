@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peercron.core.command_result import Done
 from peercron.core.commands.declaration import NAME, PLACE, Bound, Command, command
 from peercron.core.limits import OWNER_LENGTH_MAX
 from peercron.core.model.locks import Claim, LockKind
+from peercron.core.struct_rows import as_struct
 
 
 @command(
@@ -36,7 +35,7 @@ class AcquireLock(Command):
     session: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Granted:
     """The client has the lock."""
 
@@ -47,7 +46,7 @@ class Granted:
     is_new: bool
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Waiting:
     """The client waits in the queue of the lock."""
 

@@ -35,7 +35,7 @@ class DeleteQueue(Command):
     "put_item",
     since=2,
     is_data=True,
-    bounds={**PLACE, "payload": Bound(ITEM_BYTES_MAX, "bytes"), "key": KEY, "group": KEY},
+    bounds={**PLACE, "payload": Bound(ITEM_BYTES_MAX, "bytes"), "key": KEY, "group": KEY, "callee": KEY},
 )
 class PutItem(Command):
     """Put an item into a queue, and create the queue if necessary. The result is the item's id.
@@ -53,6 +53,39 @@ class PutItem(Command):
     priority: int = 0
     group: str = ""
     delay_ms: int = 0
+    #: True: the result for a duplicate is the negative id of the earlier item.
+    marks_duplicate: bool = since(5, default=False)
+    #: True: the id is at least the time in microseconds, so that a cluster that is founded anew does not repeat it.
+    has_lasting_id: bool = since(5, default=False)
+    #: The item is ready at this instant, and `delay_ms` is ignored. None: `delay_ms` counts.
+    at_ms: int | None = since(5, default=None)
+    #: See `model.message_queues.Item`.
+    callee: str = since(5, default="")
+    has_one_run: bool = since(5, default=False)
+
+
+@command("cancel_item", since=5, is_data=True, bounds={**PLACE, "key": KEY})
+class CancelItem(Command):
+    """Delete an item that waits, and free its key. The result is its id, or None if no such item waits."""
+
+    namespace: str
+    name: str
+    #: The item has this id, or this key if one is given.
+    id: int = 0
+    key: str = ""
+
+
+@command("reschedule_item", since=5, is_data=True, bounds={**PLACE, "key": KEY})
+class RescheduleItem(Command):
+    """Let an item that waits become ready after `delay_ms`. The other fields and the result are as in `CancelItem`."""
+
+    namespace: str
+    name: str
+    id: int = 0
+    key: str = ""
+    delay_ms: int = 0
+    #: As in `PutItem`.
+    at_ms: int | None = None
 
 
 @command("receive", since=2, is_data=True, bounds={**PLACE, "owner": Bound(OWNER_LENGTH_MAX)})

@@ -87,6 +87,9 @@ class PlaceRun(Command):
     """
 
     run_id: str
+    #: If the run is a shard: the numbers of further shards of the same run, to be placed after it. Each takes an index
+    #: of its own, and so gets its own fencing token. The command is done if that holds for any of its shards.
+    more_shards: tuple[int, ...] = since(5, default=())
 
 
 @command("pair_ends", since=4)

@@ -54,6 +54,14 @@ class AdoptSnapshot(Command):
     force: bool = False
 
 
+@command("stop_awaiting_workers", since=5)
+class StopAwaitingWorkers(Command):
+    """Let the jobs of workers start again. After a recovery or a restore, the workers have had their time to return."""
+
+    #: `ClusterState.generation` of the wait that the leader has counted.
+    generation: int
+
+
 @command("abandon", since=1)
 class AbandonRestore(Command):
     """Abandon a restore. The cluster keeps its data, but runs that were cancelled for the restore stay cancelled."""

@@ -9,6 +9,7 @@ from peercron.core.commands.declaration import Command, command
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, ExtendAttempt
 from peercron.core.model.members import MemberInfo
+from peercron.core.model.workers import Fault
 
 
 @command("open_worker", since=4)
@@ -31,6 +32,15 @@ class OpenWorkerSession(Command):
     adopt: tuple[tuple[str, int], ...] = ()
     #: See `Worker.ephemeral`.
     ephemeral: bool = False
+
+
+@command("set_faults", since=5)
+class SetFaults(Command):
+    """Replace the faults of a worker. They last until its session ends."""
+
+    worker: str
+    session: int
+    faults: tuple[Fault, ...]
 
 
 @command("remove_worker", since=4)

@@ -17,13 +17,13 @@ import json
 import operator
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, NoReturn
 
 from peercron.core.limits import CONDITION_DEPTH_MAX, CONDITION_VALUE_BYTES_MAX
 from peercron.core.portable_text import PORTABLE_LEVEL, is_too_deep, quoted
 from peercron.core.reasons import ReasonError, coded
+from peercron.core.struct_rows import as_struct
 
 #: A function that takes (namespace, key), and returns the key's value, or None if the key does not exist.
 ReadKey = Callable[[str, str], bytes | None]
@@ -66,12 +66,12 @@ class _NotComputable(Exception):
     """The condition cannot be evaluated with the current values."""
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Literal:
     value: Any
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Read:
     """The syntax tree node for state("namespace/key"), or for exists("namespace/key") if `only_exists` is True."""
 
@@ -80,13 +80,13 @@ class Read:
     only_exists: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Prefixed:
     sign: str
     operand: Node
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Joined:
     sign: str
     left: Node

@@ -22,7 +22,7 @@ SUCCESS: Final = "."
 TOO_SLOW: Final = "s"
 
 
-@values_since(stalled=4, flapping=4, unfinished=4, workers_lost=4)
+@values_since(stalled=4, flapping=4, unfinished=4, workers_lost=4, not_planning=5, workers_faulty=5)
 class ProblemKind(StrEnum):
     FAILED = "failed"  # A run failed, timed out or was lost, and has no retry left.
     MISSED = "missed"  # A slot was missed: it got no run.
@@ -47,8 +47,13 @@ class ProblemKind(StrEnum):
     FLAPPING = "flapping"  # The runs or flows of a job fail and succeed by turns.
     UNFINISHED = "unfinished"  # No step failed, but a flow did not reach its end, or a slot of a join has no partner.
     WORKERS_LOST = "workers_lost"  # The leases of workers have run out. The subject is their group.
+    WORKERS_FAULTY = "workers_faulty"  # Online workers have reported faults. The subject is their group.
+
+    NOT_PLANNING = "not_planning"  # The leader plans no slots. Like NO_LEADER, this problem is never stored.
 
 
+#: Problems of a cluster that may be unable to write. Each node finds them by itself.
+OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING})
 #: Problems whose subject is a job. Notices of them go to the channels in the job's `notify`. Notices of all other
 #: problems go to the channels of the cluster.
 OF_JOBS: Final = frozenset(
@@ -60,10 +65,12 @@ OF_JOBS: Final = frozenset(
 )
 #: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST.
 OF_NODES: Final = (ProblemKind.NODE_LOST, ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE)
+#: Problems whose subject is a group of workers. Their `count` is the number of the workers that have them now.
+OF_GROUPS: Final = (ProblemKind.WORKERS_LOST, ProblemKind.WORKERS_FAULTY)
 #: Problems that open only when a node reports them.
 REPORTED: Final = frozenset(ProblemKind) - {
-    *(ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.NODE_LOST, ProblemKind.NO_LEADER),
-    *(ProblemKind.FLAPPING, ProblemKind.UNFINISHED, ProblemKind.WORKERS_LOST),
+    *(ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.NODE_LOST, *OUTAGES),
+    *(ProblemKind.FLAPPING, ProblemKind.UNFINISHED, *OF_GROUPS),
 }
 #: Problems whose `count` is the number of times that they happened. For the others it measures how bad they are.
 COUNTED: Final = frozenset({ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.UNFINISHED})

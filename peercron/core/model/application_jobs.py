@@ -14,6 +14,8 @@ from typing import Final
 OWNER: Final = "application"
 #: `Job.paused_by` of a pause that a scheduler has asked for.
 PAUSED_BY: Final = "the application"
+#: The end of the label of a scheduler that leaves its slots to the schedulers of servers.
+SCRIPT: Final = " (script)"
 #: `Cursor.next_ms` of a job that was removed in its application, or has no further slot.
 ENDED: Final = -1
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.limits import CALL_RESULT_OVERHEAD_BYTES
@@ -15,11 +14,11 @@ class CallStatus(StrEnum):
     RUNNING = "running"
     SUCCEEDED = "succeeded"
     FAILED = "failed"  # No retry is left: the item has become a dead letter.
+    CANCELLED = "cancelled"  # The item was cancelled while it waited.
     EXPIRED = "expired"  # The item has left its queue, and no result is kept.
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Tries:
     """The attempts of a call that have started, in all its runs."""
 
@@ -30,7 +29,6 @@ class Tries:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class CallResult:
     """The outcome of a call whose item was acknowledged, or has become a dead letter."""
 

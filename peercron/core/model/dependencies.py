@@ -13,11 +13,11 @@ A slot that got no run counts as an outcome only if it was skipped because of an
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import RunState
 from peercron.core.reasons import coded
+from peercron.core.struct_rows import as_struct
 
 #: Reason code for a job that is skipped as unnecessary. Example: the job runs only after a failure, and all its
 #: upstream jobs have succeeded.
@@ -26,7 +26,7 @@ NOT_NEEDED = coded("step_not_needed")
 After = Callable[[str], tuple[str, ...]]
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Heard:
     """The last outcome of an upstream job, and the run that had this outcome."""
 

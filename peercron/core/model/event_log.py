@@ -7,7 +7,6 @@ An event has the same position on every member, so a watcher can continue at ano
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import dataclass
 from heapq import merge
 from typing import Final
 
@@ -48,7 +47,6 @@ END_OF_COMMAND: Final = 1 << 62
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Event:
     index: int
     n: int

@@ -22,7 +22,6 @@ RESULT_DROPPED: Final = "result dropped: "
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Flow:
     """A flow. `id` is the id of its first run."""
 
@@ -49,7 +48,6 @@ class Flow:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Step:
     """One job's step in a flow: the job's newest run in that flow, or the reason why it got no run."""
 
@@ -73,7 +71,6 @@ class Step:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class End:
     """The outcome of a run, or of a slot that got no run. The downstream jobs react to this outcome."""
 

@@ -5,13 +5,10 @@ The rows are not replicated. Each member collects them while it applies the log,
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peercron.core.struct_rows import as_struct
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class HistoryRow:
     """A run that has ended, or a slot that got no run. `run_id` is the key of the row."""
 
@@ -48,7 +45,7 @@ class HistoryRow:
     revision_number: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Incident:
     """An event that can explain why runs failed, such as the loss of a member."""
 
@@ -59,7 +56,7 @@ class Incident:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class JobMove:
     """A job has got another key. Its rows follow it."""
 

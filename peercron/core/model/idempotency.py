@@ -5,15 +5,12 @@ If the request arrives again, at any node, it gets the stored result of the firs
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peercron.core.command_result import Verdict
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Once:
     """Identifies a request: the key that its client chose, and a hash of the request."""
 
@@ -24,7 +21,6 @@ class Once:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Answered:
     """The result of an earlier request, and the hash of that request."""
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peercron.core.limits import PAYLOAD_ROW_BYTES
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Payload:
     """The body of a webhook call, its media type, and the name and id of the event that the call reports."""
 
@@ -33,7 +32,7 @@ class Payload:
         return self.size + PAYLOAD_ROW_BYTES
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class PayloadUpload:
     """An unfinished upload of a large payload: the parts that have arrived before the `CallHook` command."""
 

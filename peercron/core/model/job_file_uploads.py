@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
+from peercron.core.model.resources import Resource
+from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class JobsPart:
     """A part of a job file."""
 
@@ -16,9 +18,13 @@ class JobsPart:
     definitions: tuple[Definition, ...]
     #: Pairs of (job key, paused): True pauses the job, and False resumes it.
     paused: tuple[tuple[str, bool], ...] = ()
+    #: As in ApplyJobs.
+    statuses: tuple[tuple[str, JobStatus], ...] = since(5, default=())
+    resources: tuple[Resource, ...] = since(5, default=())
+    moves: tuple[tuple[str, str], ...] = since(5, default=())
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class StagedFile:
     """The parts of a job file that have arrived, and the time at which the last one arrived."""
 

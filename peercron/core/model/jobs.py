@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.health_checks import Check
+from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import (
     DEFAULT_MISFIRE,
     KEEP_AS_NODE,
@@ -136,6 +137,8 @@ class Definition:
     workers: tuple[str, ...] = since(4, default=())
     #: How long the result of a call is kept. None: KEEP_RESULT_MS. 0: it is not kept.
     keep_result_ms: int | None = since(4, default=None)
+    #: All params that the job accepts. Empty: it accepts any.
+    declared_params: tuple[DeclaredParam, ...] = since(5, default=())
 
     @property
     def key(self) -> str:
@@ -148,7 +151,7 @@ class Definition:
         return (*self.checks, self.trigger.check) if isinstance(self.trigger, ProbeTrigger) else self.checks
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class FormerCalendars:
     """The calendars, `move` and trigger of a job until an edit. They keep its slots in place; see `schedule.pins`."""
 
@@ -172,7 +175,7 @@ class FormerCalendars:
     backfilled_from_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Backlog:
     """Undecided slots behind a job's cursor: those of `trigger` after `after_ms`, through `through_ms`.
 
@@ -185,7 +188,6 @@ class Backlog:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Job:
     """A job in the cluster.
 
@@ -213,6 +215,8 @@ class Job:
     restored: int = since(4, default=0)
     #: The oldest first.
     former_calendars: tuple[FormerCalendars, ...] = since(5, default=())
+    #: If the job has a queue: the earlier names of its function, the oldest first. It still runs their calls.
+    former_targets: tuple[str, ...] = since(5, default=())
 
     @property
     def key(self) -> str:
@@ -228,7 +232,6 @@ class Job:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Cursor:
     """The position up to which the slots of a job are decided: each has become a run, or was skipped or missed."""
 

@@ -9,17 +9,17 @@ Ends that have no schedule behind them need no leader. They form a night as soon
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.core.model.runs import RunState
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 #: From this feature level on, joins pair by night. Below it, the rules of `model.dependencies` apply.
 NIGHTS_LEVEL: Final = 4
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class UpstreamEnd:
     """The outcome of an upstream job of a join, for one slot."""
 
@@ -57,7 +57,7 @@ class UpstreamEnd:
         return bool(self.flow) or self.failed or self.is_well
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Night:
     """A night for which a join has run or was skipped."""
 
@@ -71,7 +71,7 @@ class Night:
     unscheduled: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Pairing:
     """The slots that belong to one night."""
 

@@ -26,7 +26,6 @@ class Lock:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Claim:
     """An owner's request for a lock. Each `Waiter` and each `Grant` contains its claim."""
 
@@ -53,7 +52,6 @@ class Claim:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Grant:
     """A grant of a lock.
 
@@ -72,7 +70,7 @@ class Grant:
     free_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Waiter:
     """A waiter in the queue of a lock. Its id is the index of the command that created the waiter."""
 

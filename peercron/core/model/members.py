@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from peercron.core.limits import NODE_RUNS_MAX
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 
 class Role(StrEnum):
@@ -19,7 +20,7 @@ class Role(StrEnum):
 VOTING = frozenset({Role.VOTER, Role.WITNESS})
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Seat:
     """A member in the Raft configuration. Its `address` ("host:port") can change, its `id` never does."""
 
@@ -39,7 +40,7 @@ class Seat:
         return self.role is Role.VOTER or self.role is self.becomes is Role.LEARNER
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Invitation:
     """Allows the node at `address` to join with this `role`. If `name` is empty, the node may have any name."""
 
@@ -49,7 +50,7 @@ class Invitation:
     invited_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Configuration:
     """All members of the cluster, as one log entry lists them.
 

@@ -72,6 +72,10 @@ class Item:
     reason: str = ""
     #: If the item is a call: the attempts of its ended runs. None: there were none.
     tries: Tries | None = since(4, default=None)
+    #: If the item is a call: its function, as "module:name". No other function gets it. Empty: any job may.
+    callee: str = since(5, default="")
+    #: True: the item becomes a dead letter when the first run with an attempt has not succeeded.
+    has_one_run: bool = since(5, default=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
 from peercron.core.model.task_kinds import HttpTask, Task
@@ -13,6 +14,20 @@ from peercron.core.reasons import coded
 Params = tuple[tuple[str, str], ...]
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredParam:
+    """A param that a job accepts. Its default is in `Definition.params`."""
+
+    name: str
+    description: str = ""
+    #: The only values that are allowed. Empty: all.
+    choices: tuple[str, ...] = ()
+    #: A regular expression that the whole value must match; see `expressions.patterns`. Empty: none.
+    pattern: str = ""
+    #: Whether each run needs a value that is not empty.
+    required: bool = False
 
 
 def flaw(params: Params, task: Task, level: int = PORTABLE_LEVEL) -> str:

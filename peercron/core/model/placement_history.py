@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Place:
     """A member's place in the rotation of a job in mode `turns`.
 
@@ -16,7 +16,7 @@ class Place:
     session: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Incumbent:
     """The active member of a job in mode standby: the one that gets the job's runs."""
 
@@ -25,7 +25,7 @@ class Incumbent:
     since_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Wellness:
     """The health history of a member."""
 

@@ -5,16 +5,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.core.model.runs import RunState
+from peercron.core.struct_rows import as_struct
 
 #: From this feature level on, runs are marked as repairs, and backfills are recorded.
 REPAIRS_LEVEL: Final = 5
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Repair:
     """The request behind a run or a flow. `model.runs.Run` explains the fields."""
 
@@ -22,7 +22,7 @@ class Repair:
     origin: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class BackfillRow:
     """A backfill. It is live until each of its slots has an outcome."""
 

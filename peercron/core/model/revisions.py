@@ -6,10 +6,10 @@ the revisions of one job from 1 instead.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from peercron.core.model.jobs import Definition
+from peercron.core.struct_rows import as_struct
 
 #: From this feature level on, the state keeps revisions. A job from an earlier level begins with number 1.
 REVISIONS_LEVEL: Final = 4
@@ -17,7 +17,7 @@ REVISIONS_LEVEL: Final = 4
 OWN_HOSTS_LEVEL: Final = 5
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Revision:
     """One definition of a job."""
 

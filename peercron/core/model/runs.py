@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.model.jobs import Definition
@@ -46,7 +45,6 @@ LIVE_ATTEMPT_STATES = frozenset({AttemptState.ASSIGNED, AttemptState.READY, Atte
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Attempt:
     n: int
     member: str
@@ -79,7 +77,7 @@ class Attempt:
     scheduler: int = since(4, default=0)
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Shard:
     """A shard that has ended, as its parent run lists it in `Run.ended`."""
 
@@ -92,7 +90,6 @@ class Shard:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class ShardCounts:
     """The progress of a live run that may have too many shards to examine them all; see `queries.counted_shards`."""
 
@@ -113,7 +110,6 @@ class ShardCounts:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Run:
     """The work for one slot, request or event. A shard is a run too."""
 
@@ -219,7 +215,6 @@ class Run:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class LedgerEntry:
     """The outcome of a run, or of a slot that got no run."""
 
@@ -236,3 +231,5 @@ class LedgerEntry:
     decided_ms: int
     #: As in `Run`.
     revision_number: int = since(4, default=0)
+    #: For a success: the run by hand or of an event whose work it has done, as a retry or a later step. Empty: none.
+    origin: str = since(5, default="")

@@ -9,7 +9,6 @@ from peercron.core.struct_rows import as_struct
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Change:
     """A change of one key: the key was written or deleted."""
 
@@ -22,7 +21,6 @@ class Change:
 
 
 @as_struct
-@dataclass(frozen=True, slots=True)
 class Key:
     """An entry of the shared state."""
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Mode, OnAbsent
 from peercron.core.model.runs import RunState
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Share:
     """An assignment of slices to nodes."""
 
@@ -21,14 +20,14 @@ class Share:
     nodes: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Slices:
     """The assignments of a job's slices to nodes, oldest first. The last assignment can begin in the future."""
 
     shares: tuple[Share, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class SliceEntry:
     """The result of one slot in mode slice."""
 

@@ -40,6 +40,8 @@ class Reference:
     prefix: str = ""
     #: False: the secret may appear in output.
     mask: bool = True
+    #: Only for a dotenv file: the names of its secret variables. Empty: all that may be secret are masked.
+    masked_names: tuple[str, ...] = since(5, default=())
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +62,7 @@ class Background(StrEnum):
 @tagged("command", since=1)
 @dataclass(frozen=True, slots=True)
 class CommandTask:
-    """A command: `argv`, the text `shell` for `/bin/sh -c`, or a `container`."""
+    """A command: `argv`, the text `shell` for `/bin/sh -c`, a `script`, or a `container`."""
 
     argv: tuple[str, ...] = ()
     shell: str = ""
@@ -74,6 +76,8 @@ class CommandTask:
     container: Container | None = since(4, default=None)
     #: A dotenv file with further variables. `env` overrides them.
     env_file: Reference | None = since(4, default=None)
+    #: The text of a program, which the interpreter in its `#!` line runs.
+    script: str = since(5, default="")
 
 
 @tagged("http", since=1)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.model.health_checks import Check
 from peercron.core.model.task_kinds import EnvEntry
 from peercron.core.stored_format import since, tagged
+from peercron.core.struct_rows import as_struct
 
 
 class DstGap(StrEnum):
@@ -26,7 +26,7 @@ class DstOverlap(StrEnum):
 
 
 @tagged("cron", since=1)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class CronTrigger:
     """Slots from a cron expression in a time zone.
 
@@ -51,7 +51,7 @@ class CronTrigger:
 
 
 @tagged("every", since=1)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class EveryTrigger:
     """Slots at anchor_ms + k * every_ms, for every integer k."""
 
@@ -65,7 +65,7 @@ class EveryTrigger:
 
 
 @tagged("at", since=1)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class AtTrigger:
     """A single slot."""
 
@@ -75,7 +75,7 @@ class AtTrigger:
 
 
 @tagged("manual", since=1)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ManualTrigger:
     """A trigger that creates no slots.
 
@@ -85,7 +85,7 @@ class ManualTrigger:
 
 
 @tagged("when", since=2)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ConditionTrigger:
     """A slot whenever the condition on the shared state becomes true; see `expressions.state_conditions`."""
 
@@ -93,7 +93,7 @@ class ConditionTrigger:
 
 
 @tagged("webhook", since=2)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class HookTrigger:
     """A slot for each POST /v1/hooks/{job}."""
 
@@ -102,7 +102,7 @@ class HookTrigger:
 
 
 @tagged("on_event", since=2)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class EventTrigger:
     """A slot for each event of this name."""
 
@@ -111,7 +111,7 @@ class EventTrigger:
 
 
 @tagged("on_queue", since=2)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class QueueTrigger:
     """A slot whenever an item is put into this queue."""
 
@@ -120,7 +120,7 @@ class QueueTrigger:
 
 
 @tagged("on_probe", since=2)
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ProbeTrigger:
     """Creates a slot whenever a probe begins to pass, or begins to fail. The field `well` says which.
 

@@ -3,9 +3,31 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
 
 from peercron.core.model.members import Member
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
+
+#: From this feature level on, the state has the faults of workers.
+FAULTS_LEVEL: Final = 5
+
+
+class FaultKind(StrEnum):
+    DISK = "disk"  # The data directory is full, read-only or broken.
+    CLOCK = "clock"
+    MAIL = "mail"  # The mail of a job's `mailto` has failed.
+    TASK = "task"  # A background task of the worker has died.
+
+
+@as_struct
+class Fault:
+    """Something that is wrong with a worker, which still gets runs."""
+
+    kind: FaultKind
+    #: The worker's own words.
+    cause: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +52,13 @@ class Worker(Member):
     removed: bool = since(4, default=False)
     #: True: the session has ended although the worker was not stopping.
     lost: bool = since(4, default=False)
+    #: The faults that the worker has reported in this session, at most one of each kind.
+    faults: tuple[Fault, ...] = since(5, default=())
+
+    @property
+    def is_faulty(self) -> bool:
+        """Return whether the worker is online with a fault. Such workers are a problem of their group."""
+        return bool(self.faults) and self.open and not self.removed
 
     @property
     def is_missed(self) -> bool:

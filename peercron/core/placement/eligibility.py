@@ -20,6 +20,8 @@ from peercron.core.reasons import coded
 #: From this feature level on, members that have reached the job's limit per node also get a shard of a new run. The
 #: shard waits until its member is below the limit. At lower feature levels, these members do not take part in the run.
 WAITING_SHARDS_LEVEL = 3
+#: From this feature level on, a run records the workers that it has left out because they are too old for its job.
+OLD_WORKERS_LEVEL = 5
 
 
 def eligible(state: ClusterState, definition: Definition) -> list[Member]:
@@ -87,6 +89,13 @@ def exclusion(state: ClusterState, definition: Definition, member: Member) -> st
 def is_candidate(state: ClusterState, definition: Definition, member: Member) -> bool:
     """Return whether the member would be allowed to run the job if it were online and not drained."""
     return not _why_no_candidate(state, definition, member)
+
+
+def is_meant_for(state: ClusterState, definition: Definition, member: Member) -> bool:
+    """Return whether the member is a candidate for the job, or is a worker that would be one after its upgrade."""
+    if state.level >= OLD_WORKERS_LEVEL and isinstance(member, Worker) and member.info.level < LEVEL:
+        member = replace(member, info=replace(member.info, level=LEVEL))
+    return is_candidate(state, definition, member)
 
 
 def _why_no_candidate(state: ClusterState, definition: Definition, member: Member) -> str:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 from peercron.core.model.members import Member
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.queries.retries import prefer_by_policy
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Choice:
     """The member that gets the next attempt, and why. If `member` is None, `why` says why the run must wait.
 

@@ -18,7 +18,6 @@ not examine all shards each time.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ATTEMPTS_MAX
@@ -34,6 +33,7 @@ from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.member_names_and_sessions import find_node, name_to_store
 from peercron.core.queries.retries import node_awaited_until_ms
 from peercron.core.reasons import coded
+from peercron.core.struct_rows import as_struct
 
 #: Value of `Run.barrier_by_ms` if the shards will never start together, because too few are left or ready.
 GIVEN_UP = -1
@@ -43,7 +43,7 @@ SHARED = frozenset({Mode.PARALLEL, Mode.CONTEND})
 WORST = (RunState.FAILED, RunState.TIMED_OUT, RunState.LOST, RunState.CANCELLED, RunState.SKIPPED)
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ShardActions:
     """The actions that are due for a run's shards."""
 

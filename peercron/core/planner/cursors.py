@@ -21,8 +21,8 @@ from peercron.core.commands.jobs import Fire
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
 from peercron.core.schedule.calendars import Rules, schedule_of
-from peercron.core.schedule.dropped_slots import dropped_slot
-from peercron.core.schedule.edits import job_of_backlog
+from peercron.core.schedule.dropped_slots import dropped_slots
+from peercron.core.schedule.edits import undecided_slots, with_trigger
 from peercron.core.schedule.slots import Schedule, ScheduleError, latest_slots, next_slot, without_dates
 from peercron.core.struct_rows import replace as replace_row
 
@@ -58,17 +58,19 @@ def backlog_fire(
 ) -> tuple[Job, Fire]:
     """Return the job with the trigger of its first backlog, and the next Fire command of this backlog."""
     backlog = cursor.backlogs[0]
-    then = job_of_backlog(job, backlog, calendars)
+    then = with_trigger(job, backlog.trigger)
     start = replace_row(cursor, after_ms=backlog.after_ms)
     try:
         fire = next_fire(then, start, now_ms=backlog.through_ms, leading_since_ms=leading_since_ms, calendars=calendars)
+        fire = replace(fire, slots=undecided_slots(then, backlog, calendars, fire.slots))
     except ScheduleError:  # the old trigger has no slots here, and must not hold up the one that replaces it
         fire = _without_slots(job, start)
     with suppress(ScheduleError):
         span = {"after_ms": backlog.after_ms, "edited_ms": backlog.through_ms}
-        if not fire.later and (lost := dropped_slot(then, job, cursor, calendars, **span)):
-            # If a rollback brings the moved slot back, it must not run beside the repair of this entry.
-            fire = replace(fire, dropped_ms=lost.slot_ms, last_origin_ms=lost.slot_ms if lost.is_origin else 0)
+        if not fire.later and (lost := dropped_slots(then, job, cursor, calendars, **span)):
+            # If a rollback brings the moved slots back, they must not run beside the repairs of these entries.
+            dropped = tuple([slot.slot_ms for slot in lost])
+            fire = replace(fire, dropped=dropped, last_origin_ms=dropped[-1] if lost[-1].is_origin else 0)
     return then, replace(fire, backlog=backlog)
 
 

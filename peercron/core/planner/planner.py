@@ -25,6 +25,8 @@ from peercron.core.limits import (
     CURSORS_READ_PER_PLAN_MAX,
     FIRES_PER_PLAN_MAX,
     JOBS_SEEN_PER_PLAN_MAX,
+    MORE_SHARDS_IN_FLIGHT_MAX,
+    MORE_SHARDS_PER_PLAN_MAX,
     PLACEMENTS_PER_PLAN_MAX,
     PLANS_IN_FLIGHT_MAX,
     SLOTS_LISTED_PER_PLAN_MAX,
@@ -43,15 +45,19 @@ from peercron.core.placement.shard_actions import (
 from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.planner.cursors import backlog_fire, is_pending, next_fire
+from peercron.core.planner.held_slots import waits_for_application
 from peercron.core.planner.joins import JoinPlanner
 from peercron.core.planner.lock_grants import LockPlanner
 from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
+from peercron.core.planner.one_off_jobs import OneOffPlanner
 from peercron.core.planner.pause_ends import PausePlanner
+from peercron.core.planner.placements import Placements, placed_by
 from peercron.core.planner.queue_item_runs import QueuePlanner
 from peercron.core.planner.slice_mode import SlicePlanner
 from peercron.core.planner.stalled_restores import RestorePlanner
 from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.queries.capacity import awaited_members, job_full, node_full, pool_full
+from peercron.core.queries.disconnected_attempts import waits_for_workers
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
 from peercron.core.reasons import code_of, stored, words
 from peercron.core.schedule.edits import EDITS_LEVEL
@@ -108,13 +114,20 @@ class Planner:
         self._unseen_jobs, self._unseen_runs = deque(state.cursors), _runs_to_examine(state)
         #: Proposed commands whose result is not known yet. `_firing` is keyed by job uid, and `_placing` by run id.
         self._firing: dict[str, Fire] = {}
-        self._placing: dict[str, PlaceRun] = {}
+        self._placing: dict[str, None] = {}
+        #: The shards in `_placing` that share the command of another one.
+        self._more_shards: set[str] = set()
         #: Runs in `_placing` that may have become ready after their PlaceRun was proposed. If this PlaceRun is refused
         #: as NOT_READY, the planner proposes another one.
         self._unblocked: dict[str, None] = {}
+        #: Jobs whose due slots wait for a process of the application. None: no slot has to wait.
+        self._held: dict[str, None] | None = None
+        #: When slots last stopped waiting. Earlier ones count as due during a downtime.
+        self._released_ms = 0
         self._restores = RestorePlanner(state)
         self._slices = SlicePlanner(state)
         self._pauses = PausePlanner(state)
+        self._one_offs = OneOffPlanner(state)
         self._joins = JoinPlanner(state)
         self._locks = LockPlanner(state)
         self._queues = QueuePlanner(state)
@@ -130,6 +143,14 @@ class Planner:
         self._shards.close()
         self._locks.close()
         self._queues.close()
+
+    def follow_application(self, now_ms: int, *, is_absent: bool) -> None:
+        """Hold slots while the only node has no process of its application; see `held_slots`."""
+        if is_absent and len(self._state.members) == 1 and not self._state.workers:
+            self._held = self._held or {}
+        elif self._held is not None:
+            self._unseen_jobs.extend(self._held)
+            self._held, self._released_ms = None, now_ms
 
     def plan(self, now_ms: int) -> list[Command]:
         """Return the commands to propose now.
@@ -149,7 +170,8 @@ class Planner:
         ends = self._pauses.plan(self._now_ms, self._room())
         pairs = self._joins.plan(self._now_ms, self._room())
         restores = self._restores.plan(self._now_ms)
-        return [*ends, *grants, *takes, *pairs, *self._placements(), *self._fires(), *absent, *restores]
+        deletions = self._one_offs.plan(self._now_ms, self._room())
+        return [*ends, *grants, *takes, *pairs, *deletions, *self._placements(), *self._fires(), *absent, *restores]
 
     def observe(self) -> None:
         """Examine the jobs, runs, locks and queues that have changed since the last call. `plan` calls this."""
@@ -178,7 +200,8 @@ class Planner:
         if isinstance(command, Fire):
             self._settle_fire(command, rest_ms, verdict)
         elif isinstance(command, PlaceRun):
-            self._settle_placement(command, rest_ms, verdict)
+            for run_id in placed_by(command):
+                self._settle_placement(run_id, rest_ms, verdict)
         elif isinstance(command, RecordSlices | ArrangeSlices):
             self._slices.settle(command, rest_ms)
         elif isinstance(command, ResumeJob | ResumeCluster):
@@ -208,10 +231,12 @@ class Planner:
             return state.now_ms
         if not self._room():
             return None
-        if state.changed_worker_queues or any(run_id not in self._placing for run_id in runs_with_room(state)):
-            return state.now_ms
-        parts = (self._uncomputed, self._waiting, self._slices, self._pauses, self._locks, self._queues, self._restores)
-        dues = [part.next_ms() for part in (*parts, self._joins)]
+        parts = (self._uncomputed, self._slices, self._pauses, self._locks, self._queues, self._restores, self._joins)
+        dues = [part.next_ms() for part in (*parts, self._one_offs)]
+        if self._room_to_place():
+            if state.changed_worker_queues or any(run_id not in self._placing for run_id in runs_with_room(state)):
+                return state.now_ms
+            dues.append(self._waiting.next_ms())
         if (slot_ms := self._due.next_ms()) is not None:
             dues.append(max(slot_ms, self._gathers_until_ms))
         return min((due_ms for due_ms in dues if due_ms is not None), default=None)
@@ -233,12 +258,17 @@ class Planner:
     def _room(self) -> int:
         """Return how many more commands may be proposed now. At most PLANS_IN_FLIGHT_MAX may await their result."""
         under_way = (self._firing, self._placing, self._locks, self._queues, self._pauses, self._joins)
-        return max(0, PLANS_IN_FLIGHT_MAX - sum([len(commands) for commands in under_way]))
+        return max(0, PLANS_IN_FLIGHT_MAX - sum([len(commands) for commands in under_way]) + len(self._more_shards))
+
+    def _room_to_place(self) -> int:
+        """Return how many more runs may be placed now, whether or not they share commands."""
+        return min(self._room(), MORE_SHARDS_IN_FLIGHT_MAX - len(self._more_shards))
 
     def _examine_job(self, uid: str) -> None:
         self._queues.examine(uid)
         self._workers.examine(uid)
         self._pauses.examine(uid)
+        self._one_offs.examine(uid)
         self._joins.examine(uid)
         job, cursor = self._state.jobs.get(uid), self._state.cursors.get(uid)
         fire = self._firing.get(uid)
@@ -265,7 +295,7 @@ class Planner:
         known: dict[str, set[str]] = {}
         for run_id in run_ids:
             if not needs_leader(self._state, run_id):
-                self._placing.pop(run_id, None)
+                self._stop_placing(run_id)
             elif run_id in self._placing:
                 self._unblocked[run_id] = None
             elif full and self._ready_ms(run_id) <= self._now_ms and self._waits_for_room(run_id, known):
@@ -299,7 +329,8 @@ class Planner:
         job, cursor, calendars = self._state.jobs[uid], self._state.cursors[uid], self._state.calendars
         # A calendar that was changed under this leader may have moved a slot into the time before it.
         is_moved = cursor.calendars_index > self._first_index and self._state.level >= PAST_SLOTS_LEVEL
-        since_ms = 0 if is_moved else self._leading_since_ms
+        may_wait = waits_for_application(job.definition) and not cursor.backlogs
+        since_ms = 0 if is_moved else max(self._leading_since_ms, self._released_ms if may_wait else 0)
         try:
             if cursor.backlogs:
                 job, fire = backlog_fire(job, cursor, leading_since_ms=since_ms, calendars=calendars)
@@ -315,6 +346,9 @@ class Planner:
         except Exception as error:  # noqa: BLE001 nothing has changed, and a bug that concerns one job must not stop the others
             reason = f"internal error: {type(error).__name__}: {error}"
         else:
+            if self._held is not None and may_wait and fire.slots:
+                self._held[uid] = None
+                return None
             self._firing[uid] = fire
             return fire
         self._rest_job(uid, REST_MS, reason)
@@ -326,22 +360,26 @@ class Planner:
         Blocked runs are examined again when their job or the members change.
         """
         with_room = dict.fromkeys(run_id for run_id in runs_with_room(self._state) if run_id not in self._placing)
-        places = [self._place(run_id) for run_id in islice(with_room, self._room())]
-        most = min(self._room(), PLACEMENTS_PER_PLAN_MAX)
-        places += [self._place(run_id) for run_id in self._workers.runs_to_place(most, self._placing)]
-        for _ in range(PLACEMENTS_PER_PLAN_MAX):
-            run_id = self._waiting.pop(self._now_ms) if self._room() else None
+        places = Placements(self._state)
+        for first in islice(with_room, self._room_to_place()):
+            self._place(places, first)
+        for first in self._workers.runs_to_place(min(self._room_to_place(), PLACEMENTS_PER_PLAN_MAX), self._placing):
+            self._place(places, first)
+        examined = joined = 0
+        while examined - joined < PLACEMENTS_PER_PLAN_MAX and joined < MORE_SHARDS_PER_PLAN_MAX:
+            run_id = self._waiting.pop(self._now_ms) if self._room_to_place() else None
             if run_id is None:
                 break
+            examined += 1
             if not needs_leader(self._state, run_id):
                 continue
             if self._finds_lock_queue_full(run_id):
                 self._waiting.put(run_id, self._now_ms + FULL_QUEUE_REST_MS)
             elif self._can_go_on(run_id):
-                places.append(self._place(run_id))
+                joined += self._place(places, run_id)
             else:
                 self._shards.add(run_id)
-        return places
+        return places.commands()
 
     def _can_go_on(self, run_id: str) -> bool:
         return not self._waits_for_room(run_id) and self._has_node(run_id)
@@ -351,10 +389,17 @@ class Planner:
         job = self._state.jobs.get(run.job_uid)
         return job is not None and run.state is RunState.QUEUED and finds_lock_queue_full(self._state, job, run)
 
-    def _place(self, run_id: str) -> PlaceRun:
+    def _place(self, places: Placements, run_id: str) -> bool:
+        """Add the run to the plan. Return whether it shares the command of another one."""
         self._waiting.drop(run_id)
-        command = self._placing[run_id] = PlaceRun(run_id)
-        return command
+        self._placing[run_id] = None
+        if has_joined := places.add(run_id):
+            self._more_shards.add(run_id)
+        return has_joined
+
+    def _stop_placing(self, run_id: str) -> None:
+        self._placing.pop(run_id, None)
+        self._more_shards.discard(run_id)
 
     def _waits_for_room(self, run_id: str, known: dict[str, set[str]] | None = None) -> bool:
         """Return whether the run is already queued at the full members that could run it, and so needs no PlaceRun.
@@ -385,6 +430,8 @@ class Planner:
         if run.state is RunState.RUNNING:
             return True  # the run is already placed, but another PlaceRun must handle the timeout of its barrier
         job = self._state.jobs[run.job_uid]
+        if waits_for_workers(self._state, run.definition or job.definition):
+            return False  # the end of the wait changes the roster
         in_pool_queue = run_id in self._state.pool_lines.get(job.definition.pool, ())
         if waiter_id_of(self._state, job, run) and lock_taken(self._state, job, run):
             return False  # the release of the lock unblocks the run
@@ -427,12 +474,13 @@ class Planner:
         self._due.put(uid, self._now_ms + rest_ms)
         self.problems[uid] = reason
 
-    def _settle_placement(self, command: PlaceRun, rest_ms: int, verdict: Verdict | None) -> None:
-        run_id = command.run_id
+    def _settle_placement(self, run_id: str, rest_ms: int, verdict: Verdict | None) -> None:
         unblocked = run_id in self._unblocked
         self._unblocked.pop(run_id, None)
         self._workers.settle(run_id)
-        if self._placing.pop(run_id, None) is None or not needs_leader(self._state, run_id):
+        was_placing = run_id in self._placing
+        self._stop_placing(run_id)
+        if not was_placing or not needs_leader(self._state, run_id):
             return
         # No change of the job examines a counted shard, so `_unblocked` cannot tell whether it has become ready.
         is_counted = self._state.runs[run_id].parent in self._state.shard_counts

@@ -36,9 +36,22 @@ def success_of(state: ClusterState, run: Run) -> str:
 
 
 def _success_of_origin(state: ClusterState, run: Run) -> str:
-    """Return `run.origin` if it is a success of the run's job, or else "". Its entry can outlast the run itself."""
-    entry = find_entry(state, run.origin) if run.origin.partition("/")[0] == run.job_uid else None
-    return run.origin if entry is not None and entry.outcome is RunState.SUCCEEDED else ""
+    """Return the id of a success that the ledger has for `run.origin`, or "". An entry can outlast its run."""
+    for packed in reversed(packed_since(state, run.job_uid, 0)):
+        if slot_ms_of(packed) == run.slot_ms and has_outcome(packed, RunState.SUCCEEDED):
+            entry = unpack_entry(run.job_uid, packed)
+            if run.origin in (entry.origin, entry.run_id):
+                return entry.run_id
+    return ""
+
+
+def origin_in_ledger(run: Run) -> str:
+    """Return the `LedgerEntry.origin` of an ended run."""
+    if run.state is not RunState.SUCCEEDED:
+        return ""
+    if run.is_repair:
+        return run.origin
+    return "" if is_scheduled(run) or _first_id(run) == run.id else _first_id(run)
 
 
 def _successes(state: ClusterState, run: Run) -> Iterator[str]:

@@ -6,7 +6,7 @@ from itertools import takewhile
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import APPLICATION_JOB_KEPT_MS, APPLICATION_JOB_OVERDUE_MS, UNCLAIMED_JOB_KEPT_MS
-from peercron.core.model.application_jobs import ENDED, PAUSED_BY, ClaimOutcome
+from peercron.core.model.application_jobs import ENDED, PAUSED_BY, SCRIPT, ClaimOutcome
 from peercron.core.model.jobs import Job
 from peercron.core.model.task_kinds import ApplicationTask
 
@@ -36,6 +36,12 @@ def deleted_since(state: ClusterState, change: int) -> list[str]:
 def is_held(state: ClusterState, job: Job) -> bool:
     """Return whether a scheduler with the cluster's version of the job is known to be alive."""
     return state.application_jobs[job.uid].scheduler in state.schedulers
+
+
+def count_servers(state: ClusterState, namespace: str) -> int:
+    """Return how many schedulers of this namespace are alive, without those of scripts."""
+    sessions = (session for session, its in state.schedulers.items() if its == namespace)
+    return sum(not state.leases[session].name.endswith(SCRIPT) for session in sessions)
 
 
 def settled_claim(state: ClusterState, job: Job, scheduler: int, due_ms: int) -> str:

@@ -1,17 +1,50 @@
-"""Calls: which runs keep a result, and which attempts a call has had."""
+"""Calls: which job may run a call, which runs keep a result, and which attempts a call has had."""
 
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import CALL_NODES_KEPT, KEEP_RESULT_MS
+from peercron.core.limits import CALL_NODES_KEPT, FORMER_TARGETS_KEPT, KEEP_RESULT_MS
 from peercron.core.model.call_results import Tries
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.reasons import coded
 
 #: From this feature level on, the state keeps the results of calls.
 CALL_RESULTS_LEVEL = 4
+#: From this feature level on, calls have ids that no earlier cluster had, and a put says whether it was a duplicate.
+CALL_IDS_LEVEL = 5
+#: From this feature level on, a call names its function, and a job keeps the earlier names of its function.
+CALLEES_LEVEL = 5
+#: The reason in the result of a cancelled call.
+CANCELLED = coded("item_cancelled")
+
+
+def former_targets(state: ClusterState, job: Job, edited: Definition) -> tuple[str, ...]:
+    """Return the earlier names of a job's function after an edit."""
+    old, new = _target(job.definition), _target(edited)
+    if state.level < CALLEES_LEVEL or not job.definition.queue or old in ("", new):
+        return job.former_targets
+    return (*[each for each in job.former_targets if each not in (old, new)], old)[-FORMER_TARGETS_KEPT:]
+
+
+def callee_mismatch(job: Job, item: Item) -> str:
+    """Return why the job must not run an item, or "". A job that is no Python code takes any call."""
+    target = _target(job.definition)
+    if not target or item.callee in ("", target, *job.former_targets):
+        return ""
+    return coded("other_callee", item.callee, target)
+
+
+def _target(definition: Definition) -> str:
+    return definition.task.target if isinstance(definition.task, ClassTask) else ""
+
+
+def has_had_its_run(item: Item, run: Run) -> bool:
+    """Return whether the item of an ending run must get no further run."""
+    return item.has_one_run and any(each.state is not AttemptState.REFUSED for each in run.attempts)
 
 
 def keep_result_ms(state: ClusterState, run: Run) -> int:

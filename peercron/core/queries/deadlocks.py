@@ -12,13 +12,13 @@ Each wait is checked when it begins, and refused if it closes a cycle. So the ne
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import cached_property
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DEADLOCK_NAMED_MAX, DEADLOCK_WAITS_MAX
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.reasons import coded, joined
+from peercron.core.struct_rows import as_struct
 
 
 def deadlock(state: ClusterState, key: str, claim: Claim) -> str:
@@ -37,7 +37,7 @@ def deadlock(state: ClusterState, key: str, claim: Claim) -> str:
     return search.cycle_from(claim.owner_or_run)
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class _Wait:
     #: Key of the lock.
     key: str

@@ -6,17 +6,44 @@ An attempt stays disconnected until a new session of its node adopts it, or unti
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import GENERATION_SHIFT
+from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, Run
 from peercron.core.queries.member_names_and_sessions import has_open_session, node_of
 
 #: From this feature level on, an attempt can outlive its session.
 LOST_AFTER_LEVEL = 4
+#: From this feature level on, a recovery and a restore allow for attempts that the old cluster has left running.
+OLD_CLUSTER_LEVEL = 5
 
 
 def is_disconnected(state: ClusterState, attempt: Attempt) -> bool:
     """Return whether the attempt is live although its session is not open."""
     is_on_node = attempt.state in LIVE_ATTEMPT_STATES and not attempt.scheduler
     return is_on_node and not has_open_session(state, attempt.member, attempt.session)
+
+
+def is_of_old_cluster(state: ClusterState, attempt: Attempt) -> bool:
+    """Return whether the attempt began before the last recovery or restore, so that writes about it may be missing."""
+    return state.level >= OLD_CLUSTER_LEVEL and attempt.token < (state.generation - 1) << GENERATION_SHIFT
+
+
+def inherited_tokens(state: ClusterState) -> set[int]:
+    """Return the tokens of the attempts that a restore has brought, and that are disconnected ever since."""
+    if not state.restored_attempts:
+        return set()
+    known = state.restored_attempts
+    return {attempt.token for _, attempt in all_disconnected(state) if known.get(attempt.token) == attempt.session}
+
+
+def attempts_before_restore(state: ClusterState) -> int:
+    """Return how many attempts must end before a restore. Inherited ones need not: the restore may correct the last."""
+    return sum(map(len, state.live_attempts.values())) - len(inherited_tokens(state))
+
+
+def waits_for_workers(state: ClusterState, definition: Definition) -> bool:
+    """Return whether the job must wait, because a worker may still run it, or hold its lock or a place of its pool."""
+    return bool(state.awaited_grace_ms and (definition.workers or definition.lock or definition.pool))
 
 
 def disconnected_on(state: ClusterState, member_id: str) -> list[tuple[Run, Attempt]]:

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, QUEUED_SLOTS_MAX
 from peercron.core.model.policies import Misfire, MisfirePolicy, Overlap
 from peercron.core.reasons import coded
+from peercron.core.struct_rows import as_struct
 
 WINDOW_DEFAULT_MS = 3_600_000
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Gap:
     """A gap: a time in which nobody handled the slots of a job, for example because there was no leader.
 

@@ -167,11 +167,12 @@ def _unpack_shard(n: int, member: str, state: str, attempts: list[list[Any]], fi
 
 
 def pack_entry(entry: LedgerEntry) -> bytes:
-    """Pack a ledger entry. The number of a revision, if there is one, stands before the last field."""
-    revision = f"{entry.revision_number}," if entry.revision_number else ""
+    """Pack a ledger entry. The number of a revision and the origin, if there are any, stand before the last field."""
+    newer = f"{entry.revision_number}," if entry.revision_number or entry.origin else ""
+    newer += f"{quoted(entry.origin)}," if entry.origin else ""
     text = (
         f'["{_name_unless_slot(entry.run_id, entry.slot_ms)}",{entry.slot_ms},"{entry.outcome}",{quoted(entry.reason)},'
-        f"{entry.attempts},{quoted(entry.member)},{entry.token},{revision}{entry.decided_ms}]"
+        f"{entry.attempts},{quoted(entry.member)},{entry.token},{newer}{entry.decided_ms}]"
     )
     return text.encode("utf-8", "surrogatepass")
 
@@ -183,9 +184,9 @@ def is_of_request(packed: bytes) -> bool:
 
 def unpack_entry(job_uid: str, packed: bytes) -> LedgerEntry:
     """Return the entry that `pack_entry` packed."""
-    named, slot_ms, outcome, reason, attempts, member, token, *revision, decided_ms = loads(packed)
+    named, slot_ms, outcome, reason, attempts, member, token, *newer, decided_ms = loads(packed)
     head = (f"{job_uid}/{named or slot_ms}", slot_ms, _is_manual(named), RunState(outcome))
-    return LedgerEntry(*head, reason, attempts, member, token, decided_ms, *revision)
+    return LedgerEntry(*head, reason, attempts, member, token, decided_ms, *newer)
 
 
 def is_of(run_id: str, packed: bytes) -> bool:

@@ -194,6 +194,8 @@ TEXTS: Final[dict[str, str]] = {
     "over_calendar": "the job's calendars allow further slots",
     "over_node_back": "the node is back",
     "over_worker_removed": "the last lost worker was removed",
+    "over_worker_left": "the last faulty worker has gone offline, or has restarted",
+    "workers_faulty": "{0:worker has|workers have} a fault",
     "workers_lost": "{0:worker is|workers are} lost",
     "over_gone": "its cause is gone",
     "over_restored": "a snapshot was restored",
@@ -246,6 +248,31 @@ TEXTS: Final[dict[str, str]] = {
     "params_too_many": "params: {0} given, at most {1} are allowed",
     "params_too_large": "params: {0} bytes in total, at most {1} are allowed",
     "param_name_invalid": "params: {0} is not a valid name; use up to 128 letters, digits and '_', and do not begin with a digit",
+    "param_unknown": "params.{0}: unknown param; the job has {1}",
+    "param_required": "params.{0}: required, and must not be empty",
+    "param_not_a_choice": "params.{0}: must be one of {1}; got {2}",
+    "param_mismatch": "params.{0}: must match the pattern {1}; got {2}",
+    "did_you_mean": "{0}; did you mean {1}?",
+    "declared_params_too_large": "params: descriptions, choices and patterns have {0} bytes, at most {1} are allowed",
+    "param_required_with_default": "params.{0}.required: not allowed with a default; remove one of them",
+    "param_required_unattended": (
+        "params.{0}.required: the job starts by itself, and nobody can give such a run a value; set a default instead"
+    ),
+    "param_choices_and_pattern": "params.{0}.pattern: not allowed with choices; remove one of them",
+    "param_choices_max": "params.{0}.choices: must be at most {1} values, none of them twice",
+    "param_pattern_invalid": "params.{0}.pattern: {1}",
+    "param_patterns_too_many": (
+        "params.{0}: the jobs that start together have too many large patterns; use equal or smaller ones"
+    ),
+    "param_patterns_too_large": (
+        "params.{0}.pattern: the patterns of a job must have at most {1} characters together, with each count "
+        "written out; use + or * instead of a large count"
+    ),
+    "pattern_unexpected": "unexpected {1} at character {0}; write \\{1} for the character itself",
+    "pattern_not_closed": "the {1} at character {0} is not closed",
+    "pattern_range": "{1} at character {0} is not a range from a lower to a higher value",
+    "pattern_too_deep": "the group at character {0} is nested more than {1} deep",
+    "pattern_unsupported": "{1} at character {0} is not supported; patterns have no flags, lookarounds or backreferences",
     "param_twice": "params.{0}: another parameter would set the same environment variable, {1}",
     "param_with_nul": "params.{0}: must not contain a NUL character",
     "param_with_line_break": "params.{0}: must have only printable characters, because an HTTP task sends it as a header",
@@ -400,14 +427,23 @@ TEXTS: Final[dict[str, str]] = {
     "staged_file_id": "file_id: must have 1 to {0} characters, and the part's number must be 0 or more",
     "staged_files_max": "{0} other job files are being uploaded, which is the limit; try again in a minute",
     "repeated_job": "jobs: two jobs must not have the same name",
+    "repeated_resource": "{0}s: there are two {0}s {1}; each name must be unique",
+    "too_many_resources": "{0}s: the cluster would have {1}, and the limit is {2}",
     "invalid_job": "job {0}: {1}",
-    "job_revision": "job {0} has revision {1}, not the expected one",
+    "job_revision": "job {0} has changed: its ETag is {1}, not the expected one",
     "no_revision": "job {0} has no revision {1}; revisions {2} to {3} are kept",
     "only_revision": "job {0} has only revision {1}",
     "move_name_taken": "name: there is already a job {0}; choose another name, or delete that job first",
     "move_application_job": "job {0} cannot be moved: its application gives it its name",
     "move_followers": "job {0} cannot be moved: job {1} names it in `after`; change that job first",
     "move_live_runs": "job {0} cannot be moved while it has a live run or flow; pause it, and wait for their end",
+    "moved_from_in_use": (
+        "moved_from: {0} is still a job of this change; a former name must be free, so reuse it in a later apply"
+    ),
+    "moved_from_twice": "moved_from: job {0} has moved from {1} too; only one job can keep its history",
+    "moved_from_both_exist": (
+        "moved_from: both {0} and {1} exist; delete one of them with its history, or remove {0} from moved_from"
+    ),
     "exists_already": "{0} {1} exists already",
     "does_not_exist": "{0} {1} does not exist",
     "too_many_jobs": "the cluster would have more than {0} jobs, which is the limit",
@@ -452,7 +488,7 @@ TEXTS: Final[dict[str, str]] = {
     "cause_file_disappeared": "file {0} disappeared on {1}",
     # Queues.
     "visibility_timeout": "the visibility timeout ended before the receiver had acknowledged the item",
-    "delay_range": "delay: must be 0 to {1} ms, not {0}",
+    "delay_range": "delay: it, or the time until `at`, must be 0 to 366 days ({1} ms), not {0} ms",
     "visibility_range": "visibility: must be {0}, not {1} ms",
     "receive_max_range": "max: must be 1 to {1}, not {0}",
     "owner_length": "owner: must have at most {0} characters",
@@ -471,6 +507,10 @@ TEXTS: Final[dict[str, str]] = {
     "too_many_queues": "the cluster has {0} queues, which is the limit",
     "queue_revision": "queue {0} has revision {1}, not the expected one",
     "queue_not_empty": "queue {0} has {1:item|items}; purge it first",
+    "item_cancelled": "it was cancelled while it waited in its queue",
+    "callee_length": "the name of the called function must be at most {0} bytes",
+    "other_callee": "the call is for {0}, but the job runs {1}; give each function a name and a queue of its own, as in @job(name=…)",
+    "item_in_group": "item {0} cannot be rescheduled: it has a place in the order of its group",
     "queue_purged": "queue {0} was purged",
     "replay_max_range": "max: must be 1 to {0}, not {1}",
     "max_attempts_range": "max_attempts: must be 0 (unlimited) to {1}, not {0}",
@@ -536,6 +576,7 @@ TEXTS: Final[dict[str, str]] = {
     "no_run": "there is no run {0}",
     "run_ended": "run {0} has ended: {1}",
     "cancelled_on_request": "cancelled on request",
+    "shards_per_placement": "one command can place at most {0} shards, all of the same run",
     "run_not_waiting": "run {0} does not wait for a node: it is {1}",
     "contenders_gone": "no node has finished the run, so the nodes can contend for it again",
     "replaced": "replaced by run {0}",
@@ -551,7 +592,7 @@ TEXTS: Final[dict[str, str]] = {
     # Plans of the leader.
     "plan_job_deleted": "the job was deleted",
     "plan_fired_by_nodes": "the nodes of job {0} fire its slots without the cluster",
-    "plan_outdated": "the plan is outdated: job {0} has revision {1}; its slots up to {2:instant} were already handled",
+    "plan_outdated": "the plan is outdated: job {0} was last changed at index {1}; its slots up to {2:instant} were already handled",
     "plan_in_future": "through_ms: must not be in the future",
     "plan_slots_max": "slots: {0} given, at most {1} are allowed",
     "plan_gap_without_slots": "unlisted_through_ms: must be 0 if `slots` is empty",
@@ -561,6 +602,8 @@ TEXTS: Final[dict[str, str]] = {
     "plan_through": "through_ms: must not be before the last slot",
     "plan_next": "next_ms: must be after through_ms",
     # Snapshots.
+    "workers_awaited": "the cluster was recovered or restored, and gives its workers time to return",
+    "workers_not_awaited": "the cluster does not wait for the workers of generation {0}",
     "restored_over": "the restored snapshot was taken while this attempt was running",
     "ended_for_restore": "cancelled, because a snapshot is being restored",
     "part_differs": "part {0} was uploaded before with other content",

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from peercron.core.model.task_kinds import Task
+from peercron.core.struct_rows import as_struct
 
 
 class Until(NamedTuple):
@@ -18,7 +18,7 @@ class Until(NamedTuple):
     kill_at_s: float
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class AttemptSpec:
     """An attempt that this node has to run."""
 

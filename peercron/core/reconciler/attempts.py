@@ -8,7 +8,6 @@ must remember which instructions it is already carrying out.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.policies import Guarantee
@@ -17,11 +16,12 @@ from peercron.core.placement import eligible
 from peercron.core.placement.edited_jobs import definition_for_placement
 from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reconciler.assignments import Assignment, Assignments
+from peercron.core.struct_rows import as_struct
 
 SUPERSEDED = "the attempt no longer belongs to this node"
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Start:
     run_id: str
     token: int
@@ -29,7 +29,7 @@ class Start:
     held: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ReportStart:
     """Propose AttemptStarted, because with at_most_once the start must be in the log before anything is spawned."""
 
@@ -37,7 +37,7 @@ class ReportStart:
     token: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class CancelUnstarted:
     """Propose AttemptFinished with the outcome CANCELLED, because no process was started for the attempt."""
 
@@ -46,7 +46,7 @@ class CancelUnstarted:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Stop:
     """Stop the process tree of the attempt: TERM, grace period, KILL."""
 
@@ -55,7 +55,7 @@ class Stop:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ReportReady:
     """Propose AttemptReady if the attempt is prepared."""
 
@@ -63,7 +63,7 @@ class ReportReady:
     token: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class StartPrepared:
     """Start the prepared attempt, because the barrier has opened."""
 
@@ -71,7 +71,7 @@ class StartPrepared:
     token: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class JoinContest:
     """Propose `Contend`: this node takes part in the contest for a run of mode contend."""
 

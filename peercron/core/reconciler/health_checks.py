@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check
 from peercron.core.placement.eligibility import may_probe
 from peercron.core.queries.jobs_by_topic import CHECKED
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class AssignedCheck:
     """One check of a job, against one node."""
 

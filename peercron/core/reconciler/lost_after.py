@@ -11,12 +11,13 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState, Run
+from peercron.core.model.workers import Worker
 from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL
 from peercron.core.queries.member_names_and_sessions import node_of
 
 #: An attempt gets each of these values from that age on. So the delay never exceeds the work at stake.
 STEPS_MS: Final = (10_000, 30_000, 120_000, 300_000)
-#: For a run that no other node can take, and that holds nothing for which other jobs wait.
+#: For a run or a part that no other node can take, and that holds nothing for which other jobs wait.
 ONE_NODE_MS: Final = 24 * 3_600_000
 #: For `at_most_once`: the run would not start again, so losing it early gains nothing.
 AT_MOST_ONCE_MS: Final = 300_000
@@ -37,6 +38,11 @@ class LostAfterRange(NamedTuple):
         """Return the value for an attempt that started `age_ms` ago. `restarts`: its node is restarting."""
         by_age_ms = max([step_ms for step_ms in STEPS_MS if step_ms <= age_ms], default=0)
         return min(self.most_ms, max(self.least_ms, by_age_ms, RESTART_MS if restarts else 0))
+
+    @property
+    def longest_ms(self) -> int:
+        """Return the largest value that an attempt of any age asks for."""
+        return self.wanted_ms(max(STEPS_MS), restarts=True)
 
 
 def lost_after_range(state: ClusterState, run: Run) -> LostAfterRange:
@@ -66,9 +72,13 @@ def _least_ms(state: ClusterState, run: Run, definition: Definition) -> int:
 
 
 def _has_one_node(state: ClusterState, run: Run, definition: Definition) -> bool:
-    """Return whether only the attempt's own node waits for it, and whether a reboot of that node would be noticed."""
-    job = state.jobs.get(run.job_uid)
-    if len(definition.nodes) != 1 or (job is not None and job.definition.nodes != definition.nodes):
+    """Return whether no other node can take the work, no other job waits for it, and a reboot would be noticed."""
+    node = node_of(state, run.attempts[-1].member)
+    if definition.lock or definition.pool or run.delivery or not node.info.machine:
         return False
-    holds = definition.lock or definition.pool or run.delivery or run.parent
-    return not holds and bool(node_of(state, run.attempts[-1].member).info.machine)
+    if run.parent:
+        stays = definition.mode is Mode.PARALLEL and not (definition.count or definition.shards)
+        returns = not (isinstance(node, Worker) and node.ephemeral)
+        return returns and (stays or len(definition.nodes) == 1)
+    job = state.jobs.get(run.job_uid)
+    return len(definition.nodes) == 1 and (job is None or job.definition.nodes == definition.nodes)

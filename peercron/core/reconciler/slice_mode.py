@@ -6,7 +6,7 @@ The node uses its own clock, and the newest state that it has received.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import matches
@@ -22,9 +22,10 @@ from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_en
 from peercron.core.reasons import coded
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, Slice, TimeLeft, slice_at, time_left
 from peercron.core.stored_format import since
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class SlicePlan:
     """The data that a node needs to fire the slots of one job without the leader. The node keeps this data on disk,
     separately from the replicated state.
@@ -44,7 +45,7 @@ class SlicePlan:
         return NodeSlots(node, self.job.definition.trigger, self.job.uid, self.slices.shares)
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class StartSlot:
     """The node must start a run for this slot now, and stop the run when `time_left` is over."""
 
@@ -52,7 +53,7 @@ class StartSlot:
     time_left: TimeLeft
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class LocalNode:
     """The facts about a node that decide which of its slots it starts."""
 

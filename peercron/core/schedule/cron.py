@@ -15,12 +15,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import partial
 from hashlib import blake2b
 from itertools import product
 
 from peercron.core.schedule.times_of_day import TimesOfDay
+from peercron.core.struct_rows import as_struct
 from peercron.units import counted
 
 EXPRESSION_LENGTH_MAX = 1_024
@@ -52,7 +52,7 @@ class ExpressionError(ValueError):
         self.advice = advice
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Field:
     """A field of an expression. `high` is the largest accepted number, `size` the number of distinct values."""
 
@@ -93,7 +93,7 @@ Pick = Callable[[Field], int]
 Values = set[int | str]
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Expression:
     """A parsed expression. A day matches if it matches one of the croniter expressions in `days`."""
 
@@ -143,7 +143,7 @@ def _hash(uid: str, field: Field) -> int:
     return int.from_bytes(blake2b(f"{field.name} {uid}".encode(), digest_size=8).digest())
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class _Column:
     text: str
     #: Position in the user's text, counted from 1.

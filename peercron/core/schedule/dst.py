@@ -7,13 +7,13 @@ UTC, and local times counted in the same way.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Protocol
 from zoneinfo import ZoneInfo
 
 from peercron.core.model.triggers import DstGap, DstOverlap
 from peercron.core.schedule.zones import last_change, next_change, offset_at
+from peercron.core.struct_rows import as_struct
 
 #: Longer than any clock change. The longest was 24 h, when the date line moved.
 SHIFT_MAX_S = 25 * 3600
@@ -31,7 +31,7 @@ class LocalTimes(Protocol):
         """Return the last match at or before a local time, or None if there is none."""
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Slots:
     """The slots of a cron expression in a time zone: the instants at which its local times occur.
 

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from peercron.core.limits import BACKLOGS_MAX, FORMER_CALENDARS_KEPT, FORMER_DAYS_KEPT, MOVE_DAYS_MAX
@@ -15,6 +15,7 @@ from peercron.core.model.policies import Move
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED, AtTrigger, Trigger
 from peercron.core.schedule.calendars import Rules, included_bits
+from peercron.core.schedule.moved_slots import moved_to, origins_of
 from peercron.core.schedule.moves import DAY_MS
 from peercron.core.schedule.slots import without_dates
 from peercron.core.struct_rows import replace
@@ -44,21 +45,22 @@ def with_trigger(job: Job, trigger: Trigger) -> Job:
     return replace(job, definition=dataclasses.replace(job.definition, trigger=trigger))
 
 
-def job_of_backlog(job: Job, backlog: Backlog, calendars: Calendars) -> Job:
-    """Return the job as it was when the slots of a backlog were due.
+def undecided_slots(job: Job, backlog: Backlog, calendars: Calendars, slots: Sequence[int]) -> tuple[int, ...]:
+    """Return the slots of a backlog without those that were behind the cursor before an edit. Raises ScheduleError.
 
     The rows of later edits have a cursor beyond the backlog, so `pins` lets slots that must not run late follow them
-    into it. Unless these edits have changed the job's days too, the backlog does not need their rows.
+    into it. With the backlog's own cursor, such slots stay behind.
     """
-    earlier = tuple([row for row in job.former_calendars if row.cursor_ms < backlog.through_ms])
-    if all(_has_same_days(row, job.definition, calendars) for row in job.former_calendars[len(earlier) :]):
-        job = replace(job, former_calendars=earlier)
-    return with_trigger(job, backlog.trigger)
+    rows = [
+        dataclasses.replace(row, cursor_ms=backlog.after_ms) if row.cursor_ms >= backlog.through_ms else row
+        for row in job.former_calendars
+    ]
+    behind = replace(job, former_calendars=tuple(rows))
 
+    def is_undecided(slot_ms: int) -> bool:
+        return any(moved_to(behind, calendars, each) > backlog.after_ms for each in origins_of(job, calendars, slot_ms))
 
-def _has_same_days(row: FormerCalendars, definition: Definition, calendars: Calendars) -> bool:
-    bits = included_bits(definition, calendars, range(row.first_day, row.first_day + 8 * len(row.included)))
-    return row.move is definition.move and bits == int.from_bytes(row.included, "little")
+    return tuple(filter(is_undecided, slots))
 
 
 def cursor_after_edit(cursor: Cursor, before: Definition, after: Definition, now_ms: int) -> Cursor:

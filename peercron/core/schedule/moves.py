@@ -15,6 +15,7 @@ from functools import lru_cache
 from peercron.core.limits import MOVE_DAYS_MAX
 from peercron.core.model.policies import Move
 from peercron.core.schedule.dst import LocalTimes
+from peercron.core.struct_rows import as_struct
 
 DAY_MS = 86_400_000
 #: Maximum number of cached results of `target_day`.
@@ -64,7 +65,7 @@ def _furthest_origin(moves: Moves, day: int, step: int) -> int:
     return origin
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class MovedTimes:
     """Local times after the move. `day_length` is a day in the unit of `times`."""
 

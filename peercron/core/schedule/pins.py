@@ -15,7 +15,6 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 from itertools import pairwise
 from typing import Final, NamedTuple
@@ -27,6 +26,7 @@ from peercron.core.model.policies import Move
 from peercron.core.schedule.dst import LocalTimes
 from peercron.core.schedule.moves import DAY_MS, MovedTimes, Moves, step_of, target_day
 from peercron.core.schedule.zoned_instants import wall_reached
+from peercron.core.struct_rows import as_struct
 
 #: Maximum number of jobs whose pins are cached, and of cached steps towards them.
 PINS_KEPT: Final = 4_096
@@ -181,7 +181,7 @@ def moved_times(times: LocalTimes, moves: Moves, pins: Pins, day_length: int) ->
     return _PinnedTimes(times, MovedTimes(_UnpinnedTimes(times, pins, day_length), moves, day_length), pins, day_length)
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class _UnpinnedTimes:
     """The local times of the days that have no pins."""
 
@@ -200,7 +200,7 @@ class _UnpinnedTimes:
         return wall
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class _PinnedTimes:
     """The local times of `others`, and those of the pins on their days."""
 

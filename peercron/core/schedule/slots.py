@@ -40,7 +40,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import islice, takewhile
 from typing import NamedTuple, overload
@@ -68,6 +68,7 @@ from peercron.core.schedule.pins import NO_PINS, Pins, moved_times
 from peercron.core.schedule.times_of_day import TimesOfDay
 from peercron.core.schedule.zoned_instants import MovedInstants, WallTimes, wall_at
 from peercron.core.schedule.zones import DAY, next_change, similar_zone, zone_named
+from peercron.core.struct_rows import as_struct
 
 #: Maximum number of parsed cron expressions in the cache. An expression with `H` has a separate entry for each job.
 RULES_KEPT = 8_192
@@ -337,7 +338,7 @@ def _every_of(trigger: EveryTrigger) -> int:
     return trigger.every_ms
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class _CronTimes:
     """The local times that an expression matches."""
 

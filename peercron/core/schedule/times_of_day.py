@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from dataclasses import dataclass
+
+from peercron.core.struct_rows import as_struct
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class TimesOfDay:
     """The matching seconds of a day: every combination of an hour, a minute and a second."""
 

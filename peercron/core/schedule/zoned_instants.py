@@ -5,12 +5,12 @@ Instants and local times are in ms since 1970.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 from zoneinfo import ZoneInfo
 
 from peercron.core.schedule.dst import LAST_S, LocalTimes
 from peercron.core.schedule.zones import DAY, last_change, offset_at
+from peercron.core.struct_rows import as_struct
 
 _SECOND_MS: Final = 1_000
 
@@ -36,7 +36,7 @@ def _readings(zone: ZoneInfo, wall: int) -> list[int]:
     return sorted({wall - _offset_ms(zone, wall + days * DAY * _SECOND_MS) for days in (-1, 1)})
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class WallTimes:
     """The local times of instants."""
 
@@ -54,7 +54,7 @@ class WallTimes:
         return max((wall for wall in walls if wall <= below), default=None)
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class MovedInstants:
     """The instants of `moved`, which are the local times of `instants` after a move.
 

@@ -44,7 +44,6 @@ from peercron.core.limits import (
     TIMEOUT_MS_MAX,
     URL_LENGTH_MAX,
 )
-from peercron.core.model import params
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import SIDE_BY_SIDE, Guarantee, Keep, Mode, OnAbsent, Overlap, Quorum, Require
 from peercron.core.model.task_kinds import ClassTask, CommandTask
@@ -56,6 +55,7 @@ from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
 from peercron.core.validation.application_jobs import flaw_of_application_job
 from peercron.core.validation.health_checks import flaw_of_checks
+from peercron.core.validation.params import flaw_of_declarations
 from peercron.core.validation.references import flaw_of_reference
 from peercron.core.validation.task_kinds import flaw_of_task
 from peercron.core.validation.unscheduled_triggers import flaw_of_event_trigger
@@ -175,7 +175,7 @@ def _flaw_of_policies(definition: Definition, level: int) -> str:
     if not 0 <= definition.jitter_ms <= JITTER_MS_MAX:
         return coded("ms_range_or_none", "jitter", JITTER_MS_MAX)
     return (
-        params.flaw(definition.params, definition.task, level)
+        flaw_of_declarations(definition, level)
         or _flaw_of_alerts(definition, level)
         or _flaw_of_keep(definition.keep)
         or _flaw_of_dependencies(definition, level)

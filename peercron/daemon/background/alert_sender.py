@@ -115,19 +115,19 @@ class AlertSender:
             log.warning("alert_not_recorded", extra={"channel": name, "reason": str(failure)})
 
     async def _deliver(self, name: str, channel: Channel, message: Message, sent: RecordDelivery) -> RecordDelivery:
-        """Send a message, without the requests that earlier tries have settled. Returns the record of the outcome.
+        """Send a message, without the requests that were accepted in earlier tries. Returns the record of the outcome.
 
         `sent`: the record for a message that was accepted.
         """
         to, last = (channel.kind, channel.target, channel.file), self._begun.pop(name, None)
         is_same = last is not None and (last.channel.kind, last.channel.target, last.channel.file) == to
-        delivery = Delivery(channel, message, last.settled if last is not None and is_same else {})
+        delivery = Delivery(channel, message, last.accepted if last is not None and is_same else set())
         try:
             await deliver(self._outbox, delivery)
         except Rejected as rejection:
             return self._record_of_rejection(delivery, sent, str(rejection))
         except NotSent as failure:
-            if delivery.settled:
+            if delivery.accepted:
                 self._begun[name] = delivery
             self._retry_later(name, failure.retry_after_s)
             log.warning("alert_not_sent", extra={"channel": name, "reason": str(failure)})
@@ -144,7 +144,7 @@ class AlertSender:
             return sent
         log.warning("alert_not_sent", extra={"channel": name, "reason": why, "given_up": True})
         notices = state.notices.get(name, {}).items()
-        rejected = [n for n, each in notices if n <= sent.through and delivery.settled.get(notice_id(each), why)]
+        rejected = [n for n, each in notices if n <= sent.through and notice_id(each) not in delivery.accepted]
         return RecordDelivery(name, sent.through, "", sent.digest_ms, why, tuple(rejected))
 
     def _retry_later(self, name: str, asked_s: float = 0.0) -> None:

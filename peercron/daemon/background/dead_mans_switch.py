@@ -41,6 +41,11 @@ PINGS_MAX: Final = 5
 WINDOW_S: Final = 60.0
 #: One request stands for at most this many jobs that have the same URL.
 SHARING_JOBS_MAX: Final = 1_000
+#: Healthchecks answers with status 200 and one of these texts if it has not counted a request.
+IGNORED: Final = {
+    "OK (not found)": "the watcher has no check with this URL",
+    "OK (rate limited)": "the watcher gets too many requests for this URL",
+}
 
 
 class WatcherPings:
@@ -70,7 +75,7 @@ class WatcherPings:
             self._retry_s.clear()
             return []
         self._tasks = {uid: task for uid, task in self._tasks.items() if not task.done()}
-        if node.settings.beat and now_s >= self._next_beat_s:
+        if node.settings.beat and now_s >= self._next_beat_s and node.planning_stop() is None:
             self._next_beat_s = now_s + BEAT_EVERY_S
             self._tasks[""] = start_task(self._beat())
         while self._recent_s and next(iter(self._recent_s.values()))[-1] <= now_s - WINDOW_S:
@@ -135,11 +140,23 @@ class WatcherPings:
         """Request a URL. Returns "" on success, or else an error text that omits the URL, since it may be a secret."""
         try:
             async with asyncio.timeout(REQUEST_S), self._session.get(url) as response:
-                return f"HTTP {response.status}" if response.status >= 400 else ""
+                return await _problem_of(response)
         except TimeoutError:
             return f"no answer within {REQUEST_S:g} s"
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return error.strerror or type(error).__name__ if isinstance(error, OSError) else type(error).__name__
+
+
+async def _problem_of(response: aiohttp.ClientResponse) -> str:
+    """Return why the watcher has not counted a request, or ""."""
+    if response.status >= 400:
+        return f"HTTP {response.status}"
+    try:
+        start = await response.content.readexactly(max(map(len, IGNORED)))
+    except asyncio.IncompleteReadError as short:
+        start = short.partial
+    answer = start.decode(errors="replace").strip()
+    return f'HTTP {response.status} "{answer}": {IGNORED[answer]}' if answer in IGNORED else ""
 
 
 def _target_of(definition: Definition, signal: PingSignal | None) -> str | Reference:

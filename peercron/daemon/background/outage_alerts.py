@@ -1,6 +1,6 @@
-"""Sends an alert if the cluster has no leader.
+"""Sends an alert if the cluster has no leader, or if its leader plans no slots.
 
-The state cannot change without a leader, so each node decides by itself. Of the nodes that reach each other, the first
+The state may be unable to change then, so each node decides by itself. Of the nodes that reach each other, the first
 by name sends the alert. Each later node waits longer, and sends the alert only if no earlier node has sent it.
 """
 
@@ -35,28 +35,32 @@ LOOK_EVERY_S: Final = 1.0
 #: of their names: the first waits this long, and each later one waits NEXT_NODE_S longer than the one before it.
 TOLD_AFTER_S: Final = 60.0
 NEXT_NODE_S: Final = 20.0
+#: Replaces TOLD_AFTER_S if there is a leader. All members have tried to plan by then, which has taken its time.
+NOT_PLANNING_TOLD_AFTER_S: Final = 15.0
 #: Pause before a message is sent again to the channels that have not accepted it.
 RETRY_S: Final = 30.0
 ASK_S: Final = 2.0
-#: States of reachable members while there is no leader: "up" for the node itself, "connected" for the others.
-REACHED: Final = frozenset({"up", "connected"})
+#: States of reachable members. Without a leader, the node itself is "up", and the others are "connected".
+REACHED: Final = frozenset({"up", "connected", "leader", "follower", "learner"})
 
 
 class OutageAlerts:
-    """Sends an alert if an outage (a time without a leader) lasts too long, and another one when it has ended."""
+    """Sends an alert if an outage (a time without planning) lasts too long, and another one when it has ended."""
 
     def __init__(
         self, node: NodePort, clock: Clock, outbox: Outbox, certificates: NodeCertificates | None = None
     ) -> None:
         self._node, self._clock, self._outbox, self._certificates = node, clock, outbox, certificates
-        #: Start of the current outage, in monotonic seconds and as wall clock in ms. None: there is a leader.
+        #: Start of the current outage, in monotonic seconds and as wall clock in ms. None: slots are planned.
         self._since: tuple[float, int] | None = None
         self._next_try_s = 0.0
+        #: The kind of the current outage. It stays as it is once a channel was told, so that the all-clear matches.
+        self._kind = ProblemKind.NO_LEADER
         #: Channels that have accepted this node's alert about the outage.
         self.told: tuple[str, ...] = ()
-        #: For each outage that has ended, the channels that still need a recovery message. The key is the start of the
-        #: outage, as wall clock in ms.
-        self._ended: dict[int, tuple[str, ...]] = {}
+        #: For each outage that has ended, the channels that still need a recovery message. The key is the kind and the
+        #: start of the outage, as wall clock in ms.
+        self._ended: dict[tuple[ProblemKind, int], tuple[str, ...]] = {}
         #: Channel -> the end of the pause that its receiver has asked for, in monotonic seconds.
         self._paused_until_s: dict[str, float] = {}
         self._deferred = DeferredMails(node, clock, outbox)
@@ -68,9 +72,10 @@ class OutageAlerts:
         """Send the alerts that are due now."""
         node, now_s = self._node, self._clock.monotonic()
         self._deferred.send_due()
-        if node.leader() is not None:
+        has_leader = node.leader() is not None
+        if has_leader and node.planning_stop() is None:
             if self._since is not None and self.told:
-                self._ended[self._since[1]], self._next_try_s = self.told, now_s
+                self._ended[self._kind, self._since[1]], self._next_try_s = self.told, now_s
             self._since, self.told = None, ()
             if self._ended and now_s >= self._next_try_s:
                 await self._tell_ends()
@@ -78,8 +83,10 @@ class OutageAlerts:
             return
         if self._since is None:
             self._since = now_s, self._clock.wall_ms()
-        earlier = self._earlier_nodes()
-        due_s = self._since[0] + TOLD_AFTER_S + NEXT_NODE_S * len(earlier)
+        if not self.told:
+            self._kind = ProblemKind.NOT_PLANNING if has_leader else ProblemKind.NO_LEADER
+        earlier, wait_s = self._earlier_nodes(), NOT_PLANNING_TOLD_AFTER_S if has_leader else TOLD_AFTER_S
+        due_s = self._since[0] + wait_s + NEXT_NODE_S * len(earlier)
         state, wall_ms = node.state, self._clock.wall_ms()
         left = [
             name
@@ -90,17 +97,17 @@ class OutageAlerts:
         ]
         if not left or now_s < max(due_s, self._next_try_s) or (not self.told and await self._is_told(earlier)):
             return
-        self.told += await self._send(NoticeKind.OPENED, tuple(left), self._since[1])
+        self.told += await self._send(NoticeKind.OPENED, tuple(left), self._kind, self._since[1])
         self._next_try_s = now_s + RETRY_S
 
     async def _tell_ends(self) -> None:
         """Send the pending recovery messages. Each stays pending until it is accepted, or its channel is deleted."""
-        for since_ms, channels in tuple(self._ended.items()):
-            accepted = await self._send(NoticeKind.RECOVERED, channels, since_ms)
+        for outage, channels in tuple(self._ended.items()):
+            accepted = await self._send(NoticeKind.RECOVERED, channels, *outage)
             left = [name for name in channels if name not in accepted and name in self._node.state.channels]
-            self._ended[since_ms] = tuple(left)
+            self._ended[outage] = tuple(left)
             if not left:
-                del self._ended[since_ms]
+                del self._ended[outage]
 
     def _earlier_nodes(self) -> list[str]:
         """Return the names of the reachable nodes whose names sort before this node's name."""
@@ -129,17 +136,20 @@ class OutageAlerts:
                 return bool(body["outage_told"])
         return False
 
-    async def _send(self, kind: NoticeKind, channels: tuple[str, ...], since_ms: int) -> tuple[str, ...]:
+    async def _send(
+        self, kind: NoticeKind, channels: tuple[str, ...], outage: ProblemKind, since_ms: int
+    ) -> tuple[str, ...]:
         """Send a message about the outage since `since_ms` to each channel. Returns those that need no further try."""
         node = self._node
         cluster, state, now_ms = node.settings.cluster, node.state, self._clock.wall_ms()
         notes = dict(zip(node.status()["note_codes"], node.status()["notes"], strict=True))
-        reason = notes.get("no_leader", "") if kind is NoticeKind.OPENED else ""
-        notice = Notice(kind, Problem(ProblemKind.NO_LEADER, cluster, since_ms, now_ms, 1, reason=reason), now_ms)
+        reason = notes.get("no_leader", notes.get("not_planning", "")) if kind is NoticeKind.OPENED else ""
+        notice = Notice(kind, Problem(outage, cluster, since_ms, now_ms, 1, reason=reason), now_ms)
         url = Context(node.settings.dashboard_url).link("cluster")
         lines = [f"reported by node {node.name}"]
         if kind is NoticeKind.OPENED:
-            lines += filter(None, [f"no leader for {span(now_ms - since_ms)}", reason, "more: peercron doctor", url])
+            lacks = "no leader" if outage is ProblemKind.NO_LEADER else "no planning"
+            lines += filter(None, [f"{lacks} for {span(now_ms - since_ms)}", reason, "more: peercron doctor", url])
         entry, title = Entry(notice, Details(tuple(lines), url=url, node=node.name), kind), title_of(notice)
         subject, text, accepted = Subject((entry,), title, (entry,)), entry.text(), []
         now_s = self._clock.monotonic()

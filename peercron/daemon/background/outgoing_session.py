@@ -14,15 +14,20 @@ from peercron.system.net.forward_proxy import ForwardProxy
 PEER_CONNECT_S: Final = 2.0
 
 
-def open_session(proxy: ForwardProxy | None = None) -> aiohttp.ClientSession:
-    """Create an HTTP client. One with `proxy` is for alert channels and external watchers, and never for nodes."""
+def open_session() -> aiohttp.ClientSession:
+    """Create the HTTP client for requests to other nodes."""
     # There is no total timeout, because another node may send the output of a followed run, with pauses of hours. If
     # that node is gone, the keepalive of `open_socket` ends the connection.
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=PEER_CONNECT_S)
+    return aiohttp.ClientSession(connector=aiohttp.TCPConnector(socket_factory=open_socket), timeout=timeout)
+
+
+def open_outside_session(proxy: ForwardProxy | None) -> aiohttp.ClientSession:
+    """Create the HTTP client for alert channels and external watchers. Each of its users limits the time itself."""
     connector, middlewares = aiohttp.TCPConnector(socket_factory=open_socket), (through(proxy),) if proxy else ()
-    return aiohttp.ClientSession(connector=connector, timeout=timeout, middlewares=middlewares)
+    return aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(), middlewares=middlewares)
 
 
 def url_of(node: NodePort, member: Member, path: str) -> str:
     """Return the URL of a path on another node. Either all nodes of a cluster use TLS, or none."""
-    return f"{'https' if node.settings.tls_cert else 'http'}://{member.info.http}{path}"
+    return f"{'https' if node.settings.uses_tls else 'http'}://{member.info.http}{path}"

@@ -18,7 +18,7 @@ from peercron.daemon.background import (
     output_sender,
     problem_watcher,
 )
-from peercron.daemon.background.outgoing_session import open_session
+from peercron.daemon.background.outgoing_session import open_outside_session, open_session
 from peercron.daemon.background.periodic_loop import repeating
 from peercron.daemon.background.worker_outputs import WorkerOutputs
 from peercron.execution.outputs.copies import OutputCopies
@@ -37,7 +37,7 @@ class BackgroundTasks:
         self._node, self._clock, self._certificates = node, clock, certificates
         #: The HTTP client for requests to other nodes.
         self.session = open_session()
-        self._outside = open_session(settings.proxy)
+        self._outside = open_outside_session(settings.proxy)
         self.outbox = Outbox(self._outside, mail_settings(settings))
         self.output_copies = OutputCopies(settings.data_dir, settings.output_bytes_max)
         self.output_sender = output_sender.OutputSender(node, clock, self.session, certificates)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from peercron.system.net.tls.certificates import MS_PER_DAY, NodeCertificates
+from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.net.tls.contexts import MS_PER_DAY
 from peercron.units import format_instant
 from peercron.views.doctor.finding import Finding, critical, warning
 
@@ -19,7 +20,7 @@ def certificate_findings(where: str, certificates: NodeCertificates | None, now_
     """Yield what is wrong with the certificate. `now_ms`: wall clock, UTC."""
     if certificates is None:
         return
-    current, days_left, file = certificates.current, certificates.days_left(now_ms), certificates.cert
+    current, days_left, file = certificates.current, certificates.days_left(now_ms), certificates.name
     advice = "renew the certificate; the node loads the new files by itself"
     until = format_instant(current.expires_first.not_after_ms)
     lifetime_days = (current.own.not_after_ms - current.own.not_before_ms) / MS_PER_DAY

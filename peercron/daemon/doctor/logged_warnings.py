@@ -10,6 +10,8 @@ from peercron.views.doctor.finding import Finding, note, warning
 
 #: A problem that is not logged again within this time counts as over, unless `Explanation.lasts` is true for it.
 RECENT_MS: Final = 10 * 60_000
+#: The same for the request to a watcher, which is repeated about once a minute or more often while it fails.
+REPEATED_MS: Final = 2 * 60_000
 #: A field of a logged event is truncated to this many characters.
 TEXT_MAX: Final = 1_000
 
@@ -24,6 +26,7 @@ class Explanation(NamedTuple):
     advice: str
     #: True: the event is logged only once, but the problem lasts until the node imports its modules again.
     lasts: bool = False
+    recent_ms: int = RECENT_MS
 
 
 _IMPORT_ADVICE: Final = "correct the module or the job, then: peercron reload"
@@ -31,7 +34,8 @@ _IMPORT_ADVICE: Final = "correct the module or the job, then: peercron reload"
 EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "peer_refused": Explanation(
         "a connection with {origin} failed: {reason}",
-        "unless the error says what to do, compare --secret-file, --cluster and the certificates of both nodes",
+        "unless the error says what to do, compare --secret-file, --cluster and the certificates of both nodes; "
+        "under systemd, `sudo peercron service install --secret-file -` replaces the secret",
     ),
     "rejected_by_member": Explanation("member {peer} rejects this node: {reason}", "follow the advice in the error"),
     "import_failed": Explanation("cannot import {module_name}: {reason}", _IMPORT_ADVICE, lasts=True),
@@ -53,12 +57,16 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "worker_died": Explanation(
         "a process for Python jobs died: {reason}", "see the log of the node for the output of the process"
     ),
-    "beat_not_sent": Explanation("the request to the URL of --beat failed: {reason}", "check the URL and the network"),
+    "beat_not_sent": Explanation(
+        "the request to the URL of --beat failed: {reason}", "check the URL and the network", recent_ms=REPEATED_MS
+    ),
     "alert_dropped": Explanation(
         "an alert for channel {channel} was dropped: {reason}", "peercron channel test {channel} shows the answer"
     ),
     "ping_not_sent": Explanation(
-        "the request to the `ping` URL of job {job} failed: {reason}", "check the URL and the network"
+        "the request to the `ping` URL of job {job} failed: {reason}",
+        "check the URL and the network",
+        recent_ms=REPEATED_MS,
     ),
     "cluster_founded": Explanation("{reason}", "nothing to do at the first start; {advice}"),
     "cluster_recovered": Explanation("{reason}", "check for lost calls, and for slots that ran twice"),
@@ -76,6 +84,8 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "settings",
         "open_access",
         "no_leader",
+        "cannot_plan",
+        "session_refused",
         "two_voters",
         "snapshot_failed",
         "session_lost",
@@ -93,8 +103,8 @@ def logged_findings(where: str, problems: Iterable[LoggedProblem], now_ms: int) 
     """Yield a finding for each problem that may still exist and is not in REPORTED_ELSEWHERE. `now_ms`: wall clock."""
     for problem in problems:
         explanation = EXPLANATIONS.get(problem.event)
-        lasts = explanation is not None and explanation.lasts
-        if problem.event in REPORTED_ELSEWHERE or (not lasts and now_ms - problem.last_ms > RECENT_MS):
+        lasts, recent_ms = (False, RECENT_MS) if explanation is None else (explanation.lasts, explanation.recent_ms)
+        if problem.event in REPORTED_ELSEWHERE or (not lasts and now_ms - problem.last_ms > recent_ms):
             continue
         times = f" ({problem.count} times)" if problem.count > 1 else ""
         if explanation is not None:

@@ -49,7 +49,9 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
     where, gauges = f"node {node.name}", node.gauges()
     for check, passed, detail in node.ready():
         # Without a leader, no node can keep its session. Then only the missing leader is reported.
-        is_expected = check == "session" and node.leader() is None
+        # The findings on the cluster name a leader that does not plan, and a session that is refused.
+        is_refused = check == "session" and "session_refused" in node.status()["note_codes"]
+        is_expected = check == "planning" or is_refused or (check == "session" and node.leader() is None)
         if not passed and check not in REPORTED_ELSEWHERE and not is_expected:
             yield critical("node_not_ready", where, f"not ready: {check}: {detail}", "see the log of the node")
     yield from clock_findings(where, gauges)

@@ -49,7 +49,7 @@ from peercron.node.shared_state_feed import StateFeed
 from peercron.system.config.fields import nearest
 from peercron.system.config.settings import Settings
 from peercron.system.net.acceptor import Acceptor
-from peercron.system.net.address import split_address
+from peercron.system.net.address import is_unspecified, split_address
 from peercron.system.net.tls.certificates import NodeCertificates
 
 BODY_BYTES_MAX = 1024 * 1024
@@ -165,7 +165,7 @@ class Server:
         server, connections = runner.server, runner.app[CONNECTIONS]
         assert server is not None, "`runner.setup()` must be awaited first"
         restore_paths(server)
-        self._runner, self._connections = runner, connections
+        self._runner, self._connections, self._certificates = runner, connections, certificates
         self.app = runner.app
         self._acceptor = Acceptor(
             lambda: connections.protocol(server),
@@ -180,6 +180,8 @@ class Server:
     async def listen(self, host: str) -> None:
         """Start listening on `host`, in addition to any earlier hosts. Raises OSError if the address is unavailable."""
         await self._acceptor.listen(host, self._port)
+        if self._certificates is not None:
+            self._certificates.add_hosts(each for each in self._acceptor.hosts() if not is_unspecified(each))
 
     async def close(self) -> None:
         """Stop listening. Open responses get SHUTDOWN_S to finish."""

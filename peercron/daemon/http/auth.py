@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Final
 from weakref import WeakKeyDictionary
 
@@ -18,6 +17,7 @@ from aiohttp import web
 
 from peercron.core.model.tokens import KnownTokens, Scope, allowed
 from peercron.core.placement.shard_actions import holder_of
+from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.reverse_proxies import PROXY_USER, ProxyUser
@@ -27,10 +27,10 @@ from peercron.formats.api.credentials import (
     attempt_of_credential,
     digest_of,
     is_root_credential,
-    is_run_credential,
     is_token,
     parse_run_credential,
     root_credential,
+    split_pin,
 )
 from peercron.node.port import NodePort
 from peercron.system.net.local_users import Sender, sender_of
@@ -99,7 +99,7 @@ class AttemptEnded(Refused):
     status = 401
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Caller:
     """The sender of a request: a name for messages, and its scopes."""
 
@@ -255,17 +255,25 @@ def caller_of(request: web.Request) -> str:
 
 
 def bearer_token(request: web.Request) -> str:
-    """Return the bearer token of the request, or "" if it has none."""
+    """Return the bearer token of the request without its pin, or "" if it has none."""
     scheme, _, token = request.headers.get("Authorization", "").partition(" ")
-    return token.strip() if scheme.lower() == "bearer" else ""
+    return split_pin(token.strip())[0] if scheme.lower() == "bearer" else ""
 
 
 def is_root(request: web.Request) -> bool:
     """Return whether the request has a valid root credential."""
-    node = node_of(request)
-    return is_root_credential(
-        bearer_token(request), node.credential_key, node.settings.cluster, request.app[CLOCK].wall_ms()
-    )
+    node, shown, now_ms = node_of(request), bearer_token(request), request.app[CLOCK].wall_ms()
+    return any(is_root_credential(shown, key, node.settings.cluster, now_ms) for key in _accepted_keys(node))
+
+
+def _accepted_keys(node: NodePort) -> tuple[bytes, ...]:
+    return (node.credential_key, *node.settings.secrets[1:])
+
+
+def _attempt_of(node: NodePort, shown: str) -> tuple[str, int] | None:
+    """Return the run id and the fencing token in the credential of a run, or None if it is no valid one."""
+    found = (attempt_of_credential(shown, key, node.settings.cluster) for key in _accepted_keys(node))
+    return next(filter(None, found), None)
 
 
 def _caller(request: web.Request, known: KnownTokens) -> Caller:
@@ -291,7 +299,7 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
         return Caller(f"token {token.name}", allowed(token.scopes))
     if is_root(request):
         return Caller("root", ALL_SCOPES)
-    if (attempt := attempt_of_credential(shown, node.credential_key, node.settings.cluster)) is not None:
+    if (attempt := _attempt_of(node, shown)) is not None:
         return _running_attempt(node, *attempt)
     reason = "it is mistyped or revoked, or was made for another cluster or with another secret"
     detail = f"unknown access token: {reason}; {GET_A_TOKEN}"
@@ -301,7 +309,7 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
 def _run_of(request: web.Request) -> str | None:
     """Return the id of the run whose credential the request carries, or None if it carries no run credential."""
     node, shown = node_of(request), bearer_token(request)
-    named = attempt_of_credential(shown, node.credential_key, node.settings.cluster) if shown else None
+    named = _attempt_of(node, shown) if shown else None
     return named[0] if named is not None else None
 
 
@@ -317,7 +325,17 @@ def _running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
         raise AttemptEnded(
             "stale_token", f"this attempt of run {run_id} has ended, so its credential is no longer valid"
         )
+    _check_not_removed(node, run_id)
     return Caller(f"run {run_id}", RUN_SCOPES, worker_run(node.state, run) if run is not None else None)
+
+
+def _check_not_removed(node: NodePort, run_id: str) -> None:
+    """Raise AttemptEnded if the run's live attempt is on a removed worker, which may have been stolen."""
+    run = node.state.runs.get(run_id)
+    worker = node.state.workers.get(run.live_attempt.member) if run is not None and run.live_attempt else None
+    if worker is not None and worker.removed:
+        why = f"worker {worker.info.name} was removed, so the credential of run {run_id} is no longer valid"
+        raise AttemptEnded("stale_token", why)
 
 
 def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
@@ -335,9 +353,10 @@ def authenticate_attempt(request: web.Request, run_id: str, token: int) -> str:
     # node. If there are no access tokens either, every client has full access. Then it is enough that the credential
     # names this attempt.
     is_open = node.settings.secret is None and not node.access().required and not _is_stranger(request)
-    is_signed = is_run_credential(shown, node.credential_key, node.settings.cluster, run_id, token)
+    is_signed = _attempt_of(node, shown) == (run_id, token)
     if not is_signed and not (is_open and parse_run_credential(shown) == (run_id, token)):
         message = f"must be `Bearer` and the PEERCRON_TOKEN of this attempt of run {run_id}"
         raise BadRequest("header.Authorization", message, code="forbidden", status=403)
+    _check_not_removed(node, run_id)
     request[CALLER] = f"run {run_id}"
     return run_id

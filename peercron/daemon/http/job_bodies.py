@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 from aiohttp import web
 
+from peercron.core.apply.jobs import find
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.resources import RESOURCES_LEVEL
+from peercron.core.queries.job_statuses import has_effect
 from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.errors import BadRequest
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.jobs import TOML
 from peercron.formats.jobspec.jobs_toml import parse_jobs
 from peercron.formats.jobspec.parse import JobSpec, read_document
+from peercron.formats.jobspec.resources import RESOURCE_TABLES
 from peercron.system.text.decoding import TextError, decode_text
 
 
@@ -28,12 +34,21 @@ async def json_or_toml(request: web.Request) -> Any:
         raise BadRequest("body", f"is not TOML: {error}") from None
 
 
+def status_for_level(state: ClusterState, spec: JobSpec, key: str, now_ms: int) -> JobSpec:
+    """Drop a status that would not change the job `key`, if the feature level has none. So an export still applies."""
+    if state.level >= RESOURCES_LEVEL or spec.status is None or has_effect(find(state, key), spec.status, now_ms):
+        return spec
+    return replace(spec, status=None, paused=spec.paused if spec.status.pause is None else None)
+
+
 def only_job(document: Any) -> JobSpec:
     """Return the job of a jobs.toml that has exactly one. Raises ConfigError for any other file."""
     jobs = document.get("jobs") if isinstance(document, dict) else None
     count = len(jobs) if isinstance(jobs, list) else 0
     if count < 2:  # a long file is refused without the time to read it
-        specs = read_document(document).specs
+        if section := next((key for key in RESOURCE_TABLES if isinstance(document, dict) and document.get(key)), ""):
+            raise ConfigError([Problem(section, "not allowed in the text of one job; `peercron apply` takes them")])
+        specs = read_document(document, may_move=False).specs
         if (count := len(specs)) == 1:
             return specs[0]
     raise ConfigError([Problem("jobs", f"must have exactly one job, not {count}; `peercron apply` takes several")])

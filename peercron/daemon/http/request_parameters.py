@@ -6,7 +6,6 @@ Also defines `Route`, a row of the route table.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
 from unicodedata import normalize
 
@@ -15,6 +14,7 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.names import is_valid_name
+from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
@@ -28,7 +28,7 @@ DEFAULT_NAMESPACE = "default"
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Route:
     """One row of the route table; `serves` makes it. `parameters` are those of the query. Others are rejected."""
 

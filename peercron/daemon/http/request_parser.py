@@ -7,13 +7,13 @@ programmers. Lengths, patterns and upper limits in a body are left to `apply`, w
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Generic
 
 import msgspec.inspect as types
 from aiohttp import web
 
+from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.body_fields import BodyFields, read_fields
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.request_parameters import query_flag, query_integer
@@ -23,7 +23,7 @@ from peercron.formats.api.parameters import QUERY_NUMBER_MAX
 from peercron.system.config.fields import nearest
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class _Field:
     """A field of a request. `kind` is its type without metadata and null, and `parse` is from `parsed_by`."""
 

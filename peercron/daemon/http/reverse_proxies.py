@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
 from typing import Any, Final
 from urllib.parse import unquote
@@ -14,6 +13,7 @@ from yarl import URL
 
 from peercron.core.model.tokens import Scope, allowed
 from peercron.core.portable_text import is_printable
+from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
 from peercron.system.config.proxies import EVERYONE, ProxySignIn
@@ -24,7 +24,7 @@ PATH_HEADER: Final = "Peercron-Path"
 USER_LENGTH_MAX: Final = 100
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ProxyUser:
     """A user who has signed in at a trusted proxy."""
 

@@ -14,9 +14,11 @@ from peercron.core.limits import (
     PARAMS_BYTES_MAX,
     PARAMS_MAX,
 )
+from peercron.core.model.jobs import Definition
 from peercron.core.model.params import Params, flaw, variable
 from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.reasons import words
+from peercron.core.validation.params import flaw_of_run, only_declared
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.webhook_signatures import STANDARD, STRIPE
 from peercron.errors import ConfigError, Problem
@@ -81,6 +83,22 @@ def read_event(headers: Mapping[str, str], fields: Mapping[str, Any]) -> Event:
     if not name and (STRIPE in headers or STANDARD in headers):
         name, event_id = fields.get("type", ""), event_id or fields.get("id", "")
     return Event(_short(name), _short(event_id))
+
+
+def params_of_call(fields: Mapping[str, Any], definition: Definition, *, of_service: bool) -> FittingParams:
+    """Return the params of a webhook call. Raises ConfigError if the job refuses them.
+
+    A job that declares its params refuses other fields. With `of_service`, they are left out instead, because the user
+    cannot choose what a service sends. A declared param is never left out: the run would get its default.
+    """
+    if not definition.declared_params:
+        return fitting_params(fields, definition.task, of_service=of_service)
+    given = only_declared(definition, all_params(fields)) if of_service else all_params(fields)
+    if problem := words(flaw_of_run(definition, given)):
+        raise ConfigError([Problem(*problem.split(": ", 1))])
+    taken = dict(given)
+    left_out = [name[:NAME_LENGTH_MAX] for name in fields if name not in taken]
+    return FittingParams(given, tuple(left_out[:LEFT_OUT_NAMED_MAX]))
 
 
 def fitting_params(fields: Mapping[str, Any], task: Task, *, of_service: bool) -> FittingParams:

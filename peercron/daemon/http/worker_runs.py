@@ -6,7 +6,6 @@ an application has the same limits, and can also define and claim the applicatio
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Final
 from unicodedata import normalize
 
@@ -16,6 +15,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.runs import Run
+from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.interfaces import node_of
 from peercron.errors import Refused
 from peercron.formats.api import (
@@ -42,6 +42,7 @@ IN_NAMESPACE: Final[Endpoints] = frozenset(
         *(queues.GET, queues.PUT, queues.DELETE, queues.PUT_ITEM, queues.PEEK, queues.PURGE, queues.GET_ITEM),
         *(queues.RECEIVE, queues.REPLAY, queues.ACK, queues.NACK, queues.EXTEND),
         *(queues.ACK_ITEM, queues.NACK_ITEM, queues.EXTEND_ITEM, queues.GET_CALL),
+        *(queues.CANCEL_ITEM, queues.RESCHEDULE_ITEM),
     }
 )
 #: Routes whose parameter `name` may begin with a namespace.
@@ -61,7 +62,7 @@ OF_APPLICATION: Final[Endpoints] = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class WorkerRun:
     """A run on a worker, or the application of a worker, that sends a request."""
 

@@ -14,7 +14,7 @@ from prometheus_client.core import Metric
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import COUNTED_JOBS_MAX
-from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.alerts import OUTAGES, ProblemKind
 from peercron.core.model.event_statistics import ENDS, REASON_LABELS, WITHOUT_RUN, Statistics
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.message_queues import Queue, oldest_ms
@@ -46,7 +46,7 @@ def cluster_metrics(state: ClusterState, statistics: Statistics, now_ms: int) ->
 
 def _problems(state: ClusterState) -> Metric:
     open_ones = Counter(problem.kind for problem in state.problems.values())
-    samples = {kind.value: open_ones[kind] for kind in ProblemKind if kind is not ProblemKind.NO_LEADER}
+    samples = {kind.value: open_ones[kind] for kind in ProblemKind if kind not in OUTAGES}
     return gauges("peercron_problems", "Open problems, by kind.", ("problem",), by_one_label(samples))
 
 

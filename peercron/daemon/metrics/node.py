@@ -76,6 +76,8 @@ def _free_bytes(path: Path) -> float | None:
 
 def _consensus(node: NodePort, current: Gauges, status: Status, now_ms: int) -> Iterator[Metric]:
     yield gauge("peercron_has_leader", "1 if this node knows a leader.", node.leader() is not None)
+    is_planning = node.leader() is not None and node.planning_stop() is None
+    yield gauge("peercron_planning", "1 if this node knows a leader, and that leader plans slots.", is_planning)
     yield gauge("peercron_is_leader", "1 if this node is the leader.", current.leads)
     yield gauge(
         "peercron_survives_members",

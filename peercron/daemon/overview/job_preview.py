@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from peercron.alerts.mail import invalid_address
 from peercron.core.apply.calendars import after_edit
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
@@ -34,6 +33,7 @@ from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_loca
 from peercron.daemon.overview.join_preview import notes_on_join
 from peercron.daemon.overview.secrets_preview import notes_on_secrets
 from peercron.formats.api.jobs_toml import Preview
+from peercron.system.text.mail_addresses import invalid_address
 from peercron.system.text.remote_commands import note_on_remote_work
 from peercron.units import format_duration, format_instant
 from peercron.views.doctor.calendars import calendar_trouble
@@ -142,6 +142,8 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     yield from _notes_on_flows(state, definition)
     if isinstance(task, CommandTask) and len(task.argv) == 1 and " " in task.argv[0].strip():
         yield f"command: {task.argv[0]!r:.80} is read as the name of one program; use `shell` for a command line"
+    if isinstance(task, CommandTask) and task.shell.lstrip("\ufeff \t\r\n").startswith("#!"):
+        yield "shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`"
     if isinstance(task, CommandTask) and (note := note_on_remote_work(task.shell or task.argv)):
         yield f"{'shell' if task.shell else 'command'}: {note}"
     yield from notes_on_secrets(task)

@@ -55,7 +55,8 @@ def _searched_text(definition: Definition) -> str:
     parts = [definition.key, definition.description, definition.owner, definition.mode]
     parts += (*definition.tags, *definition.after)
     if isinstance(task, CommandTask) and not task.container:
-        parts += (task.shell, *task.argv)  # `task_text` quotes the arguments, which takes long
+        # `task_text` quotes the arguments, which takes long.
+        parts += (task.shell, *task.argv, task.script)
     else:
         parts += (task_text(task), task.schedule if isinstance(task, ApplicationTask) else "")
     if isinstance(trigger, CronTrigger):

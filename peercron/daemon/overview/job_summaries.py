@@ -18,6 +18,7 @@ from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.formats.api import overview as api
 from peercron.formats.jobspec.triggers import render_trigger
 from peercron.system.text.credentials import shown_address
+from peercron.system.text.scripts import script_summary
 from peercron.views.json_rows import instant, pause_view
 from peercron.views.long_runs import started_ms
 from peercron.views.recent_slots import recent_slots
@@ -86,6 +87,8 @@ def task_text(task: Task) -> str:
     """Return what a job runs, in one line of at most TASK_CHARACTERS_MAX characters."""
     if isinstance(task, CommandTask) and (container := task.container):
         text = " ".join(f"container {shlex.join((container.image, *container.command))}".split())
+    elif isinstance(task, CommandTask) and task.script:
+        text = script_summary(task.script)
     elif isinstance(task, CommandTask):
         text = " ".join(task.shell.split()) or shlex.join(task.argv)
     elif isinstance(task, ApplicationTask):

@@ -9,13 +9,14 @@ from typing import Final, NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.errors import Refused
 from peercron.formats.api.repairs import Verdict
+from peercron.node.cluster_status import HEALTHY
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.node.history.failed_slots import open_troubles
 from peercron.node.history.queries import incidents
 from peercron.node.history.unfinished_slots import unfinished_slots
 from peercron.node.port import NodePort
 from peercron.views.problems.problem import Problem, verdict_of
-from peercron.views.problems.problem_list import Past, list_problems
+from peercron.views.problems.problem_list import Past, list_problems, problem_of_planning, with_running_members
 
 #: Maximum number of problems of failed and missed slots that the history gives, and of those of unfinished flows.
 TROUBLES_MAX: Final = 200
@@ -49,14 +50,19 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
     except Refused as refused:
         past, is_cut, history_error = Past(slow_runs=slow), False, str(refused)
     found = iterate_cooperatively(list_problems(node.state, past, now_ms))
-    return ProblemList([each async for each in found if each is not None], since_ms, is_cut, history_error)
+    running = {member["name"] for member in node.status()["members"] if member["state"] in HEALTHY}
+    problems = [with_running_members(each, running) async for each in found if each is not None]
+    if stop := node.planning_stop():
+        problems.append(problem_of_planning(node.settings.cluster, stop, now_ms))
+    return ProblemList(problems, since_ms, is_cut, history_error)
 
 
 async def verdict_for(node: NodePort, found: ProblemList) -> Verdict:
     """Return how the cluster is doing, as this node sees it."""
     samples = {each.kind: each async for each in iterate_cooperatively(found.problems) if each.is_open}
     status = node.status()
-    return verdict_of(samples.values(), has_leader=status["leader"] is not None, members_are_well=status["healthy"])
+    are_well = status["healthy"] and not node.state.awaited_grace_ms
+    return verdict_of(samples.values(), has_leader=status["leader"] is not None, members_are_well=are_well)
 
 
 async def _jobs_in_flows(state: ClusterState) -> list[str]:

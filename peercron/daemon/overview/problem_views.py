@@ -34,7 +34,7 @@ from peercron.node.history.failed_slots import Usual
 from peercron.node.history.queries import count_outcomes
 from peercron.node.port import NodePort
 from peercron.views.json_rows import instant
-from peercron.views.problems.advice import advice_for, repair_of_edit
+from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
 from peercron.views.problems.problem import AWAY, DISCONNECTED, Problem, Standing, error_of
 from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
 from peercron.views.problems.repairs import repair_view
@@ -48,7 +48,7 @@ SLOTS_SHOWN: Final = 12
 NODES_NAMED: Final = 3
 #: These kinds come first, in this order. All others follow.
 _URGENT: Final = (
-    *("node_lost", DISCONNECTED, "no_spare", "workers_lost"),
+    *("not_planning", "node_lost", DISCONNECTED, "no_spare", "workers_lost", "workers_faulty"),
     *("flow", "failed", "missed", "unfinished", "long", "late", "waiting"),
 )
 _FAILURES: Final = (ProblemKind.FAILED, ProblemKind.FLOW)
@@ -144,7 +144,8 @@ async def _group_view(
     first = named[0]
     of_jobs = group if cause.is_of_jobs else _held_jobs(state, first) if cause.kind == DISCONNECTED else []
     listed = named if cause.is_of_jobs else of_jobs[:limit]
-    repair = advice_for(state, first, since_ms).repair
+    of_first = advice_for(state, first, since_ms)  # it takes long for a wide flow, so the job's view gets it too
+    repair = of_first.repair
     view: api.ProblemGroup = {
         "id": cause.id,
         "kind": cause.kind,
@@ -156,7 +157,8 @@ async def _group_view(
         "command": repair.command if repair is not None else "",
         "repair": repair_view(repair) if repair is not None else None,
         "jobs": await list_cooperatively(
-            _job_view(state, job, problem, usual, since_ms) for job, problem in _with_jobs(state, listed)
+            _job_view(state, job, each, usual, of_first if each is first else advice_for(state, each, since_ms))
+            for job, each in _with_jobs(state, listed)
         ),
         "job_count": len(of_jobs),
     }
@@ -185,12 +187,12 @@ def _with_jobs(state: ClusterState, problems: Iterable[Problem]) -> Iterator[tup
 
 
 def _job_view(
-    state: ClusterState, job: Job, problem: Problem, usual: Mapping[str, Usual], since_ms: int
+    state: ClusterState, job: Job, problem: Problem, usual: Mapping[str, Usual], advice: Advice
 ) -> api.AffectedJob:
     run = find_run(state, problem.run_id) if problem.run_id else None
     row = row_of_run(state, run) if run is not None else problem.row
     also = FOLLOW_FROM_FAILURES if problem.kind in _FAILURES and problem.is_open else ()
-    repair, open_slots = advice_for(state, problem, since_ms)
+    repair, open_slots = advice
     view: api.AffectedJob = {
         "key": job.key,
         "run": problem.run_id,

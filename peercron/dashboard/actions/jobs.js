@@ -6,10 +6,10 @@ import { h } from "../lib/dom.js";
 import { counted, names, quoted, short, splitKey } from "../lib/text.js";
 import { moment } from "../lib/time.js";
 import { affected, ask } from "../parts/dialog.js";
-import { field, textarea } from "../parts/fields.js";
 import { nameLink, time } from "../parts/status.js";
 import { act, failureText, toast, undoLink } from "../parts/toasts.js";
 import { endAndNoteFields, endOf, flagsOf } from "./end_and_note.js";
+import { givenParams, paramFields } from "./run_params.js";
 import { forEach, jobsLink, jobsText } from "./several.js";
 
 /** @typedef {import("../parts/dialog.js").Values} Values */
@@ -35,39 +35,20 @@ export async function runJob(key) {
   /** @type {Api.JobView | null} */
   const job = await readForDialog(`/v1/jobs/${part(key)}`);
   if (!job) return null;
-  const defaults = Object.entries(job.params ?? {}).map(([name, value]) => [name, String(value)]);
-  /** A field changes line ends, so only the params that the user has changed are sent. @param {Values} values */
-  function paramsOf(values) {
-    /** @param {string} text */
-    const plain = (text) => text.replace(/\r\n?/g, "\n");
-    const changed = defaults.filter(([name, value]) => plain(values[`param ${name}`]) !== plain(value));
-    const further = plain(values.further)
-      .split("\n")
-      .filter((line) => line.trim());
-    return [...changed.map(([name]) => [name, plain(values[`param ${name}`])]), ...further.map(nameAndValue)];
-  }
-  const fields = defaults.map(([name, value]) =>
-    field(name, textarea({ class: "mono", name: `param ${name}`, value })),
-  );
-  const further = textarea({ class: "mono", name: "further", placeholder: "name=value, one on each line" });
   return ask({
     title: `Run ${short(key)} now?`,
-    text: `It runs in addition to its schedule.${job.running ? ` ${counted(job.running, "run is", "runs are")} still running.` : ""}`,
-    content: h("div", { class: "fields" }, fields, field(fields.length ? "Further params" : "Params", further)),
+    text: `It runs ${job.in_words ? "in addition to its schedule" : "once"}.${job.running ? ` ${counted(job.running, "run is", "runs are")} still running.` : ""}`,
+    content: paramFields(job),
     verb: "Run now",
     command: (values) =>
-      `job run ${names(key)}${paramsOf(values)
+      `job run ${names(key)}${givenParams(job, values)
         .map((pair) => ` --param ${quoted(pair.join("="))}`)
         .join("")}`,
-    submit: async (values) =>
-      startedText(key, await write(`/v1/jobs/${part(key)}:run`, { params: Object.fromEntries(paramsOf(values)) })),
+    submit: async (values) => {
+      const params = Object.fromEntries(givenParams(job, values));
+      return startedText(key, await write(`/v1/jobs/${part(key)}:run`, { params }));
+    },
   });
-}
-
-/** @param {string} line */
-function nameAndValue(line) {
-  const [name, ...rest] = line.split("=");
-  return [name.trim(), rest.join("=")];
 }
 
 /** Start a run of each job. Needs the scope "run". @param {string[]} keys */

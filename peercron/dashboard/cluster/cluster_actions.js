@@ -1,7 +1,7 @@
 // What can be done to the whole cluster: add hosts, transfer the leadership, and pause or resume all schedules.
 
 import { durationOf, endAndNoteFields, endOf } from "../actions/end_and_note.js";
-import { write } from "../lib/api.js";
+import { send, write } from "../lib/api.js";
 import { draw, h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { quoted } from "../lib/text.js";
@@ -19,14 +19,15 @@ const ADDRESSES_MAX = 3;
 export const addHostsButton = () => button({ label: "Add hosts…", scope: "admin", icon: "plus", onclick: addHosts });
 
 function addHosts() {
-  const chosen = { kind: "workers", workers: "web", member: "" };
+  const chosen = { kind: "workers", workers: "web", member: "", hasPin: false };
   const content = h("div", { class: "stack" });
   /** @param {Partial<typeof chosen>} changes */
   const show = (changes) => {
-    const { kind, workers, member } = Object.assign(chosen, changes);
+    const { kind, workers, member, hasPin } = Object.assign(chosen, changes);
     const [label, value, placeholder] =
       kind === "workers" ? ["Group", workers, "web"] : ["Address", member, "HOST:PORT"];
-    const steps = (kind === "workers" ? workerSteps : memberSteps)(quoted(value.trim() || placeholder));
+    const name = quoted(value.trim() || placeholder);
+    const steps = kind === "workers" ? workerSteps(name, hasPin) : memberSteps(name);
     draw(
       content,
       h(
@@ -49,6 +50,12 @@ function addHosts() {
   };
   show({});
   inform("Add hosts", content);
+  if (location.protocol !== "https:") return;
+  // Only a node with --tls auto has this route. Its tokens carry the pin of its authority.
+  send("/v1/authority").then(
+    () => show({ hasPin: true }),
+    () => null,
+  );
 }
 
 const ABOUT_WORKERS =
@@ -56,11 +63,11 @@ const ABOUT_WORKERS =
 const ABOUT_MEMBERS =
   "A member votes, holds the log and runs jobs. Three or five members let the cluster survive failures.";
 
-/** @param {string} group @returns {Steps} */
-function workerSteps(group) {
+/** @param {string} group @param {boolean} hasPin @returns {Steps} */
+function workerSteps(group, hasPin) {
   const voters = live.status?.members.filter(({ role, http }) => role === "voter" && http) ?? [];
   const urls = voters.slice(0, ADDRESSES_MAX).map(({ http }) => `${location.protocol}//${http}`);
-  const authority = location.protocol === "https:" ? " --cacert ca.pem" : "";
+  const authority = location.protocol === "https:" && !hasPin ? " --cacert ca.pem" : "";
   return [
     [
       "1. Create a token for the group",

@@ -17,7 +17,7 @@ import { removeOfflineAction, workerActions } from "./host_actions.js";
 import { runningText } from "./members.js";
 
 const PAGE_ROWS = 50;
-const STATES = ["online", "offline", "stopping", "stopped", "lost", "drained", "removed"];
+const STATES = ["online", "offline", "stopping", "stopped", "lost", "drained", "faulty", "removed"];
 
 /** @type {import("./view.js").Tab<Api.WorkerList>} */
 export const hostsTab = {
@@ -91,6 +91,7 @@ function workersTable({ workers }) {
         "State",
         ({ state, drained, ephemeral }) => dotted(capitalized(state), drained && "drained", ephemeral && "ephemeral"),
       ],
+      workers.some(({ faults }) => faults.length) && ["Fault", faultsOf],
       ["Since", ({ since }) => time(since), "num"],
       ["Running", runningText, "num"],
       ["Version", ({ version }) => version || "–", "muted"],
@@ -108,8 +109,15 @@ function workersTable({ workers }) {
 const tagsOf = ({ dc, tags }) => [...(dc ? [`in ${dc}`] : []), ...Object.entries(tags).map((tag) => tag.join("="))];
 
 /** @param {Api.WorkerView} worker */
-function hostName({ name, state, drained }) {
-  const look = state === "online" ? (drained ? "drained" : "ok") : state === "lost" ? "warn" : "idle";
+function faultsOf({ faults }) {
+  const title = faults.map(({ cause, remedy }) => `${capitalized(cause)}; ${remedy}`).join("\n");
+  return h("span", { title }, faults.map(({ kind }) => capitalized(kind)).join(", ") || "–");
+}
+
+/** @param {Api.WorkerView} worker */
+function hostName({ name, state, drained, faults }) {
+  const well = state === "online" ? (drained ? "drained" : "ok") : "idle";
+  const look = state === "lost" || faults.length ? "warn" : well;
   const link = h("a", { class: "name", href: href("runs", "", { node: name }), title: `The runs on ${name}` }, name);
   return h("span", { class: "row" }, stateIcon(look, ""), link);
 }

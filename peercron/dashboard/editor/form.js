@@ -30,6 +30,7 @@ const STARTS = [
 /** @type {Kind[]} */
 const TASKS = [
   ["shell", "Shell command", ""],
+  ["script", "Script", "#!/bin/bash\n"],
   ["command", "Program", []],
   ["http", "HTTP call", { url: "" }],
   ["class", "Python class", ""],
@@ -166,6 +167,8 @@ function task(controls) {
   switch (kindOf(controls, TASKS)?.[0]) {
     case "shell":
       return controls.text("Shell command", "shell", { ...options, lines: true });
+    case "script":
+      return controls.text("Script", "script", { ...options, width: "full", lines: true });
     case "command": {
       const oninput = withValue((text) => controls.draft.set({ command: text.split("\n") }));
       const own = { class: "mono", value: controls.value("command").join("\n"), oninput };
@@ -255,7 +258,14 @@ function variable(draft, index) {
 function param(draft, index) {
   const [name, value] = draft.rows.params[index];
   const set = rowSetter(draft, "params", index);
-  const text = typeof value === "string" ? value : JSON.stringify(value);
+  const isDeclared = typeof value === "object";
+  const present = isDeclared ? (value.default ?? "") : value;
+  const text = typeof present === "string" ? present : JSON.stringify(present);
+  /** A declared param keeps its other keys, and has no default while the field is empty. @param {string} typed */
+  function changeDefault(typed) {
+    const others = Object.fromEntries(Object.entries(isDeclared ? value : {}).filter(([key]) => key !== "default"));
+    set([name, !isDeclared ? typed : typed ? { default: typed, ...others } : others]);
+  }
   return h(
     "div",
     { class: "fields field full" },
@@ -270,11 +280,10 @@ function param(draft, index) {
       }),
       { width: "", error: draft.errorAt(`params.${name}`) },
     ),
-    field(
-      "Default",
-      textarea({ class: "mono", name: "default", value: text, oninput: withValue((typed) => set([name, typed])) }),
-      { width: "long" },
-    ),
+    field("Default", textarea({ class: "mono", name: "default", value: text, oninput: withValue(changeDefault) }), {
+      width: "long",
+      hint: isDeclared && "TOML has its declaration.",
+    }),
   );
 }
 

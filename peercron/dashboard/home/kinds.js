@@ -27,10 +27,12 @@ const OF_OTHERS = {
   certificate: ["Node", "needs a new certificate"],
   history: ["Node", "lacks a part of the history"],
   workers_lost: ["Group", "has lost workers"],
+  workers_faulty: ["Group", "has faulty workers"],
   no_spare: ["Cluster", "stops if one more member fails"],
+  not_planning: ["Cluster", "plans no slots"],
   dead_letters: ["Queue", "has dead letters"],
 };
-const BAD = ["failed", "missed", "flow", "unfinished", "node_lost", "lost", "disconnected"];
+const BAD = ["failed", "missed", "flow", "unfinished", "node_lost", "lost", "disconnected", "not_planning"];
 
 /** Return the state whose icon stands for a kind. @param {string} kind */
 export const stateOf = (kind) => (BAD.includes(kind) ? "failed" : "warning");
@@ -39,6 +41,7 @@ export const stateOf = (kind) => (BAD.includes(kind) ? "failed" : "warning");
 export function pageOf(kind, subject) {
   if (kind === "dead_letters") return href("queue", subject);
   if (kind === "disconnected") return href("cluster", "", { tab: "hosts", q: subject });
+  if (kind === "workers_faulty") return href("cluster", "", { tab: "hosts", group: subject, state: "faulty" });
   if (subject.includes("/")) return href("job", subject);
   return href("cluster", "", kind === "workers_lost" ? { tab: "hosts", state: "lost" } : {});
 }

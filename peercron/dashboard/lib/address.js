@@ -62,7 +62,25 @@ export function hrefWith(changes) {
 }
 
 /** Change params of the address, without a new entry in the history and without loading. @param {Params} changes */
-export const replaceParams = (changes) => history.replaceState(history.state, "", hrefWith(changes));
+export function replaceParams(changes) {
+  const wasOpen = isAddressOpen();
+  history.replaceState(history.state, "", hrefWith(changes));
+  if (wasOpen) markAddressOpen();
+}
+
+/** The address that the current view belongs to. */
+let openHash = "";
+
+/** Return false if the address has changed, and the current view still belongs to the one before. */
+export const isAddressOpen = () => location.hash === openHash;
+
+/** Record that the current view belongs to the current address. */
+export function markAddressOpen() {
+  openHash = location.hash;
+}
+
+/** Return to the address of the current view. @param {number} entry its entry of the history */
+export const returnToOpenAddress = (entry) => history.pushState(entry, "", openHash);
 
 /** Open an address that `href` has made. @param {string} target */
 export function go(target) {

@@ -14,7 +14,7 @@ const RESPONSES_KEPT = 30;
 /** Time for the body of a response. Without a limit, one that stalls would end all updates. */
 const BODY_MS = 30000;
 /** Keys of a response that hold data of users. */
-const USERS_DATA = ["params", "env", "result", "http", "payload", "value"];
+const USERS_DATA = ["params", "declared_params", "env", "result", "http", "payload", "value"];
 
 /** The index of the state that the last response was made from. */
 let lastIndex = 0;

@@ -22,6 +22,7 @@ const VERDICTS = {
   attention: ["warn", "needs attention", "The cluster needs attention"],
   degraded: ["warn", "degraded", "The cluster is degraded"],
   no_leader: ["bad", "without a leader", "The cluster has no leader"],
+  not_planning: ["bad", "plans no slots", "The cluster plans no slots"],
   unknown: ["warn", "unknown", "The state of the cluster is unknown"],
 };
 
@@ -43,6 +44,7 @@ export function health() {
   }
   if (!status || problem) return described("unknown", "The node of this page does not answer");
   if (!status.leader) return described("no_leader", "No majority of the members is connected");
+  if (status.planning === false) return described("not_planning", `The leader ${status.leader} cannot plan`);
   const members = status.members.filter(({ state }) => state !== "invited" && state !== "removed");
   const up = `${members.filter(isWell).length} of ${counted(members.length, "member")} ${members.length === 1 ? "is" : "are"} up`;
   const workers = status.workers?.counts;
@@ -51,7 +53,8 @@ export function health() {
     : "";
   const details = `${up}, ${status.survives || "none"} may fail${online}`;
   // The status is read more often than the verdict.
-  return described(status.healthy ? ((verdict === "no_leader" ? null : verdict) ?? "unknown") : "degraded", details);
+  const isOutdated = verdict === "no_leader" || verdict === "not_planning";
+  return described(status.healthy ? ((isOutdated ? null : verdict) ?? "unknown") : "degraded", details);
 }
 
 export function alarms() {
@@ -72,9 +75,11 @@ export function alarms() {
     status.leader && status.members.some((member) => !isWell(member)) && missingMembers(status),
     status.paused &&
       notice("warn", [h("b", {}, "All schedules are paused"), " until ", until, ". Planned runs are skipped."]),
-    status.notes.map((note, index) =>
-      ["no_leader", "member_unreachable"].includes(status.note_codes[index]) ? null : notice("warn", capitalized(note)),
-    ),
+    status.notes.map((note, index) => {
+      const code = status.note_codes[index];
+      if (["no_leader", "member_unreachable"].includes(code)) return null;
+      return notice(code === "not_planning" ? "bad" : "warn", capitalized(note));
+    }),
     isOld && notice("warn", [h("b", {}, "This page is not up to date. "), capitalized(viewProblem.message)], tryNow),
   ];
 }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -121,6 +121,10 @@ class InProcessExecutor:
             await self._processes.changed()
         process.send(messages.Describe(modules=self._processes.modules, keys=list(JOB_KEYS)))
         return await self._described.get()
+
+    async def look_up(self, modules: Sequence[str]) -> list[ImportedModule]:
+        """Return nothing: this scheduler keeps no jobs of earlier code."""
+        return []
 
     def log_path(self, run_id: str, token: int) -> Path | None:
         path = self._output(run_id, token)

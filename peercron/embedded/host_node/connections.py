@@ -11,18 +11,19 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
+from peercron.client.launcher import node_socket
+from peercron.client.launcher.node_socket import BACKLOG, LINE_BYTES_MAX
+from peercron.client.launcher.node_spec import Identity, NodeSpec, reason_to_replace
 from peercron.daemon.signals import Signals
-from peercron.embedded import node_socket
-from peercron.embedded.node_socket import BACKLOG, LINE_BYTES_MAX
-from peercron.embedded.node_spec import NodeSpec, reason_to_replace
 from peercron.execution.attached import messages
-from peercron.execution.attached.messages import Identity, Message
-from peercron.execution.attached.processes import AttachedProcesses
+from peercron.execution.attached.messages import Message
+from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 
 #: How long the node waits for a successor of its last process, if that was a server's worker.
 LINGER_S: Final = 15.0
-#: After SIGTERM, the node serves its processes for at most this long. Most service managers kill it after 30 s.
-TERMINATE_S: Final = 25.0
+#: After SIGTERM, the node serves its processes for at most this long, plus the longest time that one of them gives its
+#: jobs. That is 5 s by default, and most service managers kill the node after 30 s.
+TERMINATE_S: Final = 20.0
 #: The node keeps so many of its newest log lines while no process is attached.
 LOG_LINES_MAX: Final = 1_000
 #: A process with so many unread bytes gets no log lines. With UNSENT_BYTES_MAX, it is disconnected.
@@ -35,6 +36,7 @@ log = logging.getLogger(__name__)
 class _Process:
     writer: asyncio.StreamWriter
     is_server_worker: bool
+    shutdown_s: float
 
     def send(self, message: Message) -> None:
         if not self.writer.is_closing():
@@ -50,6 +52,7 @@ class Connections:
         self._identity: Identity = spec["identity"].copy()
         # A node that leaves its cluster needs time for that. Its container would kill it with the last process.
         self._lingers = not spec["leaves"]
+        self._only_stores = spec.get("only_stores", False)
         self._received, self._attached = received, attached
         self._loop = asyncio.get_running_loop()
         self._server: asyncio.Server | None = None
@@ -91,7 +94,7 @@ class Connections:
             self.stop_listening()
             self._received.stop()
         else:
-            self._end_after(TERMINATE_S)
+            self._end_after(TERMINATE_S + max(each.shutdown_s for each in self._processes))
         self._is_terminated = True
 
     def _flush_log(self) -> None:
@@ -127,11 +130,12 @@ class Connections:
     async def _greet(
         self, pid: int, hello: messages.Hello, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        process, asked = _Process(writer, hello.is_server_worker), hello.identity
+        process, asked = _Process(writer, hello.is_server_worker, float(hello.shutdown_s)), hello.identity
         if self._received.stopping.is_set():
             return
-        if hello.may_replace and (reason := reason_to_replace(self._identity, asked)):
+        if reason := hello.may_replace and reason_to_replace(self._identity, asked):
             log.warning("node_replaced", extra={"pid": pid, "reason": reason})
+        if reason or self._only_stores:
             for each in (*self._processes, process):
                 each.send(messages.Replace(by_you=each is process))
             self.stop_listening()
@@ -146,7 +150,7 @@ class Connections:
             process.send(self._node)
         self._flush_log()
         try:
-            await self._pass_messages(pid, process, reader)
+            await self._pass_messages(self._attached.attach(pid, process.send, is_script=hello.is_script), reader)
         finally:
             self._remove(process)
         if self._last is process:
@@ -155,8 +159,7 @@ class Connections:
             with suppress(OSError):
                 await reader.read(1)
 
-    async def _pass_messages(self, pid: int, process: _Process, reader: asyncio.StreamReader) -> None:
-        jobs = self._attached.attach(pid, process.send)
+    async def _pass_messages(self, jobs: AttachedProcess, reader: asyncio.StreamReader) -> None:
         try:
             while (line := await reader.readline()).endswith(b"\n"):
                 if isinstance(message := messages.decode(line), messages.Bye):

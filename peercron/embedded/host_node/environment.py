@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from peercron.embedded.node_process import SYSTEMD_VARIABLES
+from peercron.client.launcher.node_process import SYSTEMD_VARIABLES
 from peercron.execution.attached.processes import AttachedProcesses
 
 #: The node keeps its own values of the variables that begin so. They say how it and its guardian run.

@@ -3,6 +3,8 @@
 The node first becomes the leader, which proves that its log has every committed entry. It then removes the others one
 by one, as `peercron member remove` would. A directory is renamed only after its member's removal is committed. So each
 step leaves a valid cluster, and a node that is killed goes on at its next start. Nothing is deleted.
+
+Outputs are not in the log, so the node takes them from each directory before it renames it.
 """
 
 from __future__ import annotations
@@ -10,6 +12,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
+import os
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -26,6 +30,8 @@ POLL_S, REQUEST_S = 0.2, 5.0
 #: If the migration makes no progress for this long, the node logs the reason.
 PATIENCE_S: Final = 30.0
 SUFFIX: Final = "retired"
+#: The folders with a node's own outputs, and with its copies of those of other nodes.
+OUTPUTS: Final = ("output", "output-copies")
 
 log = logging.getLogger(__name__)
 
@@ -84,9 +90,23 @@ class Migration:
         for directory in directories:
             if is_in_use(directory):
                 return f"a node still uses {directory}"
+            await asyncio.to_thread(_take_outputs, directory, self._node.settings.data_dir)
             suffixes = itertools.chain([SUFFIX], (f"{SUFFIX}-{number}" for number in itertools.count(2)))
             names = (directory.with_name(f"{directory.name}.{suffix}") for suffix in suffixes)
             kept = directory.rename(next(name for name in names if not exists(name)))
-            reason = "this host now has one node, which has all data but the outputs of old runs; you may delete it"
+            reason = "this host now has one node, which has all data; you may delete this directory"
             log.warning("member_retired", extra={"directory": str(kept), "reason": reason})
         return ""
+
+
+def _take_outputs(retired: Path, own: Path) -> None:
+    """Add the outputs that `own` lacks. They keep their age, by which the node removes them. Raises OSError."""
+    for folder in OUTPUTS:
+        for source in (retired / folder).glob("*.log*"):
+            if exists(target := own / folder / source.name):
+                continue
+            target.parent.mkdir(mode=0o700, exist_ok=True)
+            try:
+                os.link(source, target)
+            except OSError:  # the file system has no hard links
+                Path(shutil.copy2(source, own / "output.partial")).replace(target)

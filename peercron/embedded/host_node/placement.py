@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from peercron.client.launcher.node_spec import NodeSpec, variable_of
 from peercron.client.node_directory import NodeRecord, reserve_port
-from peercron.embedded.node_spec import NodeSpec, variable_of
 from peercron.embedded.peers import HTTP_OFFSET
 from peercron.system.host.file_status import exists
 from peercron.system.net.address import beside, is_local, is_loopback, join_address, own_address, split_address

@@ -15,6 +15,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from peercron.client.launcher import node_for_calls
+from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, read_record, write_record
 from peercron.daemon.python_gc import few_collections
 from peercron.daemon.signals import SignalHandlers, Signals
@@ -23,8 +25,7 @@ from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_log
 from peercron.embedded.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
-from peercron.embedded.node_spec import NodeSpec
-from peercron.embedded.peers import HTTP_OFFSET
+from peercron.embedded.peers import HTTP_OFFSET, url_scheme
 from peercron.errors import ConfigError
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.system.config.settings import Settings, load
@@ -63,6 +64,7 @@ async def _run(folder: Path, listener: socket.socket, spec: NodeSpec, read_optio
     signals = received.handle()
     try:
         if spec["is_worker"]:
+            (folder / node_for_calls.LAST_SPEC).unlink(missing_ok=True)
             from peercron.embedded.host_node.worker import HostWorker
 
             return await HostWorker(folder, spec, received, read_options(spec["options"])).run(listener, signals)
@@ -77,6 +79,8 @@ class HostNode:
     def __init__(self, folder: Path, spec: NodeSpec, received: Signals, read_options: ReadOptions) -> None:
         self._folder, self._spec, self._received, self._read_options = folder, spec, received, read_options
         self._attached = AttachedProcesses()
+        if spec.get("only_stores"):
+            self._attached.close()
         self._connections = Connections(spec, received, self._attached)
         follow_environment(self._attached)
         self._claims, self._ports = Claims(), placement.Ports()
@@ -138,8 +142,7 @@ class HostNode:
                 not_found = "DNS has no address for this name, or this host has no route there"
                 reason = not_found if self._spec["expect"] else f"this host has no such address; {advice}"
                 log.warning("node_waits", extra={"peers": ",".join(self._spec["peers"]), "reason": reason})
-                flags = self._read_options(self._spec["options"])
-                scheme = "https" if flags["tls_cert"] or os.environ.get("PEERCRON_TLS_CERT") else "http"
+                scheme = url_scheme(self._spec["options"], os.environ)
                 peers = tuple(self._spec["peers"])
                 self._publish(NodeRecord(urls=_urls(scheme, peers), peers=peers), serves=True)
                 was_logged = True
@@ -179,6 +182,7 @@ class HostNode:
             cluster=settings.cluster,
             secret_file=str(secret_file.absolute()) if secret_file is not None else "",
             ca_file=str(settings.tls_ca.absolute()) if settings.tls_ca is not None else "",
+            pin=_pin(settings),
         )
 
     def _publish(self, record: NodeRecord, *, serves: bool) -> None:
@@ -236,6 +240,7 @@ class HostNode:
 
         voters = asyncio.create_task(self._start_voters_as_they_come_free())
         try:
+            node_for_calls.remember(self._folder, self._spec)
             self._publish(self._record, serves=True)
             if self._spec["is_one_host"]:
                 await Migration(running.node, self._claims, self._others, self._run_voter).run()
@@ -278,6 +283,14 @@ def _import_raft_library() -> None:
         import_module("pysyncobj")
     finally:
         del sys.modules["cryptography"]
+
+
+def _pin(settings: Settings) -> str:
+    if settings.tls != "auto":
+        return ""
+    from peercron.system.net.tls.authority import Authority
+
+    return Authority(settings.secrets[0], settings.cluster).pin
 
 
 def _urls(scheme: str, peers: Sequence[str]) -> tuple[str, ...]:

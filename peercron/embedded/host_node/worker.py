@@ -13,17 +13,18 @@ from pathlib import Path
 from typing import Any, Final
 
 from peercron.client.blocking_connection import Connection
+from peercron.client.launcher.node_spec import NodeSpec
 from peercron.client.node_directory import NodeRecord, write_record
 from peercron.daemon.run_worker import run_until_stopped
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_log
-from peercron.embedded.node_spec import NodeSpec
 from peercron.errors import ConfigError, PeercronError, Refused
 from peercron.execution.attached.processes import AttachedProcesses
-from peercron.execution.interfaces import ImportedModule
+from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.execution.supervisor import application_of
+from peercron.formats.api.credentials import with_pin
 from peercron.system.config.worker_settings import WorkerSettings, load_worker
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
@@ -33,6 +34,26 @@ IMPORT_PATH: Final = "/v1/workers:import"
 IMPORT_S, PAUSE_S = 10.0, 1.0
 
 log = logging.getLogger(__name__)
+
+
+async def _report_skipped(
+    skipped: list[dict[str, str]], module: str, executor: Executor, *, may_move: bool
+) -> list[str]:
+    """Return the keys of the skipped jobs that have moved to the module. If there are none, log the skipped jobs."""
+    if not skipped:
+        return []
+    from peercron.node.jobs_from_modules import compare_modules  # imported here, because most workers never need it
+
+    owners = {each["job"]: each["module"] for each in skipped if each.get("module")}
+    rivals = await compare_modules(executor, module, owners, is_one_program=True)
+    if may_move and rivals.moved:
+        return rivals.moved
+    for each in skipped:
+        if each["job"] in rivals.clashes:
+            log.error("import_refused", extra={"owner": module, "reason": rivals.clashes[each["job"]]})
+        elif each["job"] not in rivals.outdated:
+            log.warning("import_skipped", extra={"job": each["job"], "reason": each["reason"]})
+    return []
 
 
 class HostWorker:
@@ -46,6 +67,9 @@ class HostWorker:
         is_loud = flags["log_level"] or os.environ.get("PEERCRON_LOG_LEVEL")
         flags = flags | own | ({} if is_loud else {"log_level": "warning"})
         self._settings: WorkerSettings = replace(load_worker(flags, os.environ), has_parent=True)
+        self._dependencies = WorkerDependencies(self._settings, attached=self._attached)
+        #: Key -> "module:Class" of the jobs that the last import has defined. None: an import is going on.
+        self._targets: dict[str, str] | None = {}
 
     async def run(self, listener: socket.socket, signals: SignalHandlers) -> int:
         settings, connections = self._settings, self._connections
@@ -57,8 +81,7 @@ class HostWorker:
         await connections.start(listener)
         connections.announce("", list(settings.addresses), serves=True)
         try:
-            dependencies = WorkerDependencies(settings, attached=self._attached)
-            return await run_until_stopped(dependencies, self._received, self._serve)
+            return await run_until_stopped(self._dependencies, self._received, self._serve)
         finally:
             connections.stop_listening()
             os.close(record)
@@ -68,23 +91,34 @@ class HostWorker:
         """Define the jobs whenever a process brings a newer version of a module. Runs until the worker stops."""
         application = application_of(worker.supervisor)
         assert application is not None, "the worker has attached processes"
+        application.attempts.imported_target = lambda key: (
+            None if self._targets is None or application.modules.has_news() else self._targets.get(key, "")
+        )
         try:
             await worker.ready.wait()
             while True:
                 while application.modules.has_news():
-                    for found in await worker.supervisor.scan(renew_class_processes=False):
-                        await self._define(found)
+                    await self._import(worker.supervisor)
                 self._connections.announce(worker.settings.name, list(worker.settings.addresses), serves=True)
                 await application.processes.changed()
         finally:
             self._connections.stop_listening()
 
-    async def _define(self, found: ImportedModule) -> None:
+    async def _import(self, executor: Executor) -> None:
+        self._targets = None
+        targets: dict[str, str] = {}
+        modules = await executor.scan(renew_class_processes=False)
+        for index, found in enumerate(modules, 1):
+            targets |= await self._define(found, executor, [key for each in modules[index:] for key in each.targets()])
+        self._targets = targets
+
+    async def _define(self, found: ImportedModule, executor: Executor, kept: list[str]) -> dict[str, str]:
+        """Define the jobs of a module, and return their targets. Later modules may take over the jobs in `kept`."""
         if found.document is None:
             more = {"traceback": found.traceback} if found.traceback else {}
             log.error("import_failed", extra={"module_name": found.module, "reason": found.problem} | more)
-            return
-        body, logged = {"module": found.module, "jobs": found.document["jobs"]}, ""
+            return {}
+        body, logged = {"module": found.module, "jobs": found.document["jobs"]} | ({"kept": kept} if kept else {}), ""
         while True:
             try:
                 answer = await asyncio.to_thread(
@@ -93,19 +127,26 @@ class HostWorker:
             except PeercronError as error:
                 reason = "; ".join(str(error).splitlines())
                 if isinstance(error, ConfigError | Refused):
+                    if body.pop("kept", None):  # a member of 0.4.0 does not know this field
+                        continue
                     advice = "the token needs --namespace; or define the jobs in a jobs.toml"
                     hint = {"advice": advice} if isinstance(error, Refused) and error.code == "forbidden" else {}
                     log.error("import_refused", extra={"owner": found.module, "reason": reason} | hint)  # noqa: TRY400
-                    return
+                    return {}
                 if reason != logged:
                     logged = reason
                     log.warning("import_waits", extra={"owner": found.module, "reason": reason})
                 await asyncio.sleep(PAUSE_S)
             else:
-                for skipped in answer.json["skipped"]:
-                    log.warning("import_skipped", extra=skipped)
-                return
+                moved = await _report_skipped(
+                    answer.json["skipped"], found.module, executor, may_move="moved" not in body
+                )
+                if not moved:
+                    skipped = {each["job"] for each in answer.json["skipped"]}
+                    return {key: target for key, target in found.targets().items() if key not in skipped}
+                body["moved"] = moved
 
     def _connection(self) -> Connection:
         settings = self._settings
-        return Connection(settings.addresses, IMPORT_S, settings.read_token(), str(settings.cacert or "") or None)
+        token = with_pin(settings.read_token(), self._dependencies.authorities.pin)  # the secret may have been changed
+        return Connection(settings.addresses, IMPORT_S, token, str(settings.cacert or "") or None)

@@ -51,11 +51,12 @@ class Application:
         return None if newest is None else newest.declaration["environment"]
 
     def launch(self, spec: AttemptSpec, task: ClassTask) -> None:
+        self.modules.notice_rollback(spec.job_key, task.target)
         if task.target in self._undeclared:
             self.attempts.launch(spec, insists=True)
-        elif self.attempts.needs_own_process(spec, task):
+        elif self.attempts.after_move(spec, task) == task and self.attempts.needs_own_process(spec, task):
             self._use_own_process(spec)
-        else:
+        else:  # this also finds out whether the job has moved
             self.attempts.launch(spec)
 
     def stop(self, run_id: str, token: int, reason: str) -> None:

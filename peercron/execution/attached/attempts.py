@@ -11,7 +11,7 @@ import logging
 import math
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
@@ -31,6 +31,8 @@ from peercron.system.background_tasks import Tasks
 
 #: How often the node checks the record of an attempt whose process has no connection.
 RECORD_CHECK_S: Final = 0.05
+#: How often the node tells a process that an attempt may go on.
+RENEW_S: Final = 1.0
 #: For each process, the node remembers this many runs of which it had a shard.
 SHARED_RUNS_MAX: Final = 64
 
@@ -56,6 +58,8 @@ class _Attempt:
     #: True: this node or an earlier one has sent the attempt to a process.
     was_sent: bool = False
     started_ms: int | None = None
+    #: When the process has last got `Renew`, or the attempt itself.
+    renewed_at: float = -math.inf
     forced_end: _ForcedEnd | None = None
     ended: Ended | None = None
     #: Set when the task that follows the attempt must look at it again.
@@ -96,9 +100,11 @@ class AttachedAttempts:
         self._tasks = Tasks()
         #: When the node's lease ends, on the clock of `lease.now`.
         self._stop_at = -math.inf
-        self._has_adopted = False
+        self._has_adopted = self._has_had_lease = False
         #: False: the node runs in its only process, so no attempt outlives either of them.
         self.keeps_records = True
+        #: Returns the "module:Class" that the import has given the job with a key, or "". None: it is not over yet.
+        self.imported_target: Callable[[str], str | None] = lambda _: ""
         processes.on_change.append(self._handle_change)
         processes.on_message.append(self._handle_message)
 
@@ -139,6 +145,7 @@ class AttachedAttempts:
         """Store when the lease ends, in seconds of CLOCK_MONOTONIC."""
         stop_at = lease.from_monotonic(stop_at)
         is_earlier, self._stop_at = stop_at < self._stop_at, stop_at
+        self._has_had_lease = True
         for attempt in self._attempts.values() if is_earlier else ():
             attempt.changed.set()
 
@@ -189,7 +196,9 @@ class AttachedAttempts:
             is_connected = attempt.process is not None and attempt.process.is_connected
             if not is_connected and await self._is_dead(attempt):
                 break
-            await attempt.wait(min(self._enforce_deadlines(attempt), WAIT_S_MAX if is_connected else RECORD_CHECK_S))
+            left_s = self._enforce_deadlines(attempt)
+            self._renew(attempt)
+            await attempt.wait(min(left_s, RENEW_S if is_connected else RECORD_CHECK_S))
         if attempt.ended is None:
             output = await asyncio.to_thread(read_end, self._outputs / f"{attempt.key}.log")
             self._finish(attempt, Ended(attempt.key, AttemptState.LOST, reasons.APPLICATION_ENDED, text_tail(*output)))
@@ -197,6 +206,13 @@ class AttachedAttempts:
         if attempt.process is not None:
             self._kept[attempt.key] = attempt.process
         self._finish(attempt, attempt.ended)
+
+    def _renew(self, attempt: _Attempt) -> None:
+        """Let the attempt go on. A node that fails after each adoption, before it has a lease, must not do so."""
+        is_due = lease.now() >= attempt.renewed_at + RENEW_S
+        if is_due and attempt.process is not None and (self._has_had_lease or attempt.spec.outlives_session):
+            attempt.renewed_at = lease.now()
+            attempt.process.send(messages.Renew(attempt.key))
 
     async def _is_dead(self, attempt: _Attempt) -> bool:
         if not self.keeps_records:
@@ -214,6 +230,12 @@ class AttachedAttempts:
         give_up_at, has_record = lease.now() + ATTACH_WAIT_S, False
         while True:
             self._enforce_deadlines(attempt)
+            if (moved := self.after_move(spec, task)) is not None:
+                task, spec = moved, replace(spec, task=moved)
+                attempt.spec = spec
+            elif attempt.forced_end is None and lease.now() < give_up_at:
+                await attempt.wait(RECORD_CHECK_S)
+                continue
             if attempt.forced_end is not None or (not insists and self.needs_own_process(spec, task)):
                 break
             if not (candidates := self._candidates(task.target, insists=insists)):
@@ -235,6 +257,18 @@ class AttachedAttempts:
             attempt.forced_end = attempt.forced_end._replace(reason=reasons.not_started(attempt.forced_end.reason))
             self._finish(attempt, Ended(attempt.key, AttemptState.LOST, "", never_started=True))
         return False
+
+    def after_move(self, spec: AttemptSpec, task: ClassTask) -> ClassTask | None:
+        """Return the task with the module that its function has now. None: that is not known yet.
+
+        At the first start after a rename, runs are due before the node has seen the move.
+        """
+        if not self._processes.serving or self._candidates(task.target, insists=False):
+            return task
+        if (target := self.imported_target(spec.job_key)) is None:
+            return None
+        has_moved = target.partition(":")[2] == task.target.partition(":")[2] and self._processes.declares(target)
+        return replace(task, target=target) if has_moved else task
 
     async def _write_record(self, attempt: _Attempt, task: ClassTask) -> bool:
         spec = attempt.spec
@@ -272,7 +306,7 @@ class AttachedAttempts:
         return chosen
 
     def _send(self, attempt: _Attempt, task: ClassTask, process: AttachedProcess) -> None:
-        attempt.process, attempt.was_sent = process, True
+        attempt.process, attempt.was_sent, attempt.renewed_at = process, True, lease.now()
         launch = launch_message(attempt.key, attempt.spec, task, {"PEERCRON_CACERT": self._ca} if self._ca else {})
         process.send(
             messages.Run(
@@ -281,6 +315,7 @@ class AttachedAttempts:
                 work=work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
                 record=str(self._records / f"{attempt.key}.json") if self.keeps_records else "",
                 output=str(self._outputs / f"{attempt.key}.log"),
+                renews=True,
             )
         )
 
@@ -336,7 +371,7 @@ class AttachedAttempts:
             for key in held:
                 if (attempt := self._attempts.get(key)) is not None:
                     attempt.process = process
-                    process.send(messages.Report(key))
+                    process.send(messages.Report(key, renews=True))
                     _send_cancel(attempt)
                 elif key in self._kept:
                     self._kept[key] = process

@@ -11,22 +11,13 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final, TypedDict
+from typing import Any, ClassVar, Final
 
+from peercron.client.launcher.node_spec import Identity
 from peercron.execution.attached.declarations import Declaration
 
 _KIND: Final = "is"
 _BY_KIND: Final[dict[str, type[Message]]] = {}
-
-
-class Identity(TypedDict):
-    """The part of a request for a node that each release must understand."""
-
-    version: str
-    #: Differs between two requests if a node of the one cannot serve the other.
-    digest: str
-    #: When the process asked, on the monotonic clock of the host.
-    began_s: float
 
 
 class Message:
@@ -50,6 +41,10 @@ class Hello(Message, kind="hello"):
     may_replace: bool
     #: True: a server such as Gunicorn has forked the process, and may fork a successor.
     is_server_worker: bool
+    #: How long the process waits for its jobs when it stops.
+    shutdown_s: float = 5.0
+    #: True: a script has imported the application. It takes runs only while no other process has its jobs.
+    is_script: bool = False
 
 
 @dataclass(frozen=True)
@@ -153,11 +148,22 @@ class Run(Message, kind="run"):
     #: Paths of the attempt's record, which may be empty, and of its output.
     record: str
     output: str
+    #: True: the node sends `Renew`. Release 0.4.0 does not.
+    renews: bool = False
 
 
 @dataclass(frozen=True)
 class Report(Message, kind="report"):
     """Asks again for `Begun` and `Ended` of an attempt that the process held when it connected."""
+
+    key: str
+    #: As in `Run`.
+    renews: bool = False
+
+
+@dataclass(frozen=True)
+class Renew(Message, kind="renew"):
+    """The node still follows the attempt, and enforces its lease. Without this message, the process cancels it."""
 
     key: str
 

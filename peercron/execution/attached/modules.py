@@ -28,6 +28,8 @@ class DeclaredModules:
         self._config, self._processes, self._pool = config, processes, pool
         #: Module -> (`loaded_s` of the process that supplied it, its jobs).
         self._scanned: dict[str, tuple[float, ImportedModule]] = {}
+        #: The modules that the last scan has returned.
+        self._returned: set[str] = set()
         self._answers: dict[AttachedProcess, asyncio.Future[list[ImportedModule] | None]] = {}
         processes.on_message.append(self._handle_message)
         processes.on_change.append(self._handle_change)
@@ -38,13 +40,29 @@ class DeclaredModules:
             self._pool.use(self._interpreter(process.declaration))
 
     def has_news(self) -> bool:
-        """Return whether a process has a newer version of a module than the last scan."""
+        """Return whether a process has a newer version of a module than the last scan, or a module has come or gone.
+
+        After the rollback of a rename, the jobs must return to the module of the processes that are still there.
+        """
+        if self._processes.serving and self._returned != self._scanned.keys() & self._modules():
+            return True
         return any(self._is_new(module) for module in self._modules())
+
+    def notice_rollback(self, key: str, target: str) -> None:
+        """Ask for another import if a run names a module that has left, and a remaining module has its job.
+
+        The import that followed the end of the module's process may have come before the files were restored.
+        """
+        if self._processes.declares(target):
+            return
+        gone = {module for module in self._scanned if target.startswith((f"{module}:", f"{module}."))}
+        if gone and any(key in self._scanned[module][1].targets() for module in self._returned - gone):
+            self._returned |= gone
+            self._processes.notify()
 
     def job_keys(self) -> list[str]:
         """Return "namespace/name" of the jobs that the scans have found."""
-        jobs = (job for _, found in self._scanned.values() if found.document for job in found.document["jobs"])
-        return [f"{job.get('namespace', 'default')}/{job['name']}" for job in jobs]
+        return [key for _, found in self._scanned.values() for key in found.targets()]
 
     async def scan(self, *, again: bool) -> list[ImportedModule]:
         """Return the jobs of all declared modules. Only new versions are imported, unless `again` is true."""
@@ -55,7 +73,13 @@ class DeclaredModules:
                 for each in found:
                     self._store(each, process.declaration)
                 due = [module for module in due if module not in modules]
-        return [self._scanned[module][1] for module in self._modules() if module in self._scanned]
+        self._returned = self._scanned.keys() & self._modules()
+        return [self._scanned[module][1] for module in self._modules() if module in self._returned]
+
+    async def look_up(self, modules: Sequence[str]) -> list[ImportedModule]:
+        """Import any modules in a class process that starts like the newest process. Empty: none is attached."""
+        process = self._processes.newest()
+        return await self._pool.scan(modules, self._interpreter(process.declaration)) if process is not None else []
 
     def _store(self, found: ImportedModule, declaration: Declaration) -> None:
         before_s = self._scanned[found.module][0] if found.module in self._scanned else declaration["loaded_s"]

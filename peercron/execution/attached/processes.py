@@ -20,6 +20,8 @@ class AttachedProcess:
         self._registry, self.pid, self.send = registry, pid, send
         self.is_connected = True
         self.is_leaving = False
+        #: True: a script has imported the application, and may end at any moment.
+        self.is_script = False
         #: Keys of the attempts that the process held when it connected, until the supervisor has taken them.
         self.held: frozenset[str] = frozenset()
 
@@ -48,15 +50,17 @@ class AttachedProcesses:
     def __init__(self) -> None:
         #: The connected processes that have declared their jobs, the one with the newest code last.
         self.declared: list[AttachedProcess] = []
-        #: True: the node stops, so an attempt does not wait for a process to attach.
+        #: True: the node stops, or takes no runs from its start on. So an attempt does not wait for a process.
         self.is_closed = False
         self.on_message: list[Callable[[AttachedProcess, Message], None]] = []
         #: Called when a process has declared its jobs, begins to leave, or is gone.
         self.on_change: list[Callable[[], None]] = []
         self._changed = asyncio.Event()
 
-    def attach(self, pid: int, send: Callable[[Message], None]) -> AttachedProcess:
-        return AttachedProcess(self, pid, send)
+    def attach(self, pid: int, send: Callable[[Message], None], *, is_script: bool = False) -> AttachedProcess:
+        process = AttachedProcess(self, pid, send)
+        process.is_script = is_script
+        return process
 
     def add(self, process: AttachedProcess) -> None:
         others = [each for each in self.declared if each is not process]
@@ -83,20 +87,26 @@ class AttachedProcesses:
 
     @property
     def serving(self) -> list[AttachedProcess]:
-        """The processes that take attempts."""
-        return [each for each in self.declared if not each.is_leaving]
+        """The processes that take attempts. A script leaves them to the other processes, if these have its jobs."""
+        staying = [each for each in self.declared if not each.is_leaving]
+        servers = [each.declaration for each in staying if not each.is_script]
+        return [each for each in staying if not (each.is_script and _have_jobs_of(servers, each.declaration))]
 
     @property
     def modules(self) -> list[str]:
         return list(dict.fromkeys(module for each in self.declared for module in each.declaration["modules"]))
 
+    def declares(self, target: str) -> bool:
+        """Return whether a process declares the module of the job "module:Class"."""
+        return any(_declares(each.declaration, target.partition(":")[0]) for each in self.declared)
+
     def newest(self, module: str = "") -> AttachedProcess | None:
         """Return the process with the newest code among those that declare the module, or else among all.
 
-        A process that leaves counts only if no other does.
+        A process that takes no attempts counts only if no other does.
         """
         declaring = [each for each in self.declared if _declares(each.declaration, module)] or self.declared
-        candidates = [each for each in declaring if not each.is_leaving] or declaring
+        candidates = [each for each in self.serving if each in declaring] or declaring
         return candidates[-1] if candidates else None
 
     def current(self, module: str) -> list[AttachedProcess]:
@@ -104,6 +114,10 @@ class AttachedProcesses:
         if (newest := self.newest(module)) is None:
             return []
         return [each for each in self.serving if not is_outdated(each.declaration, newest.declaration)]
+
+
+def _have_jobs_of(servers: list[Declaration], script: Declaration) -> bool:
+    return bool(servers) and all(any(_declares(each, module) for each in servers) for module in script["modules"])
 
 
 def _declares(declaration: Declaration, module: str) -> bool:

@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from peercron.execution import linux
 from peercron.execution.constants import ENGINE_ANSWER_BYTES_MAX, ENGINE_ERROR_CHARS_MAX
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.lease import now
+from peercron.system import linux
 
 if TYPE_CHECKING:
     import subprocess

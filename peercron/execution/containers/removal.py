@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from peercron.execution import host_processes, linux, reasons
+from peercron.execution import host_processes, reasons
 from peercron.execution.constants import (
     CREATION_SETTLE_S,
     REMOVAL_LATER_PAUSE_S,
@@ -24,6 +24,7 @@ from peercron.execution.constants import (
     REMOVAL_S_MAX,
 )
 from peercron.execution.containers.engine import Engine, EngineError, after, error_in
+from peercron.system import linux
 from peercron.system.host.atomic_files import write_atomically
 
 SUFFIX: Final = ".container"

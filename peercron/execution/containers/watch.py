@@ -10,12 +10,13 @@ import signal
 from collections.abc import Mapping
 from typing import Any
 
-from peercron.execution import linux, reasons
+from peercron.execution import reasons
 from peercron.execution.constants import RUNNER_END_S_MAX
 from peercron.execution.containers import removal
 from peercron.execution.containers.engine import container_name, find_engine, programs_for
 from peercron.execution.containers.runner import KILL_SIGNAL, PROCESS_NAME, Report, Runner
 from peercron.execution.guardian.protocol import Launch
+from peercron.system import linux
 from peercron.system.text.masking import Mask
 
 

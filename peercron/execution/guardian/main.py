@@ -11,7 +11,7 @@ import socket
 import sys
 import traceback
 
-from peercron.execution import cgroups, death_signal, linux
+from peercron.execution import cgroups, death_signal
 from peercron.execution.attempt_records import boot_id, write_lock_holder
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.flow_result_files import remove_left_files
@@ -19,6 +19,7 @@ from peercron.execution.guardian import protocol as guardian_protocol
 from peercron.execution.guardian.guardian import Guardian
 from peercron.execution.lease import Lease
 from peercron.execution.shepherd.guardian_context import GuardianContext
+from peercron.system import linux
 from peercron.system.host.references import NODE_CREDENTIALS
 
 

@@ -37,6 +37,7 @@ class EnvFile(TypedDict):
     source: str
     value: str
     mask: bool
+    masked_names: NotRequired[list[str]]
     #: The folder from which the shepherd imports python-dotenv.
     library: str
 
@@ -46,7 +47,7 @@ class Launch(TypedDict):
 
     #: Identifies the attempt in later messages, and names its files.
     key: str
-    #: Program and arguments. Empty if `shell` is given.
+    #: Program and arguments. Empty if `shell` or `script` is given.
     argv: list[str]
     #: Text for /bin/sh.
     shell: str
@@ -96,6 +97,8 @@ class Launch(TypedDict):
     env_file: NotRequired[EnvFile]
     #: Stands in for the environment of the node: for references, and for the variables that every command gets.
     environ: NotRequired[dict[str, str]]
+    #: The text of a script. The shepherd writes it into a file, and then sets `argv`.
+    script: NotRequired[str]
 
 
 class Holds(TypedDict):
@@ -160,6 +163,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "env_file": dict,
     "environ": dict,
     "container": dict,
+    "script": str,
 }
 assert _LAUNCH_TYPES.keys() | _OPTIONAL_TYPES.keys() == Launch.__annotations__.keys()
 

@@ -22,8 +22,8 @@ from peercron.execution.guardian_client.unit import read_credentials, request_gu
 from peercron.execution.host_processes import Process, send_signal
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.leftover_processes import lock_holder
-from peercron.execution.linux import file_in_memory
 from peercron.system.host.open_files_limit import SOFT_AT_START
+from peercron.system.linux import file_in_memory
 
 log = logging.getLogger(__name__)
 

@@ -218,6 +218,7 @@ def _try_connect(folder: Path) -> socket.socket | None:
 def _clean_up(folder: Path, wait_s: float | None) -> None:
     lock = claim_guardian_lock(folder, wait_s)
     try:
-        (folder / SOCKET_NAME).unlink(missing_ok=True)
+        with contextlib.suppress(OSError):  # the disk may be read-only
+            (folder / SOCKET_NAME).unlink()
     finally:
         os.close(lock)

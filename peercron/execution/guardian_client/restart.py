@@ -25,9 +25,11 @@ from peercron.execution.guardian.folders import free_folder
 from peercron.execution.guardian_client.connection import GuardianProcess
 from peercron.execution.guardian_client.old_guardians import OldGuardians
 from peercron.execution.interfaces import ExecutionConfig
+from peercron.execution.leftover_processes import LOCK_NAME as GUARDIAN_LOCK
 from peercron.execution.leftover_processes import claim_guardian_lock, take_lock
 from peercron.system.background_tasks import start_task
 from peercron.system.host.full_disk_errors import disk_full
+from peercron.system.host.locked_directory import open_lock
 
 log = logging.getLogger(__name__)
 
@@ -92,6 +94,7 @@ class GuardianRestarter:
         try:
             await self._old.adopt()
             self._folder = await asyncio.to_thread(free_folder, self._data_dir, self._old.folders)
+            await asyncio.to_thread(self._prepare_spare_folder)
             await self._start_guardian()
         except BaseException as error:
             self._old.detach()
@@ -156,7 +159,7 @@ class GuardianRestarter:
         try:
             for folder in ("attempts", "output"):
                 (self._data_dir / folder).mkdir(mode=0o700, parents=True, exist_ok=True)
-            lock = os.open(self._data_dir / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            lock = open_lock(self._data_dir / LOCK_NAME)
         except OSError as error:
             cannot_write = DataDirError(f"{self._data_dir}: {error.strerror}: {error.filename}")
             raise disk_full(error, self._data_dir) or cannot_write from None
@@ -164,9 +167,16 @@ class GuardianRestarter:
             holder = os.pread(lock, 32, 0).decode(errors="replace").strip()
             os.close(lock)
             raise DataDirError(f"{self._data_dir}: another node, process {holder}, uses this directory")
-        os.ftruncate(lock, 0)
-        os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+        with contextlib.suppress(OSError):  # the disk may be full or read-only
+            os.ftruncate(lock, os.pwrite(lock, f"{os.getpid()}\n".encode(), 0))
         return lock
+
+    def _prepare_spare_folder(self) -> None:
+        """Create the folder that the next start needs beside this guardian's, because the disk may be full by then."""
+        with contextlib.suppress(OSError):
+            spare = free_folder(self._data_dir, [*self._old.folders, self._folder])
+            with open(spare / GUARDIAN_LOCK, "xb", opener=lambda path, flags: os.open(path, flags, 0o600)) as lock:
+                lock.write(b"\n")
 
     # Replacing a guardian.
 

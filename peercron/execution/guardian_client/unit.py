@@ -139,7 +139,8 @@ def _readable_ca(config: ExecutionConfig) -> Path | None:
     if config.ca is None or not folder or not config.ca.is_relative_to(folder):
         return config.ca
     copy = config.data_dir / "ca-for-jobs.pem"
-    write_atomically(copy, config.ca.read_bytes(), mode=0o666)  # jobs of an earlier start may be reading the copy
+    if not exists(copy) or copy.read_bytes() != config.ca.read_bytes():  # the disk may be full
+        write_atomically(copy, config.ca.read_bytes(), mode=0o666)  # jobs of an earlier start may be reading the copy
     return copy
 
 
@@ -163,6 +164,7 @@ def request_guardian(address: Path, data_dir: Path, command: Sequence[str], desc
         "descriptors": descriptors,
         "environment": dict(os.environ),
         "data_dir": str(data_dir),
+        "is_writable": os.access(data_dir, os.W_OK),
     }
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(GUARDIAN_START_S)

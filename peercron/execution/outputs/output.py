@@ -1,19 +1,17 @@
-"""The output of a command, in a file of limited size.
-
-The first part is written to the file as it comes. The last part is kept in memory and appended when the command ends.
-So even a job that writes gigabytes uses only OUTPUT_FILE_BYTES_MAX of disk and twice OUTPUT_END_BYTES_MAX of memory.
-"""
+"""The output of an attempt: masked, written to its segments as it comes, and its tail for the replicated state."""
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 
+from peercron.clock import Clock, SystemClock
 from peercron.core.error_lines import KEPT_MARK, SEARCHED_BYTES_MAX, find_error_line, shortened
-from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
-from peercron.execution.constants import OUTPUT_END_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
-from peercron.system.text.masking import PIECE_BYTES_MAX, Mask, MaskedStream
+from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_TAIL_BYTES_MAX
+from peercron.execution.constants import OUTPUT_END_BYTES_MAX
+from peercron.execution.outputs.pieces import read_pieces, size_of
+from peercron.execution.outputs.segments import SegmentWriter
+from peercron.system.text.masking import Mask, MaskedStream
 
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"
@@ -29,114 +27,64 @@ assert SEARCHED_BYTES_MAX <= OUTPUT_END_BYTES_MAX, "the error line is searched i
 
 
 class Output:
-    """The output of one attempt. The file is created with the first byte.
+    """The output of one attempt, of which `bytes_max` are kept. Its first file is created with the first byte.
 
-    If the file cannot be written, the job goes on: `error` then holds the reason, and the tail is still available.
+    If a file cannot be written, the job goes on: `error` then holds the reason, and the tail is still available.
     """
 
-    def __init__(self, path: str) -> None:
-        self._path = path
-        self._file: int | None = None
-        self._head_room = OUTPUT_HEAD_BYTES_MAX
-        self._head_tail = b""
-        self._end = b""
+    def __init__(self, path: str, bytes_max: int = ATTEMPT_OUTPUT_BYTES, clock: Clock | None = None) -> None:
+        self._writer = SegmentWriter(path, bytes_max)
+        self._clock = clock or SystemClock()
+        self._end = bytearray()
         self._size = 0
-        self.dropped_bytes = 0
         self.error = ""
         self._stream: MaskedStream | None = None
-        #: The end of the output, before it is masked. The dropped middle of a long output is never searched.
-        self._unmasked = b""
-        self._skipped_bytes = 0
 
     def hide(self, mask: Mask) -> None:
         """Mask these secrets in all that is written from now on."""
         self._stream = MaskedStream(mask) if mask else None
 
     def write(self, chunk: bytes) -> None:
-        if self._stream is None:
-            self._keep(chunk)
-        elif self._head_room:
-            self._keep(self._stream.feed(chunk))
-        else:
-            joined = self._unmasked + chunk
-            self._unmasked = joined[-(OUTPUT_END_BYTES_MAX + PIECE_BYTES_MAX) :]
-            self._skipped_bytes += len(joined) - len(self._unmasked)
-
-    def _keep_masked_end(self, stream: MaskedStream) -> None:
-        if self._skipped_bytes:
-            skipped = self._skipped_bytes + stream.skip()
-            self._size += skipped
-            self.dropped_bytes += skipped + len(self._end)
-            self._end = self._head_tail = b""
-        self._keep(stream.feed(self._unmasked, is_last=True))
+        self._keep(chunk if self._stream is None else self._stream.feed(chunk))
 
     def _keep(self, chunk: bytes) -> None:
         self._size += len(chunk)
-        head, rest = chunk[: self._head_room], chunk[self._head_room :]
-        if head:
-            self._head_room -= len(head)
-            self._head_tail = (self._head_tail + head)[-SEARCHED_BYTES_MAX:]
-            self._write_file(head)
-        if rest:
-            joined = self._end + rest
-            self.dropped_bytes += max(0, len(joined) - OUTPUT_END_BYTES_MAX)
-            self._end = joined[-OUTPUT_END_BYTES_MAX:]
+        self._end += chunk
+        del self._end[:-SEARCHED_BYTES_MAX]
+        if chunk and not self.error:
+            try:
+                self._writer.write(chunk, self._clock.wall_ms())
+            except OSError as error:
+                self.error = error.strerror or "input/output error"
 
     def finish(self) -> None:
-        """Append the last part and close the file."""
+        """Write what masking has held back, and close the files."""
         if self._stream is not None:
-            self._keep_masked_end(self._stream)
+            self._keep(self._stream.feed(b"", is_last=True))
             self._stream = None
-        if self.dropped_bytes:
-            self._write_file(f"\n... {self.dropped_bytes} bytes dropped ...\n".encode())
-        self._write_file(self._end)
-        if self._file is not None:
-            if self.error:
-                self._mark_loss(self._file)
-            os.close(self._file)
-            self._file = None
+        if self.error:
+            self._writer.overwrite_end(f"\n... the rest of the output is lost: {self.error} ...\n".encode())
+        self._writer.close()
 
     def tail(self, *, has_failed: bool = False) -> str:
         """Return the end of the output as text; see `text_tail`. The tail of a failure always has the error line."""
-        kept = (self._head_tail + self._end)[-SEARCHED_BYTES_MAX:]
+        kept = bytes(self._end)
         tail = text_tail(kept, before=self._size - len(kept))
         if not has_failed or not split_tail(tail)[0]:
             return tail
         return _with_error_line(tail, kept.decode(errors="replace"), OUTPUT_TAIL_BYTES_MAX)
 
-    def _mark_loss(self, file: int) -> None:
-        """Put the note "the rest of the output is lost" at the end of the file.
-
-        The note overwrites the last bytes, because the disk may be too full to append to the file.
-        """
-        mark = f"\n... the rest of the output is lost: {self.error} ...\n".encode()
-        with contextlib.suppress(OSError):
-            # Leave an empty file empty: users then see the tail from the replicated state instead of the file.
-            if size := os.fstat(file).st_size:
-                os.lseek(file, max(0, size - len(mark)), os.SEEK_SET)
-                os.write(file, mark)
-
-    def _write_file(self, data: bytes) -> None:
-        if self.error or not data:
-            return
-        try:
-            if self._file is None:
-                flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
-                self._file = os.open(self._path, flags, 0o600)  # output may contain secrets
-            while data:
-                data = data[os.write(self._file, data) :]
-        except OSError as error:
-            self.error = error.strerror or "input/output error"
-
 
 def read_end(path: os.PathLike[str]) -> tuple[bytes, int]:
-    """Return the end of an output file, and the number of bytes before it. A file that cannot be read is empty."""
+    """Return the end of an output, and the number of bytes before it. An output that cannot be read is empty."""
+    end, before = b"", 0
     try:
-        with open(path, "rb") as file:
-            before = file.seek(max(0, os.fstat(file.fileno()).st_size - OUTPUT_END_BYTES_MAX))
-            return file.read(OUTPUT_END_BYTES_MAX), before
+        for piece in read_pieces(path, max(0, size_of(path) - OUTPUT_END_BYTES_MAX)):
+            follows = piece.offset == before + len(end)
+            end, before = (end + piece.data, before) if follows else (piece.data, piece.offset)
     except OSError:
         return b"", 0
+    return end[-OUTPUT_END_BYTES_MAX:], before + max(0, len(end) - OUTPUT_END_BYTES_MAX)
 
 
 def text_tail(data: bytes, before: int = 0, limit: int = OUTPUT_TAIL_BYTES_MAX) -> str:

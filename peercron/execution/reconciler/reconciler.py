@@ -103,6 +103,8 @@ class Reconciler:
         #: running, each report is sent at once.
         self._ends: list[AttemptFinished] = []
         self._ends_timer: asyncio.TimerHandle | None = None
+        #: (run id, token) -> the end of an attempt, until the cluster has given its verdict.
+        self.unreported: dict[tuple[str, int], AttemptFinished] = {}
         self._seen_index = -1
         #: Number of this node's session at the last call of `after_turn`. 0: there was none yet.
         self._session = 0
@@ -164,11 +166,11 @@ class Reconciler:
         """
         self._may_start_until_s = stop_at_s - renew_s
 
-    def started(self, run_id: str, token: int, started_ms: int) -> None:
+    def started(self, run_id: str, token: int, started_ms: int, *, longer_s: float = 0.0) -> None:
         """Report the start of an attempt. From feature level 3 on, the report is sent after a short delay.
 
         If the attempt ends during this delay, one report contains its start and its end. The delay is shorter while
-        this node can take no more attempts; see SHORT_WITHOUT_ROOM_S.
+        this node can take no more attempts; see SHORT_WITHOUT_ROOM_S. Otherwise it is `longer_s` longer than SHORT_S.
         """
         command = AttemptStarted(run_id, token, started_ms)
         self._extensions.started((run_id, token))
@@ -176,13 +178,13 @@ class Reconciler:
             self._tasks.start(self._report_start(command))
             return
         timer = asyncio.get_running_loop().call_later(
-            self._start_delay_s(run_id, token), self._report_start_now, run_id, token
+            self._start_delay_s(run_id, token, longer_s), self._report_start_now, run_id, token
         )
         self._starts[run_id, token] = command, timer
 
-    def _start_delay_s(self, run_id: str, token: int) -> float:
+    def _start_delay_s(self, run_id: str, token: int, longer_s: float) -> float:
         if self._source.has_room():
-            return SHORT_S
+            return SHORT_S + longer_s
         terms = self._source.terms((run_id, token))
         return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if terms is not None and terms.is_repeatable_call else 1)
 
@@ -207,6 +209,7 @@ class Reconciler:
             **_details(result) if self._source.level >= DETAILS_LEVEL else {},
         )
         self._ends.append(command)
+        self.unreported[result.run_id, result.token] = command
         if self._ends_timer is None:
             self._report_ends()
 
@@ -358,6 +361,7 @@ class Reconciler:
             else:
                 if not isinstance(verdict, Refused) or verdict.code in DECIDED:
                     log.info("attempt_finished", extra={"run": command.run_id, "outcome": str(command.outcome)})
+                    self.unreported.pop((command.run_id, command.token), None)
                     return
                 if verdict.code is Refusal.STALE_SESSION:  # the next session adopts the attempt, and reports its end
                     await asyncio.sleep(REPORT_PAUSE_S)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 
 from peercron.core.model.task_kinds import ApplicationTask, EnvEntry, HttpTask, Reference, SecretSource, Task, TcpTask
 from peercron.execution.secrets.env_file import secrets_among
@@ -32,7 +33,10 @@ def without_secrets_of(tasks: Iterable[Task], text: str) -> str:
             secrets.append(read_secret("", source, place, os.environ))
     for file in env_files:
         with suppress(Unresolved):
-            secrets += secrets_among(read_env_file(describe_env_file(file), os.environ))
+            # A check runs even if a name of `mask` is misspelt. Then all that may be secret is masked too.
+            variables = read_env_file(describe_env_file(replace(file, masked_names=())), os.environ)
+            is_complete = variables.keys() >= set(file.masked_names)
+            secrets += secrets_among(variables, file.masked_names) + ([] if is_complete else secrets_among(variables))
     return Mask(secrets).text(text)
 
 

@@ -5,19 +5,16 @@ from __future__ import annotations
 import io
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from peercron.system.host.references import SECRET_BYTES_MAX, Unresolved
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
+from peercron.system.text.secret_values import may_be_secret
 
 if TYPE_CHECKING:
     from dotenv.parser import Binding
 
-#: A shorter value, such as "true" or "8080", is masked only if the name of its variable suggests a secret.
-MASKED_CHARS_MIN = 8
-_SECRET_NAME = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|(^|_)(PIN|PW)($|_)", re.IGNORECASE)
-_FLAGS = frozenset({"true", "false", "none", "null"})
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 _SINGLE_QUOTED = re.compile(r"\s*[^=]*=\s*'")
 
@@ -50,17 +47,13 @@ def parse_env_file(label: str, data: bytes, known: Mapping[str, str], library: s
     return variables
 
 
-def secrets_among(variables: Mapping[str, str]) -> list[str]:
-    """Return the values of a dotenv file that are masked.
+def secrets_among(variables: Mapping[str, str], names: Collection[str] = ()) -> list[str]:
+    """Return the values of a dotenv file that are masked: those with these names, or else all that may be secret.
 
     >>> secrets_among({"PORT": "8080", "DB_PASS": "tiger", "USE_AUTH": "true", "DSN": "host=db user=ann"})
     ['tiger', 'host=db user=ann']
     """
-    return [
-        value
-        for name, value in variables.items()
-        if len(value) >= MASKED_CHARS_MIN or (_SECRET_NAME.search(name) and value.lower() not in _FLAGS)
-    ]
+    return [value for name, value in variables.items() if (name in names if names else may_be_secret(name, value))]
 
 
 def _name(binding: Binding) -> str:

@@ -19,7 +19,10 @@ def add_references(launch: Launch, env: tuple[EnvEntry, ...], env_file: Referenc
 
 
 def describe_env_file(file: Reference) -> EnvFile:
-    return EnvFile(source=file.source.value, value=file.value, mask=file.mask, library=_library())
+    described = EnvFile(source=file.source.value, value=file.value, mask=file.mask, library=_library())
+    if file.masked_names:
+        described["masked_names"] = list(file.masked_names)
+    return described
 
 
 @cache

@@ -13,7 +13,6 @@ import signal
 from functools import cache
 from typing import NamedTuple, NoReturn
 
-from peercron.execution import linux
 from peercron.execution.attempt_records import MARK_VARIABLE
 from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.containers.watch import ContainerWatch
@@ -21,6 +20,8 @@ from peercron.execution.cpu_time_slice import DEFAULT_NS, set_time_slice
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.shepherd.environment import base_environment, inherited_variables, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
+from peercron.execution.shepherd.script_file import program_for_script_in_memory
+from peercron.system import linux
 from peercron.system.host.exec_errors import explain_exec_error, explain_shell_failure
 from peercron.system.host.references import Unresolved
 
@@ -111,7 +112,8 @@ def _execute(launch: Launch, mark: str, shepherd: int) -> NoReturn:
         os.execvpe(argv[0], argv, environment)  # noqa: S606 - a shell only if the job asks for one
     except (OSError, ValueError) as error:
         code = NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_STARTED
-        raise LaunchError(explain_exec_error(argv[0], environment["PATH"], error), code) from None
+        what = "cannot start the interpreter of the script: " if "script" in launch else ""
+        raise LaunchError(what + explain_exec_error(argv[0], environment["PATH"], error), code) from None
 
 
 def _run_container(launch: Launch, mark: str, container: ContainerWatch, error_pipe: int) -> NoReturn:
@@ -121,6 +123,8 @@ def _run_container(launch: Launch, mark: str, container: ContainerWatch, error_p
 
 
 def program_of(launch: Launch) -> list[str]:
+    if "script" in launch and not launch["argv"]:
+        return program_for_script_in_memory(launch["script"])
     return launch["argv"] or ["/bin/sh", "-c", launch["shell"]]
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from peercron.execution.guardian.protocol import EnvFile, Launch
 from peercron.execution.secrets.env_file import parse_env_file, secrets_among
-from peercron.system.host.references import read_bytes, read_secret
+from peercron.system.host.references import Unresolved, read_bytes, read_secret
 from peercron.system.text.masking import NO_MASK, Mask
 
 if TYPE_CHECKING:
@@ -49,7 +49,12 @@ def read_env_file(file: EnvFile, node: Mapping[str, str]) -> dict[str, str]:
     """Return the variables of a job's `env_file`. Raises Unresolved."""
     data = read_bytes("env_file", file["source"], file["value"], node)
     known = {"PATH": DEFAULT_PATH, **inherited_variables(node)}
-    return parse_env_file(f"env_file: {file['source']} {file['value']}", data, known, file["library"])
+    label = f"env_file: {file['source']} {file['value']}"
+    variables = parse_env_file(label, data, known, file["library"])
+    if absent := [name for name in file.get("masked_names", ()) if name not in variables]:
+        # If the name is misspelt, the secret that was meant would be printed.
+        raise Unresolved(f"{label}: it has no variable {absent[0]}, which `mask` names; correct one of the two")
+    return variables
 
 
 def read_references(launch: Launch, node: Mapping[str, str]) -> Mask:
@@ -66,7 +71,7 @@ def read_references(launch: Launch, node: Mapping[str, str]) -> Mask:
         in_file = read_env_file(launch["env_file"], node)
         from_file = {name: value for name, value in in_file.items() if name not in variables}
         if launch["env_file"]["mask"]:
-            secrets += secrets_among(from_file)
+            secrets += secrets_among(from_file, launch["env_file"].get("masked_names", ()))
         variables |= from_file
         if launch["worker"]:  # like `env`, the file overrides `--import-env`
             launch["variables"] = {name: value for name, value in launch["variables"].items() if name not in from_file}

@@ -10,13 +10,14 @@ import socket
 import traceback
 from typing import NoReturn
 
-from peercron.execution import host_processes, linux
+from peercron.execution import host_processes
 from peercron.execution.attempt_records import identity_of
 from peercron.execution.constants import ASSIGNMENT_BYTES_MAX
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import Shepherd, ShepherdContext
+from peercron.system import linux
 from peercron.system.host.open_files_limit import set_soft_limit
 
 

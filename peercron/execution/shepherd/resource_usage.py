@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import os
 import resource
-from dataclasses import dataclass
 
 _TICKS_A_SECOND = os.sysconf("SC_CLK_TCK")
 
 
-@dataclass(slots=True)
 class Usage:
     """The processor time and the memory that the exited processes of an attempt have used.
 
     `add` is called for each exited child of the shepherd. A child's usage includes that of the processes it reaped.
     """
 
-    #: Processor time that a class process had used before it got the attempt.
-    before_ms: float = 0.0
-    _cpu_ms: float = 0.0
-    #: The highest peak memory (resident set size) of any one process.
-    peak_bytes: int = 0
+    def __init__(self, before_ms: float = 0.0) -> None:  # no dataclass, whose import would slow the guardian's start
+        #: Processor time that a class process had used before it got the attempt.
+        self.before_ms = before_ms
+        self._cpu_ms = 0.0
+        #: The highest peak memory (resident set size) of any one process.
+        self.peak_bytes = 0
 
     def add(self, usage: resource.struct_rusage) -> None:
         self._cpu_ms += (usage.ru_utime + usage.ru_stime) * 1_000

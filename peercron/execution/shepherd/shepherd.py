@@ -8,6 +8,7 @@ behind are ended too, unless the job keeps them in the background.
 from __future__ import annotations
 
 import contextlib
+import errno
 import json
 import math
 import os
@@ -18,7 +19,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from peercron.clock import SystemClock
-from peercron.execution import host_processes, linux, reasons
+from peercron.execution import host_processes, reasons
 from peercron.execution.attempt_records import AttemptRecord, identity_of, write_record
 from peercron.execution.constants import (
     ASSIGNMENT_BYTES_MAX,
@@ -38,10 +39,13 @@ from peercron.execution.shepherd.command_start import NOT_STARTED, ChildPipes, e
 from peercron.execution.shepherd.environment import read_references, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.memory_limit import MemoryLimit
+from peercron.execution.shepherd.process_groups import ProcessGroups
 from peercron.execution.shepherd.resource_usage import Usage, cpu_ms_of
+from peercron.execution.shepherd.script_file import ScriptFile
 from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_command
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
+from peercron.system import linux
 from peercron.system.host.references import Unresolved
 from peercron.system.text.exception_json import exception_json
 from peercron.system.text.masking import NO_MASK
@@ -51,6 +55,8 @@ from peercron.system.text.masking import NO_MASK
 PIPE_BYTES_MAX = 1024 * 1024
 #: `select` refuses a timeout of more than 24 days, and a `lost_after` may be longer.
 SLEEP_S_MAX = 24 * 3_600.0
+#: The errors of a disk that is full, read-only or broken.
+UNWRITABLE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
 
 
 class ShepherdContext(NamedTuple):
@@ -121,6 +127,7 @@ class Shepherd:
         self._childless = False
         self._usage = Usage()
         self._result_files: StepResult | None = None
+        self._script: ScriptFile | None = None
         #: The result of a job class: (its JSON, "") if it was kept, or ("", the reason) if it was dropped.
         self._class_process_result: tuple[str, str] = "", ""
         #: The exception of a call, as JSON. Empty: none.
@@ -132,6 +139,7 @@ class Shepherd:
         self._output_open = False
 
         self._memory = self._new_memory_limit()
+        self._groups = ProcessGroups()
         self._container: ContainerWatch | None = None
         self._termination: Termination | ContainerWatch | None = None
         self._kill_at = math.inf
@@ -155,7 +163,7 @@ class Shepherd:
         self._listen()
         try:
             self._start_command()
-        except OSError as error:  # for example, this process could not fork, or the disk is full
+        except OSError as error:  # for example, this process could not fork
             self._start_pipe.close()
             self._end_reason = reasons.not_started(error.strerror or str(error))
         self._reap()
@@ -164,6 +172,9 @@ class Shepherd:
                 key.data(events)
             self._reap()
             self._enforce_deadlines()
+        self._groups.release()
+        if self._script is not None:
+            self._script.remove()
         self._report_result()
         if self._released:
             if self._death_signal:
@@ -216,6 +227,8 @@ class Shepherd:
             return
         self._result_files = StepResult(self._launch, self._context.records)
         self._launch["variables"] |= self._result_files.variables
+        if "script" in self._launch:
+            self._script = ScriptFile(self._launch, self._context.records)
         if self._death_signal is None or not can_spawn(self._launch) or not self._spawn_command(self._death_signal):
             self._fork_command()
 
@@ -255,10 +268,7 @@ class Shepherd:
         finally:
             os.close(output)
         self._never_started = False
-        # Add the command's pid to the record. If this fails, `leftover_processes` can still find the command, by the
-        # value of PEERCRON_MARK in its environment.
-        with contextlib.suppress(OSError):
-            self._write_record()
+        self._write_record()  # now with the command's pid
         self._exec_done = True
         self._listen_to_output()
         self._report_start()
@@ -314,7 +324,10 @@ class Shepherd:
         self._start_pipe.start()
 
     def _write_record(self) -> None:
-        """Record the processes of the attempt, so that `leftover_processes` can find them."""
+        """Record the processes of the attempt, so that `leftover_processes` can find them.
+
+        On a full or read-only disk the attempt runs without a record, if the kernel ends it with this process.
+        """
         record = AttemptRecord(
             mark=self._mark,
             boot=self._context.boot_id,
@@ -322,7 +335,11 @@ class Shepherd:
             command=identity_of(host_processes.find_process(self._command) if self._command else None),
             grace_s=self._launch["grace_s"],
         )
-        write_record(self._record, record)
+        try:
+            write_record(self._record, record)
+        except OSError as error:
+            if self._never_started and not (self._death_signal and error.errno in UNWRITABLE):
+                raise
 
     def _read_exec_result(self) -> None:
         """Read the error pipe. The child process writes to it only if it cannot start the command."""
@@ -342,6 +359,8 @@ class Shepherd:
         """
         self._started_ms = SystemClock().wall_ms()
         self._report_start_at = now() + START_REPORT_S
+        if self._death_signal and self._container is None:  # the engine's helpers may serve other containers
+            self._groups.start()
 
     def _send_start(self) -> None:
         self._report_start_at = math.inf
@@ -372,7 +391,8 @@ class Shepherd:
         self._output, self._record = self._new_output(), self._record_path()
         try:
             self._write_record()
-            os.unlink(waiting_record)
+            with contextlib.suppress(OSError):
+                os.unlink(waiting_record)
         except OSError as error:
             self._end_reason, self._kill_at = reasons.not_started(error.strerror or str(error)), now()
         else:
@@ -501,6 +521,8 @@ class Shepherd:
         if self._kill_deadline() <= instant:  # the guardian must be hung, or it would have ended the attempt by now
             reason = reasons.DEADLINE_PASSED if self._launch["until"] else reasons.LEASE_ENDED
             self._end(reason, kill_at=self._kill_deadline())
+        if self._groups.search_at <= instant:
+            self._groups.search()
         if self._memory.is_exceeded(instant):
             self._end_for_memory(instant)
         if self._left_behind_at() <= instant:
@@ -546,6 +568,7 @@ class Shepherd:
         if deadline > instant:  # a deadline in the past must not wake this process again and again
             wake_at = min(wake_at, deadline)
         wake_at = min(wake_at, self._memory.check_at, self._left_behind_at(), self._report_start_at)
+        wake_at = min(wake_at, self._groups.search_at)
         return None if wake_at == math.inf else min(max(0.0, wake_at - instant), SLEEP_S_MAX)
 
     def _report_result(self) -> None:

@@ -11,12 +11,12 @@ import os
 from base64 import b64decode
 from functools import cache
 
-from peercron.execution import linux
 from peercron.execution.cpu_time_slice import DEFAULT_NS, SHORT_NS, set_time_slice
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.posix_spawn import Spawner
 from peercron.execution.shepherd.command_start import IGNORED_SIGNALS, change_directory, command_environment, program_of
+from peercron.system import linux
 
 
 class CannotSpawn(Exception):
@@ -25,6 +25,8 @@ class CannotSpawn(Exception):
 
 def can_spawn(launch: Launch) -> bool:
     """Return whether the command can start with posix_spawn, which allows no setup in the new process."""
+    if "script" in launch and not launch["argv"]:
+        return False  # the new process must put the script into its memory
     return not (launch["worker"] or launch["held"] or launch["user"] or launch.get("memory") or "container" in launch)
 
 

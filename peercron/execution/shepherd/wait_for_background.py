@@ -9,8 +9,9 @@ from __future__ import annotations
 import os
 import selectors
 
-from peercron.execution import host_processes, linux
+from peercron.execution import host_processes
 from peercron.execution.constants import OUTPUT_CHUNK_BYTES
+from peercron.system import linux
 
 
 def stay_with_background(output: int) -> None:

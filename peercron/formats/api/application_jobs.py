@@ -18,7 +18,7 @@ class SchedulerBody(JsonObject):
     """A scheduler in one process.
 
     namespace: the namespace of its jobs
-    label: the process, as host:pid
+    label: the process, as host:pid; a script that leaves its slots to the servers appends " (script)"
     ttl: lifetime of its session without a renewal
     """
 
@@ -74,6 +74,7 @@ class Changes(TypedDict):
     reset: true if the list begins again, because the changes since `position` are not known
     more: true if further changes follow
     runs: ids of the live runs of the scheduler
+    servers: number of the schedulers in the namespace, without those of scripts
     """
 
     jobs: list[ApplicationJob]
@@ -82,6 +83,7 @@ class Changes(TypedDict):
     reset: bool
     more: bool
     runs: list[str]
+    servers: Count
 
 
 class DeclareBody(JsonObject):

@@ -17,7 +17,8 @@ class Status(TypedDict):
 
     node: the answering node
     runs_as: the user that the answering node runs as; only root can run jobs as other users
-    healthy: true if there is a leader and all members are healthy; it says nothing about workers
+    healthy: true if slots are being planned and all members are healthy; it says nothing about workers
+    planning: true if there is a leader and it plans slots; missing before release 0.5.0
     leader: null if the node knows no leader
     level: feature level that all members support and use
     tzdata: version of the time zone database on the answering node
@@ -37,6 +38,7 @@ class Status(TypedDict):
     node: str
     runs_as: str
     healthy: bool
+    planning: NotRequired[bool]
     leader: str | None
     term: Count
     index: Count
@@ -138,6 +140,9 @@ DIGEST: Final = Endpoint[NoQuery, Digest](
 )
 LIVE: Final = Endpoint[CheckQuery, NotJson]("isAlive", "GET", "/livez", None, responses=_CHECK)
 READY: Final = Endpoint[CheckQuery, NotJson]("isReady", "GET", "/readyz", None, responses=_CHECK)
+AUTHORITY: Final = Endpoint[NoQuery, NotJson](
+    "getAuthority", "GET", "/v1/authority", None, responses={200: Content(kinds={PLAIN: TEXT})}, extra_errors=(404,)
+)
 METRICS: Final = Endpoint[NoQuery, NotJson](
     "readMetrics",
     "GET",

@@ -5,6 +5,8 @@
   it is signed with the secret in a node's data directory. Only nodes and their operators have these secrets. The
   credential expires after some minutes, because it may be intercepted.
 - The credential of a run is signed with the same secret and names one attempt.
+
+Under `--tls auto`, each of them may end with the pin of the cluster's authority. That part is only for the client.
 """
 
 from __future__ import annotations
@@ -25,6 +27,24 @@ ROOT: Final = "pcr_root_"
 ROOT_MS: Final = 300_000
 _TOKEN = re.compile(TOKEN_PATTERN)
 _ROOT_PURPOSE = b"peercron root"
+PIN_MARK: Final = ".pin_"
+PIN_PATTERN: Final = rf"{re.escape(PIN_MARK)}([A-Za-z0-9_-]{{43}})"
+_PINNED = re.compile(f"(.*){PIN_PATTERN}", re.DOTALL)
+
+
+def with_pin(token: str, pin: str) -> str:
+    """Return the token with this pin at its end. An empty pin or token changes nothing."""
+    return f"{split_pin(token)[0]}{PIN_MARK}{pin}" if pin and token else token
+
+
+def split_pin(token: str) -> tuple[str, str]:
+    """Return a token without its pin, and the pin or "".
+
+    >>> split_pin(with_pin("pcr_12", "A" * 43))[0], split_pin("pcr_12")
+    ('pcr_12', ('pcr_12', ''))
+    """
+    found = _PINNED.fullmatch(token)
+    return (found[1], found[2]) if found else (token, "")
 
 
 def fresh_token() -> str:
@@ -42,7 +62,7 @@ def founding_token(secret: bytes, cluster: str) -> str:
 
 def digest_of(token: str) -> bytes:
     """Return the digest that the cluster stores instead of a token."""
-    return hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
+    return hashlib.sha256(split_pin(token)[0].encode("utf-8", "surrogateescape")).digest()
 
 
 def is_token(text: str) -> bool:
@@ -51,7 +71,7 @@ def is_token(text: str) -> bool:
     >>> is_token(fresh_token()), is_token("hunter2")
     (True, False)
     """
-    return _TOKEN.fullmatch(text) is not None
+    return _TOKEN.fullmatch(split_pin(text)[0]) is not None
 
 
 def root_credential(secret: bytes, cluster: str, now_ms: int) -> str:
@@ -82,7 +102,7 @@ RUN: Final = "pcr_run_"
 _RUN_PURPOSE = b"peercron run"
 
 
-def run_credential(secret: bytes, cluster: str, run_id: str, token: int) -> str:
+def run_credential(secret: bytes, cluster: str, run_id: str, token: int, *, pin: str = "") -> str:
     """Return the credential of the attempt with this fencing token. The credential contains run id and token.
 
     >>> run_credential(b"s", "peercron", "7f/1", 42) == run_credential(b"s", "peercron", "7f/1", 43)
@@ -91,7 +111,7 @@ def run_credential(secret: bytes, cluster: str, run_id: str, token: int) -> str:
     key = blake2b(secret, digest_size=32, person=_RUN_PURPOSE, salt=blake2b(cluster.encode(), digest_size=16).digest())
     named = f"{token} {run_id}".encode("utf-8", "surrogateescape")  # a client may send bytes that are not UTF-8
     signature = blake2b(named, key=key.digest(), digest_size=20, person=_RUN_PURPOSE).hexdigest()
-    return f"{RUN}{signature}_{token}_{run_id}"
+    return f"{RUN}{signature}_{token}_{run_id}{PIN_MARK if pin else ''}{pin}"
 
 
 def is_run_credential(text: str, secret: bytes, cluster: str, run_id: str, token: int) -> bool:

@@ -11,6 +11,7 @@ from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NotJson
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Number, Query, parsed_by
 from peercron.formats.api.jobs import TOML as TOML
 from peercron.formats.api.jobs import JobFilters
+from peercron.formats.jobspec.resources import CalendarEntry, ChannelEntry, PoolEntry
 from peercron.formats.jobspec.schema import JobTable
 
 TAG: Final = "job files"
@@ -26,7 +27,21 @@ class JobsFile(JsonObject):
     version: Literal[1] = 1
     owner: str = ""
     defaults: dict[str, Any] = msgspec.field(default_factory=dict)
+    calendars: list[CalendarEntry] = msgspec.field(default_factory=list)
+    pools: list[PoolEntry] = msgspec.field(default_factory=list)
+    channels: list[ChannelEntry] = msgspec.field(default_factory=list)
     jobs: list[JobTable] = msgspec.field(default_factory=list)
+
+
+class JobsFiles(JobsFile):
+    """The content of a jobs.toml, or of several in one.
+
+    owner: owner of these jobs; `prune` needs it
+    defaults: defaults for the keys of all jobs
+    more_owners: further owners whose other jobs `prune` deletes
+    """
+
+    more_owners: list[str] = msgspec.field(default_factory=list)
 
 
 class ExportedJobs(JobsFile):
@@ -83,6 +98,7 @@ class Change(Preview, Draft):
     in_words: the job's schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
     next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
     notes: probable mistakes in the job's definition, and how the runs of upstream jobs in different flows are paired
+    moved_from: in an update, the key that the job has had until now; missing: the job is not moved
     waiting_runs: number of runs that wait for a further attempt, and keep their old task and hosts; missing: none
     definition: the job as JSON, without default values; only a plan with ?draft=1 has this and the following fields
     toml: the job as a jobs.toml
@@ -97,23 +113,45 @@ class Change(Preview, Draft):
     job: Key
     action: Literal["create", "update", "delete", "unchanged"]
     fields: NotRequired[dict[str, tuple[Any, Any]]]
+    moved_from: NotRequired[Key]
     waiting_runs: NotRequired[Count]
 
 
+class ResourceChange(TypedDict):
+    """The change of one calendar, pool or channel. A file never deletes one.
+
+    kind: calendar, pool or channel
+    fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
+    notes: the slots that a calendar moves, skips or costs, and a scope that the token lacks
+    """
+
+    kind: str
+    name: str
+    action: Literal["create", "update", "unchanged"]
+    fields: NotRequired[dict[str, tuple[Any, Any]]]
+    notes: NotRequired[list[str]]
+
+
 class Plan(TypedDict):
-    """The changes that the file would make if it were applied."""
+    """The changes that the file would make if it were applied.
+
+    resource_changes: missing if the file has no calendar, pool or channel
+    """
 
     changes: list[Change]
+    resource_changes: NotRequired[list[ResourceChange]]
 
 
 class Applied(TypedDict):
     """The changes that were made.
 
     changed: number of jobs that changed
+    resource_changes: missing if the file has no calendar, pool or channel
     """
 
     changed: Count
     changes: list[Change]
+    resource_changes: NotRequired[list[ResourceChange]]
 
 
 class PruneQuery(Query):
@@ -155,7 +193,7 @@ class ExportQuery(JobFilters):
     """Which jobs are exported, and how.
 
     format: format of the file; the Accept header can also select TOML
-    name: only this job
+    name: only this job, without the calendars, pools and channels that it uses
     """
 
     format: Annotated[Literal["json", "toml"], parsed_by(_format)] = "json"
@@ -164,7 +202,7 @@ class ExportQuery(JobFilters):
 
 _REPORT: Final = {"name": "nightly-report", "schedule": "0 2 * * *", "command": ["python3", "/srv/report.py"]}
 _FILE: Final = Content(
-    kinds={JSON: JobsFile, TOML: TEXT}, example={"version": 1, "owner": "ops/jobs.git", "jobs": [_REPORT]}
+    kinds={JSON: JobsFiles, TOML: TEXT}, example={"version": 1, "owner": "ops/jobs.git", "jobs": [_REPORT]}
 )
 
 PLAN: Final = Endpoint[PlanQuery, Plan]("planJobs", "POST", "/v1/plan", Scope.READ, reads=Reads.ONCE, body=_FILE)

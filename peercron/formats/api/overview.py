@@ -59,12 +59,14 @@ class Counts(TypedDict):
 
     runs: live runs, with their shards
     waiting: runs that wait for a node, a pool, a lock or the end of a delay
+    queued: these, and the runs that wait for their turn or in a queue; missing before 0.5.0
     waiters: requests and runs that wait for a lock
     """
 
     jobs: Count
     runs: Count
     waiting: Count
+    queued: NotRequired[Count]
     queues: Count
     items: Count
     locks: Count
@@ -90,6 +92,19 @@ class LiveAttempt(TypedDict):
     disconnected: NotRequired[bool]
 
 
+class QueuedRun(TypedDict):
+    """A run or shard that waits for its next attempt.
+
+    since: when it was created
+    reason: why it waits
+    """
+
+    id: str
+    job: Key
+    since: Instant
+    reason: str
+
+
 class ComingSlot(TypedDict):
     """A future slot."""
 
@@ -102,6 +117,7 @@ class Overview(TypedDict):
 
     at: wall clock of the node
     runs: live attempts, the oldest first
+    queued: runs that wait, the oldest first; missing before 0.5.0
     coming: the jobs that run next, each with its next slot, the soonest first
     queues: the longest queues first
     locks: the locks with the most waiters first; their waiters are left out
@@ -112,6 +128,7 @@ class Overview(TypedDict):
     status: Status
     counts: Counts
     runs: list[LiveAttempt]
+    queued: NotRequired[list[QueuedRun]]
     coming: list[ComingSlot]
     queues: list[QueueView]
     locks: list[LockView]

@@ -9,6 +9,7 @@ from msgspec import UNSET, Meta, UnsetType
 from peercron.core.limits import (
     ATTEMPTS_PER_ITEM,
     ATTEMPTS_PER_ITEM_MAX,
+    KEY_BYTES_MAX,
     PRIORITY_MAX,
     RECEIVED_MAX,
     REPLAYED_MAX,
@@ -42,6 +43,9 @@ from peercron.units import format_duration
 QUEUES_LISTED = 1_000
 ITEMS_LISTED = 100
 ITEMS_LISTED_MAX = 1_000
+#: Patterns of the headers Peercron-Callee and Peercron-At.
+CALLEE = f"^[!-~]{{0,{KEY_BYTES_MAX}}}$"
+UNIX_MS = "^[0-9]{0,15}$"
 Attempts = Annotated[int, Meta(ge=0, le=ATTEMPTS_PER_ITEM_MAX, description="0: no limit")]
 ItemState = Literal["ready", "in_flight", "delayed", "behind"]
 Priority = Annotated[int, Meta(ge=-PRIORITY_MAX, le=PRIORITY_MAX)]
@@ -224,10 +228,44 @@ class ItemBody(JsonObject):
 
 
 class ItemPut(TypedDict):
-    """The new item, or the earlier item with the same key."""
+    """The new item, or the earlier item with the same key.
+
+    added: false if the key was in use, so that nothing was added
+    """
 
     queue: Key
     id: Number
+    added: NotRequired[bool]
+
+
+class WaitingItemBody(JsonObject):
+    """An item that waits in the queue.
+
+    id: its id
+    key: its deduplication key; if it is given, id is ignored
+    """
+
+    id: Count = 0
+    key: str | None = None
+
+
+class RescheduleBody(WaitingItemBody, kw_only=True):
+    """An item that waits in the queue, and its new delay.
+
+    delay: time from now until the item can be received
+    """
+
+    delay: DurationOrSeconds | None = "0s"
+
+
+class ItemChanged(TypedDict):
+    """The item that was cancelled or rescheduled.
+
+    id: null if no such item waits: it was received, has left the queue, or never existed
+    """
+
+    queue: Key
+    id: Number | None
 
 
 class ReceiveBody(JsonObject):
@@ -393,6 +431,11 @@ PUT_ITEM: Final = Endpoint[ItemBody, ItemPut](
     Scope.DATA,
     responses={200: Content(ItemPut), 201: Content(ItemPut)},
     body=Content(ItemBody, example={"payload": {"to": "x"}, "key": "order-17"}),
+    headers=("Peercron-Call", "Peercron-Callee", "Peercron-One-Run", "Peercron-At"),
+)
+CANCEL_ITEM: Final = Endpoint[WaitingItemBody, ItemChanged]("cancelItem", "POST", f"{_QUEUE}:cancel", Scope.DATA)
+RESCHEDULE_ITEM: Final = Endpoint[RescheduleBody, ItemChanged](
+    "rescheduleItem", "POST", f"{_QUEUE}:reschedule", Scope.DATA, headers=("Peercron-At",)
 )
 PEEK: Final = Endpoint[PeekQuery, Peeked]("peekItems", "GET", f"{_QUEUE}/items", Scope.READ, reads=Reads.ONCE)
 PURGE: Final = Endpoint[NoQuery, Purged]("purgeItems", "DELETE", f"{_QUEUE}/items", Scope.DATA)

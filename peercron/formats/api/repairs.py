@@ -5,7 +5,7 @@ from typing import Literal, NotRequired, TypedDict
 from peercron.formats.api.field_types import Count, Instant, Key
 
 #: How a cluster is doing. "attention": only jobs and queues have problems; "degraded": a member or a worker has one.
-Verdict = Literal["healthy", "attention", "degraded", "no_leader"]
+Verdict = Literal["healthy", "attention", "degraded", "no_leader", "not_planning"]
 RepairKind = Literal[
     "retry_run",
     "retry_failed_parts",
@@ -35,6 +35,7 @@ class RepairView(TypedDict):
     node: the member or the worker to confirm down, or to look at
     node_kind: which of the two is confirmed down
     group: the group of workers to look at
+    faulty: true if these are its faulty workers, and not its lost ones; else missing
     revision_number: the revision to restore
     """
 
@@ -51,4 +52,5 @@ class RepairView(TypedDict):
     node: NotRequired[str]
     node_kind: NotRequired[Literal["member", "worker"]]
     group: NotRequired[str]
+    faulty: NotRequired[bool]
     revision_number: NotRequired[Count]

@@ -1,6 +1,6 @@
 """Snapshots: the whole state of a cluster as one file."""
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import ANYTHING, Content, Endpoint, NoQuery, NotJson, Reads
@@ -20,6 +20,7 @@ class Restored(TypedDict):
 
     index: index of the command that replaced the state
     generation: grows with each restore; indexes of different generations cannot be compared
+    notes: the runs that wait for hosts of the old cluster, in sentences for people; missing if there are none
     """
 
     restored: Origin
@@ -29,6 +30,7 @@ class Restored(TypedDict):
     runs: Count
     ledger: Count
     keys: Count
+    notes: NotRequired[list[str]]
 
 
 class RestoreQuery(Query):

@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from peercron.core.limits import TOKEN_MS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, Scope
-from peercron.formats.api.credentials import TOKEN_PATTERN
+from peercron.formats.api.credentials import PIN_PATTERN, TOKEN_PATTERN
 from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import DURATION, NAME, Instant, JsonObject, Query, ValueOf, must_be, parsed_by
 from peercron.units import parse_duration_ms
@@ -87,7 +87,7 @@ class TokenMade(TokenView):
         its digest
     """
 
-    token: NotRequired[Annotated[str, Meta(pattern=f"^{TOKEN_PATTERN}$")]]
+    token: NotRequired[Annotated[str, Meta(pattern=f"^{TOKEN_PATTERN}({PIN_PATTERN})?$")]]
 
 
 class TokenList(TypedDict):

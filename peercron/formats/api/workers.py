@@ -15,6 +15,17 @@ from peercron.formats.api.parameters import After, Limit, text
 WorkerState = Literal["online", "stopping", "stopped", "lost", "removed"]
 
 
+class FaultView(TypedDict):
+    """Something that is wrong with an online worker.
+
+    cause: the worker's own words, from when the fault began
+    """
+
+    kind: Literal["disk", "clock", "mail", "task"]
+    cause: str
+    remedy: str
+
+
 class WorkerView(TypedDict):
     """A worker. Its name, data centre, tags and version are what the worker says about itself.
 
@@ -48,6 +59,7 @@ class WorkerView(TypedDict):
     session: Count
     lease_ms: Count
     token: str
+    faults: list[FaultView]
 
 
 class WorkerCounts(TypedDict):
@@ -108,13 +120,13 @@ class WorkersQuery(Query):
     """Which workers are listed.
 
     group: only this group
-    state: only workers in this state; `offline` means stopped or lost
+    state: only workers in this state; `offline` means stopped or lost, and `faulty` online with a fault
     name: only names that match this pattern, in which * stands for any text
     tag: only workers with this tag, as KEY or KEY=VALUE
     """
 
     group: Annotated[str, Meta(examples=["web"])] = ""
-    state: Literal["online", "stopping", "stopped", "lost", "removed", "offline", "drained"] | None = None
+    state: Literal["online", "stopping", "stopped", "lost", "removed", "offline", "drained", "faulty"] | None = None
     name: Annotated[str, Meta(max_length=256, examples=["web-*"])] = ""
     tag: Annotated[str, Meta(examples=["disk=ssd"])] = ""
     after: After | None = None
@@ -132,11 +144,19 @@ class WorkerRemoved(TypedDict):
     running: Count
 
 
+_JobKeys = Annotated[
+    tuple[str, ...],
+    must_be("a list of keys of jobs", lambda keys: type(keys) is list and all(type(each) is str for each in keys)),
+]
+
+
 class ImportBody(JsonObject):
     """The Python jobs of one module.
 
     module: its name
     jobs: its jobs, with the keys of jobs.toml
+    moved: keys of the jobs that it takes over from other modules of the same group
+    kept: keys of jobs that are not deleted, because another module is about to take them over
     """
 
     module: Annotated[str, Meta(min_length=1, max_length=NAME_LENGTH_MAX)]
@@ -144,13 +164,19 @@ class ImportBody(JsonObject):
         list[dict[str, Any]],
         must_be("a list of jobs", lambda jobs: type(jobs) is list and all(type(each) is dict for each in jobs)),
     ]
+    moved: _JobKeys = ()
+    kept: _JobKeys = ()
 
 
 class SkippedImport(TypedDict):
-    """A job that an import has left as it is, because it has another owner."""
+    """A job that an import has left as it is, because it has another owner.
+
+    module: the module of the same group that owns the job; empty: it has another kind of owner
+    """
 
     job: str
     reason: str
+    module: str
 
 
 class Imported(TypedDict):

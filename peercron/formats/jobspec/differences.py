@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from difflib import SequenceMatcher
 from typing import Any, Final, NamedTuple
 
 from peercron.core.model.jobs import Definition
 from peercron.formats.jobspec.jobs_toml import key_to_toml, value_to_toml
+from peercron.formats.jobspec.line_diffs import OMITTED, hunks, script_diff
 from peercron.formats.jobspec.render import render_job
 from peercron.formats.jobspec.schema import JOB_KEYS
 from peercron.system.text.credentials import without_passwords
@@ -15,7 +15,6 @@ from peercron.units import parse_duration_ms
 
 #: Equal lines that a diff shows before and after a change. One line with OMITTED stands for those between changes.
 CONTEXT_LINES: Final = 1
-OMITTED: Final = "…"
 #: A summary names at most this many keys, and quotes values up to this length.
 KEYS_NAMED_MAX: Final = 3
 VALUE_LENGTH_MAX: Final = 16
@@ -56,7 +55,7 @@ def difference(before: Definition | None, after: Definition) -> Difference:
     """Compare two definitions. If `before` is None, the job is new."""
     old, new = render_job(before) if before is not None else {}, render_job(after)
     keys = [key for key in new | old if old.get(key) != new.get(key)]
-    lines = [without_passwords(line) for line in _diff(old, new, keys)]
+    lines = [without_passwords(line) for line in _diff(old, new)]
     if before is None:
         return Difference("Created", keys, lines)
     others = [key for key in keys if key not in ("name", "namespace")]
@@ -114,18 +113,22 @@ def _duration_in_words(duration_ms: int) -> str:
     return " ".join(parts) or "0 s"
 
 
-def _diff(old: dict[str, Any], new: dict[str, Any], keys: list[str]) -> Iterator[str]:
+def _diff(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
+    """Yield the diff of the keys, and then that of the script's lines."""
+    yield from _diff_of_keys(*({key: job[key] for key in job if key != "script"} for job in (old, new)))
+    before, after = old.get("script", ""), new.get("script", "")
+    if before != after:
+        sign = " " if before and after else "+" if after else "-"
+        yield from (f"{sign} script = '''", *script_diff(before, after), f"{sign} '''")
+
+
+def _diff_of_keys(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
     long_tables = [key for key in new | old if any(_is_long_table(key, job.get(key)) for job in (old, new))]
     before, after = list(_lines(old, long_tables)), list(_lines(new, long_tables))
-    groups = SequenceMatcher(None, before, after).get_grouped_opcodes(CONTEXT_LINES) if keys else ()
-    for number, group in enumerate(groups):
+    for number, hunk in enumerate(hunks(before, after, CONTEXT_LINES) if old != new else ()):
         yield from [OMITTED] if number else ()
-        signed: list[tuple[str, _Line]] = []
-        for action, old_from, old_to, new_from, new_to in group:
-            signed += [(" " if action == "equal" else "-", line) for line in before[old_from:old_to]]
-            signed += [("+", line) for line in after[new_from:new_to] if action != "equal"]
-        changed_tables = {line.table for sign, line in signed if sign != " "}
-        signed = [(sign, line) for sign, line in signed if line.table in changed_tables]
+        changed_tables = {line.table for sign, line in hunk if sign != " "}
+        signed = [(sign, line) for sign, line in hunk if line.table in changed_tables]
         first = signed[0][1]
         if first.table and first.text != _header(first.table):
             yield f"  {_header(first.table)}"  # without it, a key of the table would look like a key of the job

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import sys
 from collections.abc import Mapping
@@ -12,6 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.problem_locations import located
+from peercron.formats.jobspec.scripts import insert_script_files
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
 from peercron.system.text.toml_errors import cure
 
@@ -19,6 +22,7 @@ from peercron.system.text.toml_errors import cure
 #: filling the memory.
 FILE_BYTES_MAX = 64 * 1024 * 1024
 _JSON = re.compile(r"\s*(\{|\[\s*\{)")
+_SECTIONS = ("calendars", "pools", "channels", "jobs")
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 _ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
@@ -33,10 +37,17 @@ class JobsFile:
 
 
 def open_jobs_file(path: str) -> JobsFile:
-    """Read a TOML or JSON file, or standard input for "-".
+    """Read a TOML or JSON file, or standard input for "-". Each `script_file` becomes a `script`.
 
-    Raises ConfigError if the file cannot be read, or has neither valid TOML nor valid JSON.
+    Raises ConfigError if the file or a script cannot be read, or if the file has neither valid TOML nor valid JSON.
     """
+    file = _parsed_file(path)
+    if problems := insert_script_files(file.document, os.path.dirname(path)):
+        raise located(ConfigError(problems), file)
+    return file
+
+
+def _parsed_file(path: str) -> JobsFile:
     name = "standard input" if path == "-" else path
     try:
         data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1) if path == "-" else _read_bytes(Path(path))
@@ -102,7 +113,7 @@ def _without_dates(value: Any) -> Any:
 
 
 def to_toml(document: Mapping[str, Any]) -> str:
-    """Return a jobs document as TOML: first all keys except `jobs`, then each job. Tables in a job are written inline.
+    """Return a jobs document as TOML: first its head, then the entries of each section. Tables in them are inline.
 
     >>> print(to_toml({"version": 1, "jobs": [{"name": "a", "http": {"url": "http://x/"}}]}))
     version = 1
@@ -112,10 +123,25 @@ def to_toml(document: Mapping[str, Any]) -> str:
     http = {url = "http://x/"}
     <BLANKLINE>
     """
-    lines = [f"{key_to_toml(key)} = {value_to_toml(value)}" for key, value in document.items() if key != "jobs"]
-    for job in document.get("jobs", ()):
-        lines += ["", "[[jobs]]", *(f"{key_to_toml(key)} = {value_to_toml(value)}" for key, value in job.items())]
+    lines = [f"{key_to_toml(key)} = {value_to_toml(value)}" for key, value in document.items() if key not in _SECTIONS]
+    for section in _SECTIONS:
+        for entry in document.get(section, ()):
+            lines += ["", f"[[{section}]]", *(_pair_of_job(key, value) for key, value in entry.items())]
     return "\n".join(lines) + "\n"
+
+
+def _pair_of_job(key: str, value: Any) -> str:
+    is_script = key == "script" and isinstance(value, str)
+    return f"{key_to_toml(key)} = {_lines_to_toml(value) if is_script else value_to_toml(value)}"
+
+
+def _lines_to_toml(text: str) -> str:
+    """Return a text as a string of several lines. It has escapes only if a literal string cannot hold the text."""
+    if "'''" not in text and text.replace("\n", "").replace("\t", "").isprintable():
+        return f"'''\n{text}'''"
+    # Only a quote that another one follows could begin the end of the string.
+    lines = ('"'.join([_string(part)[1:-1] for part in line.split('"')]) for line in text.split("\n"))
+    return '"""\n' + re.sub('"(?=")', r'\\"', "\n".join(lines)) + '"""'
 
 
 def key_to_toml(key: str) -> str:

@@ -16,6 +16,7 @@ Form = Literal[
     "class_name",
     "reference",
     "params",
+    "declared_params",
     "environment",
     "env_file",
     "headers",
@@ -27,7 +28,7 @@ Form = Literal[
 class Key:
     """Declares a key, as in `timeout: Annotated[str, Key("kill an attempt after this time", duration=True)]`."""
 
-    #: For the OpenAPI document.
+    #: For the OpenAPI document, and for the help in editors.
     description: str = ""
     _: KW_ONLY
     #: True: the value is a duration. A number means seconds.

@@ -3,22 +3,29 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 from unicodedata import normalize
 
 from peercron.core import limits
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
+from peercron.core.model.resources import Resource
 from peercron.core.names import is_valid_job_name, is_valid_name
 from peercron.core.reasons import words
+from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
+from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.health_checks import read_checks
 from peercron.formats.jobspec.modes import read_mode
+from peercron.formats.jobspec.moved_from import read_moved_from
+from peercron.formats.jobspec.params import overridden, without_required
 from peercron.formats.jobspec.policies import read_policies
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
+from peercron.formats.jobspec.resources import resource_steps
 from peercron.formats.jobspec.schema import (
     DEFAULT_KEYS,
     DEFAULTS_OF_MODE,
@@ -32,6 +39,7 @@ from peercron.formats.jobspec.schema import (
     unknown_keys,
 )
 from peercron.formats.jobspec.spellings import respelled
+from peercron.formats.jobspec.statuses import read_status
 from peercron.formats.jobspec.task_kinds import read_task
 from peercron.formats.jobspec.triggers import DATE_KEYS, EVERY_PREFIX, TIME_KEYS, read_trigger
 
@@ -49,6 +57,11 @@ class JobSpec:
 
     definition: Definition
     paused: bool | None = None
+    status: JobStatus | None = None
+    #: Sentences for `plan` about keys that have no effect.
+    notes: tuple[str, ...] = ()
+    #: The job's former keys.
+    moved_from: tuple[str, ...] = ()
 
     @property
     def key(self) -> str:
@@ -61,6 +74,14 @@ class JobsDocument:
 
     specs: tuple[JobSpec, ...] = ()
     owner: str = ""
+    resources: tuple[Resource, ...] = ()
+    #: The owners of further files that were merged into this one.
+    more_owners: tuple[str, ...] = ()
+
+    @property
+    def moves(self) -> tuple[tuple[str, str], ...]:
+        """Pairs of a former key and the key of its job."""
+        return tuple((old, spec.key) for spec in self.specs for old in spec.moved_from)
 
     @property
     def definitions(self) -> tuple[Definition, ...]:
@@ -78,9 +99,12 @@ class _Problems:
         self.found.append(Problem(join_path(self.path, key), message))
 
 
-def read_document(document: object) -> JobsDocument:
-    """Read the content of a jobs.toml. Raises ConfigError with every problem of every job."""
-    steps = document_steps(document)
+def read_document(document: object, *, may_move: bool = True) -> JobsDocument:
+    """Read the content of a jobs.toml. Raises ConfigError with every problem of every job.
+
+    `may_move`: False refuses `moved_from`, for a caller that would not follow it.
+    """
+    steps = document_steps(document, may_move=may_move)
     while True:
         try:
             next(steps)
@@ -89,26 +113,47 @@ def read_document(document: object) -> JobsDocument:
             return found
 
 
-def document_steps(document: object) -> Generator[None, None, JobsDocument]:
+def document_steps(
+    document: object, *, may_move: bool = True, more_keys: tuple[str, ...] = ()
+) -> Generator[None, None, JobsDocument]:
     """Do the same as `read_document`, but yield before each job.
 
     This lets an event loop do other work between two jobs. Parsing in a thread instead would compete with the event
     loop for the GIL.
+
+    `more_keys`: further keys of the document, which the caller reads itself.
     """
-    problems = _Problems("", _unknown_keys_of_document(document))
+    problems = _Problems("", _unknown_keys_of_document(document, more_keys))
     if not isinstance(document, dict):
         raise ConfigError(
             [Problem("", "must be a table with the keys of a jobs.toml: version, owner, defaults and jobs")]
         )
     owner = _read_head(document, problems)
     defaults = _read_defaults(document.get("defaults", {}), problems)
-    specs = yield from _read_jobs(_list_of_jobs(document.get("jobs", [])), owner, defaults, problems)
+    specs = yield from _read_jobs(
+        _tables_of_jobs(document.get("jobs", []), problems), owner, defaults, problems, may_move=may_move
+    )
+    resources = yield from resource_steps(document, problems)
     if problems.found:
         raise ConfigError(problems.found)
-    return JobsDocument(specs, owner)
+    return JobsDocument(specs, owner, resources)
 
 
-def read_job(table: object, *, path: str = "", owner: str = "") -> JobSpec:
+def completed_jobs(document: Mapping[str, object]) -> list[object]:
+    """Return the table of each job of a document, completed with its [defaults].
+
+    Raises ConfigError for unknown keys of the document, and for its version, owner and defaults. Jobs are not checked.
+    """
+    problems = _Problems("", _unknown_keys_of_document(document))
+    _read_head(document, problems)
+    defaults = _read_defaults(document.get("defaults", {}), problems)
+    tables = _tables_of_jobs(document.get("jobs", []), problems)
+    if problems.found:
+        raise ConfigError(problems.found)
+    return [_with_defaults(table, defaults) for table in tables]
+
+
+def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool = False) -> JobSpec:
     """Read one job from a table of [[jobs]] or from a JSON body, which has the same keys.
 
     Raises ConfigError with every problem. `path` is where the table is in its document.
@@ -119,22 +164,24 @@ def read_job(table: object, *, path: str = "", owner: str = "") -> JobSpec:
     job, problems.found = convert(table, JobTable, path)
     if job is None:
         raise ConfigError(problems.found)
-    definition = _definition(job, owner, problems)
-    if not problems.found and (problem := words(flaw(definition))):
+    definition, status = _definition(job, owner, problems), read_status(job, problems)
+    moved_from = read_moved_from(job, problems, may_move=may_move)
+    if not problems.found and (problem := words(flaw(definition) or flaw_of_defaults(definition))):
         # `flaw` returns why the cluster would refuse the definition, in the form "key: message".
         key, _, message = problem.partition(": ")
         problems(key, message)
     if problems.found:
         raise ConfigError(problems.found)
-    return JobSpec(definition, job.paused)
+    notes = ("pause: has no effect without paused = true",) if job.pause is not None and job.paused is None else ()
+    return JobSpec(definition, job.paused, status, notes, moved_from)
 
 
-def _unknown_keys_of_document(document: object) -> list[Problem]:
+def _unknown_keys_of_document(document: object, more_keys: tuple[str, ...] = ()) -> list[Problem]:
     """Return a problem for each unknown key. If the key is allowed elsewhere in the file, the message says where."""
     places = {**dict.fromkeys(JOB_KEYS, "a job: write it below [[jobs]]"), **dict.fromkeys(DEFAULT_KEYS, "[defaults]")}
     return [
         Problem(problem.path, f"belongs to {places[problem.path]}") if problem.path in places else problem
-        for problem in unknown_keys(document, "", DOCUMENT_KEYS)
+        for problem in unknown_keys(document, "", (*DOCUMENT_KEYS, *more_keys))
     ]
 
 
@@ -147,6 +194,13 @@ def _read_head(document: Mapping[str, object], add_problem: AddProblem) -> str:
         add_problem("owner", f"must be text of at most {limits.NAME_LENGTH_MAX} characters")
         return ""
     return owner
+
+
+def _tables_of_jobs(jobs: object, add_problem: AddProblem) -> Sequence[object]:
+    if isinstance(tables := _list_of_jobs(jobs), list | tuple):
+        return tables
+    add_problem("jobs", "must be a list of tables, each starting with [[jobs]]")
+    return ()
 
 
 def _list_of_jobs(jobs: object) -> object:
@@ -163,23 +217,22 @@ def _has_only_tables(jobs: Mapping[str, object]) -> bool:
 
 
 def _read_jobs(
-    jobs: object, owner: str, defaults: Mapping[str, object], problems: _Problems
+    jobs: Sequence[object], owner: str, defaults: Mapping[str, object], problems: _Problems, *, may_move: bool
 ) -> Generator[None, None, tuple[JobSpec, ...]]:
-    if not isinstance(jobs, list | tuple):
-        problems("jobs", "must be a list of tables, each starting with [[jobs]]")
-        return ()
-    specs: dict[str, JobSpec] = {}
+    specs, paths = dict[str, JobSpec](), dict[str, str]()
     for n, table in enumerate(jobs):
         yield
         path = f"jobs[{n}]"
         try:
-            spec = read_job(_with_defaults(table, defaults), path=path, owner=owner)
+            spec = read_job(_with_defaults(table, defaults), path=path, owner=owner, may_move=may_move)
         except ConfigError as error:
             problems.found += error.problems
             continue
         if spec.key in specs:
             problems(f"{path}.name", f"must be unique; there are two jobs {spec.key}")
-        specs[spec.key] = spec
+        specs[spec.key], paths[spec.key] = spec, path
+    for key, reason in flaws_of_moves(specs, JobsDocument(tuple(specs.values())).moves):
+        problems(f"{paths[key]}.moved_from", words(reason).partition(": ")[2])
     return tuple(specs.values())
 
 
@@ -231,6 +284,7 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
     if not found and isinstance(defaults, dict):
         # Check the values here, once. Otherwise each job would report the same problem.
         job = {"name": "x", "schedule": "0 0 * * *", "shell": "x"} | _mode_that_allows(defaults) | defaults
+        job |= {"params": without_required(defaults["params"])} if "params" in defaults else {}
         try:
             read_job(job, path="defaults")
         except ConfigError as error:
@@ -267,5 +321,5 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
     merged = {key: value for key, value in defaults.items() if key not in skipped} | own
     for key in ("env", "params"):
         if isinstance(value := table.get(key), dict) and isinstance(common := defaults.get(key), dict):
-            merged[key] = common | value
+            merged[key] = overridden(common, value) if key == "params" else common | value
     return merged

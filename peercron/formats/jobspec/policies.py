@@ -8,12 +8,10 @@ from unicodedata import normalize
 from peercron.core import limits
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Definition
-from peercron.core.model.params import Params
 from peercron.core.model.policies import Backoff, Concurrency, Expect, FlowPolicy, Keep, Misfire, Notify, Retry
-from peercron.errors import ConfigError
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
 from peercron.formats.jobspec.exit_codes import read_exit_codes, render_exit_codes
-from peercron.formats.jobspec.params import read_params
+from peercron.formats.jobspec.params import read_job_params, render_params
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
 from peercron.formats.jobspec.references import parse_reference, render_reference
 from peercron.formats.jobspec.schema import JobTable, KeepTable, RetryTable
@@ -60,7 +58,7 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
         "exclude": table.calendar.exclude,
         "move": table.calendar.move,
         "exit_codes": read_exit_codes(table.exit_codes, add_problem),
-        "params": _params(table.params or {}, add_problem),
+        **read_job_params(table, add_problem),
     }
 
 
@@ -91,8 +89,7 @@ def render_policies(definition: Definition) -> dict[str, Any]:
     table |= {"lock": definition.lock} if definition.lock else {}
     if definition.queue:
         table["queue"] = definition.queue.removeprefix(f"{definition.namespace}/")
-    if definition.params:
-        table["params"] = dict(definition.params)
+    table |= render_params(definition)
     if definition.jitter_ms:
         table["jitter"] = format_duration(definition.jitter_ms)
     if definition.retry != DEFAULTS.retry:
@@ -116,15 +113,6 @@ def _queue(table: JobTable) -> str:
 def _lock(name: str) -> str:
     """Return the key of the lock. A name without a namespace belongs to "default", as on the command line."""
     return name if "/" in name or not name else f"default/{name}"
-
-
-def _params(given: dict[str, object], add_problem: AddProblem) -> Params:
-    try:
-        return read_params(given)
-    except ConfigError as error:
-        for problem in error.problems:
-            add_problem(problem.path, problem.message)
-        return ()
 
 
 def _jitter_ms(table: JobTable, add_problem: AddProblem) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from peercron.errors import ConfigError, Problem
@@ -16,8 +17,10 @@ if TYPE_CHECKING:
 EQUAL_SHOWN = 3
 #: Maximum number of different problems that are shown. Users would not read a longer list.
 PROBLEMS_SHOWN = 50
-_JOB = re.compile(r"jobs\[(\d+)\](?:\.(.+))?")
-_HEADER = re.compile(r"\s*\[\[\s*jobs\s*\]\]")
+_ENTRY = re.compile(r"(\w+)\[(\d+)\](?:\.(.+))?")
+_HEADER = re.compile(r"\s*\[\[\s*(\w+)\s*\]\]")
+#: Matches a key whose text has several lines, such as a script. These lines may look like keys and headers.
+_LONG_TEXT = re.compile(r"""^([ \t]*\w+[ \t]*=)[ \t]*('{3}|"{3}).*?\2""", re.MULTILINE | re.DOTALL)
 #: Matches quoted values and numbers. They are ignored when deciding whether two problems are equal.
 _VALUE = re.compile(r"'[^']*'|\"[^\"]*\"|\d+")
 
@@ -27,9 +30,12 @@ def located(error: ConfigError, file: JobsFile) -> ConfigError:
 
     If many problems are alike, the first ones are listed and the rest are only counted.
     """
-    lines = file.text.split("\n")
-    headers = [at for at, line in enumerate(lines) if _HEADER.match(line)]
-    return ConfigError(_summary(error.problems, lambda problem: _located(problem, file, lines, headers)))
+    return summarized(error.problems, Locator(file).located)
+
+
+def summarized(problems: Sequence[Problem], locate: Callable[[Problem], Problem]) -> ConfigError:
+    """Return an error that lists the first problems of each kind, as `locate` words them, and counts the others."""
+    return ConfigError(_summary(problems, locate))
 
 
 def _summary(problems: Sequence[Problem], locate: Callable[[Problem], Problem]) -> Iterator[Problem]:
@@ -48,27 +54,56 @@ def _summary(problems: Sequence[Problem], locate: Callable[[Problem], Problem]) 
         yield Problem("", f"… and {counted(len(kinds) - PROBLEMS_SHOWN, 'other kind')} of problems")
 
 
-def _located(problem: Problem, file: JobsFile, lines: Sequence[str], headers: Sequence[int]) -> Problem:
-    """Return the problem with its location in the file: the line and the name of the job, as far as they are known.
+class Locator:
+    """Finds the lines of key paths, such as `jobs[2].name`, in one file."""
 
-    `headers` has the indexes of the [[jobs]] lines in `lines`.
-    """
-    found = _JOB.fullmatch(problem.path)
-    if found is None:
-        line = _line_of_key(lines, problem.path)
-        return Problem("", f"{file.name}:{line}: {problem}") if line else problem
-    number, key = int(found[1]), found[2] or ""
-    jobs = file.document.get("jobs")
-    job = jobs[number] if isinstance(jobs, list) and number < len(jobs) else None
-    name = job.get("name") if isinstance(job, dict) else None
-    if number < len(headers):
-        line = _line_of_job(lines, headers[number], (*headers, len(lines))[number + 1], key)
-    else:  # the file is JSON, or its jobs have no [[jobs]] headers
-        line = _line_of_name(lines, name)
-    place = f"{file.name}:{line}: " if line else f"{file.name}: "
-    if not isinstance(name, str):
-        return Problem("", f"{place}{problem}")
-    return Problem("", f"{place}job {name}: {key}{': ' if key else ''}{problem.message}")
+    def __init__(self, file: JobsFile, *, is_only_file: bool = True) -> None:
+        self._is_only_file = is_only_file
+        self._file, self._lines = file, _LONG_TEXT.sub(_blanked, file.text).split("\n")
+        #: Section -> the indexes of its lines like [[jobs]].
+        self._headers: dict[str, list[int]] = {}
+        for at, line in enumerate(self._lines):
+            if header := _HEADER.match(line):
+                self._headers.setdefault(header[1], []).append(at)
+
+    def located(self, problem: Problem) -> Problem:
+        """Return the problem with the file, the line and the name of its entry, as far as they are known."""
+        found = _ENTRY.fullmatch(problem.path)
+        if found is None and self._is_only_file and not self._line(problem.path):
+            return problem
+        name = self._name(found[1], int(found[2])) if found else None
+        if found is None or name is None:
+            return Problem("", f"{self.place(problem.path)}: {problem}")
+        kind, key = found[1].removesuffix("s"), f"{found[3]}: " if found[3] else ""
+        return Problem("", f"{self.place(problem.path)}: {kind} {name}: {key}{problem.message}")
+
+    def place(self, path: str) -> str:
+        """Return "file:line", or only the name of the file if the line is not known."""
+        line = self._line(path)
+        return f"{self._file.name}:{line}" if line else self._file.name
+
+    def _line(self, path: str) -> int:
+        if (found := _ENTRY.fullmatch(path)) is None:
+            return _line_of_key(self._lines, path)
+        number, headers = int(found[2]), self._headers.get(found[1], [])
+        if number >= len(headers):  # the file is JSON, or its entries have no headers like [[jobs]]
+            return _line_of_name(self._lines, found[1], self._name(found[1], number))
+        end = headers[number + 1] if number + 1 < len(headers) else len(self._lines)
+        return _line_of_job(self._lines, headers[number], end, found[3] or "")
+
+    def _name(self, section: str, number: int) -> str | None:
+        entries, name = self._file.document.get(section), None
+        if isinstance(entries, list) and number < len(entries) and isinstance(entries[number], dict):
+            name = entries[number].get("name")
+        elif isinstance(entries, dict):  # one [jobs], or several [jobs.NAME]
+            name = (
+                entries["name"] if isinstance(entries.get("name"), str) else next(islice(entries, number, None), None)
+            )
+        return name if isinstance(name, str) else None
+
+
+def _blanked(long_text: re.Match[str]) -> str:
+    return long_text[1] + "\n" * long_text[0].count("\n")
 
 
 def _line_of_key(lines: Sequence[str], path: str) -> int:
@@ -77,9 +112,10 @@ def _line_of_key(lines: Sequence[str], path: str) -> int:
     return next((at for at, line in enumerate(lines, 1) if path and assigned.match(line)), 0)
 
 
-def _line_of_name(lines: Sequence[str], name: object) -> int:
-    """Return the number of the line that contains a job's name in quotes. Return 0 if no line or several lines do."""
-    named = [at for at, line in enumerate(lines, 1) if isinstance(name, str) and f'"{name}"' in line]
+def _line_of_name(lines: Sequence[str], section: str, name: str | None) -> int:
+    """Return the number of the line that has a name in quotes or as [section.name]. Return 0 unless just one does."""
+    forms = (f'"{name}"', f"[{section}.{name}]") if name is not None else ()
+    named = [at for at, line in enumerate(lines, 1) if any(form in line for form in forms)]
     return named[0] if len(named) == 1 else 0
 
 

@@ -9,6 +9,7 @@ import msgspec
 
 from peercron.core.model.task_kinds import Reference, SecretSource
 from peercron.core.portable_text import is_printable
+from peercron.formats.jobspec.params import with_declarations_apart
 from peercron.formats.jobspec.problems import AddProblem
 from peercron.formats.jobspec.schema import HttpTable
 
@@ -45,6 +46,7 @@ def parse_reference(
 def render_reference(reference: Reference) -> dict[str, Any]:
     """Return a reference as a table. Keys with their default value are left out."""
     table: dict[str, Any] = {str(reference.source): reference.value}
+    table |= {"mask": list(reference.masked_names)} if reference.masked_names else {}
     return (
         table | ({"prefix": reference.prefix} if reference.prefix else {}) | ({} if reference.mask else {"mask": False})
     )
@@ -54,10 +56,12 @@ def with_references_apart(job: dict[str, Any]) -> dict[str, Any]:
     """Move the references in the `http` of a job to `http.references`, and one in `ping` to `ping_reference`.
 
     In responses of the API, `ping`, `http.url` and the values of `http.headers` are always text: programs rely on that.
+    So are the values of `params`, whose tables go to `declared_params`.
 
     >>> with_references_apart({"http": {"url": {"env": "URL"}}})
     {'http': {'url': '', 'references': {'url': {'env': 'URL'}}}}
     """
+    job = with_declarations_apart(job)
     if isinstance(job.get("ping"), dict):
         job = {"ping_reference" if key == "ping" else key: value for key, value in job.items()}
     if "http" not in job:

@@ -55,7 +55,8 @@ def render_job(definition: Definition, *, paused: bool = False, owner: str = "")
         table["description"] = definition.description
     if definition.tags:
         table["tags"] = list(definition.tags)
-    table |= render_trigger(definition.trigger) | render_task(definition.task)
+    table |= render_trigger(definition.trigger, has_calendar=bool(definition.include or definition.exclude))
+    table |= render_task(definition.task)
     for key in ("overlap", "guarantee", "on_disconnect"):
         if (value := getattr(definition, key)) != getattr(DEFAULTS, key):
             table[key] = str(value)

@@ -43,9 +43,8 @@ from peercron.system.config.fields import nearest
 from peercron.units import INSTANT_FORM
 
 METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
-_DURATION = Key(duration=True)
-#: A duration for which the OpenAPI document states no pattern.
-_DURATION_WITHOUT_PATTERN = Key(duration=True, limits={"pattern": None})
+#: The limits of a duration for which the OpenAPI document states no pattern.
+_NO_PATTERN = {"pattern": None}
 _RISE = Key("healthy after this many successes in a row", limits={"minimum": 1, "maximum": limits.CHECK_STREAK_MAX})
 _FALL = Key("unhealthy after this many failures in a row", limits={"minimum": 1, "maximum": limits.CHECK_STREAK_MAX})
 
@@ -55,45 +54,48 @@ class Table(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
 
 
 class ExpectTable(Table):
-    status: int | tuple[int, ...]
+    status: Annotated[int | tuple[int, ...], Key("expected HTTP statuses")]
 
 
 class ExpectResponseTable(Table):
     """The response that an HTTP job expects. Unlike a health check, a job can also check the body."""
 
-    status: int | tuple[int, ...] = ()
-    body: str = ""
-    json: object = msgspec.UNSET
+    status: Annotated[int | tuple[int, ...], Key("statuses that count as success")] = ()
+    body: Annotated[str, Key("the response must contain this text")] = ""
+    json: Annotated[object, Key("the response must be JSON with these values; it may have more keys")] = msgspec.UNSET
 
 
 class ProcessTable(Table):
-    pid_file: str | None = None
-    name: str | None = None
+    pid_file: Annotated[str | None, Key("the process in this file is alive")] = None
+    name: Annotated[str | None, Key("a process of this name is alive on the node")] = None
 
 
 class CheckUrlTable(Table):
-    url: str
-    expect: int | tuple[int, ...] | ExpectTable = ()
-    ca: str = ""
+    url: Annotated[str, Key("the URL to request")]
+    expect: Annotated[int | tuple[int, ...] | ExpectTable, Key("expected HTTP statuses")] = ()
+    ca: Annotated[str, Key("also trust the certificate authorities in this file on the node")] = ""
 
 
 class ServiceTable(Table):
-    command: tuple[str, ...] | None = None
-    http: Annotated[CheckUrlTable | None, Key(main_key="url")] = None
+    command: Annotated[tuple[str, ...] | None, Key("this command exits with 0 on the node")] = None
+    http: Annotated[CheckUrlTable | None, Key("this URL answers as expected", main_key="url")] = None
 
 
 class CheckTable(Table):
     """A health check. It has exactly one of process, service and endpoint."""
 
-    name: str
-    process: ProcessTable | None = None
-    service: ServiceTable | None = None
-    endpoint: str | None = None
+    name: Annotated[str, Key("shown by `peercron health`")]
+    process: Annotated[ProcessTable | None, Key("a process is alive on the node")] = None
+    service: Annotated[ServiceTable | None, Key("a command or a URL says that a service works")] = None
+    endpoint: Annotated[
+        str | None,
+        Key('the node can connect to this address; `":5432"` is the node\'s own port, which all other nodes check too'),
+    ] = None
     observers: Annotated[
         int, Key("how many nodes must find the port unreachable; 0: a majority", limits={"minimum": 0})
     ] = 0
-    interval: Annotated[str | None, _DURATION] = None
-    timeout: Annotated[str | None, _DURATION] = None
+    interval: Annotated[str | None, Key("time between two checks", duration=True)] = None
+    timeout: Annotated[str | None, Key("a check without an answer by then has failed", duration=True)] = None
     rise: Annotated[int, _RISE] = CHECK_RISE
     fall: Annotated[int, _FALL] = CHECK_FALL
 
@@ -104,88 +106,101 @@ class OnTable(Table):
     Exception: a table with `file` may also have `event`, which says what must happen to the file.
     """
 
-    tcp: str | None = None
-    http: Annotated[CheckUrlTable | None, Key(main_key="url")] = None
-    file: str | None = None
-    event: str | None = None
-    queue: str | None = None
-    becomes: str | None = None
-    interval: Annotated[str | None, _DURATION] = None
-    timeout: Annotated[str | None, _DURATION] = None
+    tcp: Annotated[str | None, Key("this address stops accepting connections, as most nodes see it")] = None
+    http: Annotated[
+        CheckUrlTable | None, Key("this URL stops answering as expected, as most nodes see it", main_key="url")
+    ] = None
+    file: Annotated[str | None, Key("a file appears on a node; the run starts there")] = None
+    event: Annotated[
+        str | None, Key("`peercron event emit NAME` starts a run; with `file`: `appears` (default) or `disappears`")
+    ] = None
+    queue: Annotated[str | None, Key("starts one run for each item put into the queue, and leaves the item there")] = (
+        None
+    )
+    becomes: Annotated[str | None, Key("which change of `tcp` or `http` starts a run")] = None
+    interval: Annotated[str | None, Key("time between two probes", duration=True)] = None
+    timeout: Annotated[str | None, Key("a probe without an answer by then has failed", duration=True)] = None
     rise: Annotated[int | None, _RISE] = None
     fall: Annotated[int | None, _FALL] = None
 
 
 class RetryTable(Table):
-    max: Annotated[int, Key(limits={"minimum": 0, "maximum": limits.RETRIES_MAX})]
-    backoff: Backoff = Backoff.EXPONENTIAL
-    base: Annotated[str, _DURATION] = "10s"
+    max: Annotated[int, Key("the number of further attempts", limits={"minimum": 0, "maximum": limits.RETRIES_MAX})]
+    backoff: Annotated[Backoff, Key("how the pauses between attempts grow")] = Backoff.EXPONENTIAL
+    base: Annotated[str, Key("the first pause", duration=True)] = "10s"
     cap: Annotated[str | msgspec.UnsetType, Key("default: 5m, or 30 times a `base` above 1m", duration=True)] = (
         msgspec.UNSET
     )
-    jitter: bool = True
-    on: RetryOn = RetryOn.OTHER_NODE
+    jitter: Annotated[bool, Key("pick each pause between half and all of its length")] = True
+    on: Annotated[RetryOn, Key("where the next attempt goes, if there is a choice")] = RetryOn.OTHER_NODE
 
 
 class ExitCodesTable(Table):
     """Exit codes that count as success besides 0, and the codes that are or are not worth a retry."""
 
-    success: int | tuple[int, ...] = ()
-    retry: int | tuple[int, ...] | None = None
-    no_retry: int | tuple[int, ...] = ()
+    success: Annotated[int | tuple[int, ...], Key("codes that count as success, besides 0")] = ()
+    retry: Annotated[int | tuple[int, ...] | None, Key("only these codes are worth a retry")] = None
+    no_retry: Annotated[int | tuple[int, ...], Key("instead of `retry`: these codes are not worth a retry")] = ()
 
 
 class ConcurrencyTable(Table):
-    per_node: Annotated[int, Key(limits={"minimum": 0})] = 0
-    per_job: Annotated[int, Key(limits={"minimum": 0})] = 0
+    per_node: Annotated[int, Key("attempts of the job at a time on one node", limits={"minimum": 0})] = 0
+    per_job: Annotated[int, Key("attempts of the job at a time on all nodes", limits={"minimum": 0})] = 0
 
 
 class TcpTable(Table):
-    host: str
-    port: Annotated[int, Key(limits={"minimum": 1, "maximum": 65_535})]
-    send: str = ""
-    expect: str = ""
+    host: Annotated[str, Key("connect to this host")]
+    port: Annotated[int, Key("connect to this port", limits={"minimum": 1, "maximum": 65_535})]
+    send: Annotated[str, Key("send this text")] = ""
+    expect: Annotated[str, Key("succeed when this text has arrived")] = ""
 
 
 class ApplicationTable(Table):
-    function: str
-    schedule: str = ""
-    version: str = ""
-    max_instances: Annotated[int, Key(limits={"minimum": 1, "maximum": limits.LIVE_RUNS_PER_JOB_MAX})] = 1
-    store: str = ""
-    data: str = ""
+    function: Annotated[str, Key("the function that the application runs")]
+    schedule: Annotated[str, Key("its trigger, as text for people")] = ""
+    version: Annotated[str, Key("only processes with this version of the job run it")] = ""
+    max_instances: Annotated[
+        int, Key("runs at a time in the whole cluster", limits={"minimum": 1, "maximum": limits.LIVE_RUNS_PER_JOB_MAX})
+    ] = 1
+    store: Annotated[str, Key("the job store, if the cluster keeps the job")] = ""
+    data: Annotated[str, Key("the stored job as JSON, up to 64 KiB")] = ""
 
 
 class ContainerTable(Table):
     """A container for podman or docker."""
 
-    image: str
+    image: Annotated[str, Key("the image to run")]
     command: Annotated[tuple[str, ...], Key("the arguments after the image, as for `docker run`")] = ()
     entrypoint: Annotated[str, Key("a program that replaces the entrypoint of the image")] = ""
     mounts: Annotated[
         tuple[str, ...],
         Key("each as SOURCE:TARGET or SOURCE:TARGET:ro", limits={"maxItems": limits.CONTAINER_MOUNTS_MAX}),
     ] = ()
-    network: str = ""
-    user: str = ""
-    workdir: str = ""
+    network: Annotated[str, Key("`none`, `host` or the name of a network")] = ""
+    user: Annotated[str, Key("user and group in the container")] = ""
+    workdir: Annotated[str, Key("directory in the container")] = ""
     init: Annotated[bool, Key("run the init of the engine as process 1, which passes on SIGTERM")] = False
-    pull: Pull = Pull.MISSING
-    engine: Engine = Engine.ANY
+    pull: Annotated[Pull, Key("when the node pulls the image")] = Pull.MISSING
+    engine: Annotated[Engine, Key("`any`: podman if the node has it, otherwise docker")] = Engine.ANY
 
 
 class CalendarTable(Table):
-    include: tuple[str, ...] = ()
-    exclude: tuple[str, ...] = ()
+    include: Annotated[tuple[str, ...], Key("run only on days of these calendars")] = ()
+    exclude: Annotated[tuple[str, ...], Key("skip days of these calendars")] = ()
     move: Annotated[
         Move | None, Key("the included day to which a slot moves from an excluded one; null: it is skipped")
     ] = None
 
 
 class MisfireTable(Table):
-    policy: MisfirePolicy = MisfirePolicy.LATEST
-    window: Annotated[str, _DURATION] = "0s"
-    max: Annotated[int | None, Key(limits={"minimum": 1, "maximum": limits.MISFIRE_REPLAY_MAX})] = None
+    policy: Annotated[MisfirePolicy, Key("which slots run when several came due while the cluster had no leader")] = (
+        MisfirePolicy.LATEST
+    )
+    window: Annotated[str, Key("older slots are recorded as missed", duration=True)] = "0s"
+    max: Annotated[
+        int | None,
+        Key("most slots that `all` makes up for", limits={"minimum": 1, "maximum": limits.MISFIRE_REPLAY_MAX}),
+    ] = None
 
 
 class FlowTable(Table):
@@ -200,17 +215,23 @@ class FlowTable(Table):
 class NotifyTable(Table):
     """Alerts about the job: the channels, how many failures in a row cause an alert, and how often to remind."""
 
-    to: tuple[str, ...] = ()
-    after: int = 1
-    remind: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
+    to: Annotated[tuple[str, ...], Key("channels that hear of the job's problems, and when it is well again")] = ()
+    after: Annotated[int, Key("how often in a row a problem must happen before the channels hear of it")] = 1
+    remind: Annotated[str, Key("when a lasting problem is told again", duration=True, limits=_NO_PATTERN)] = "0s"
 
 
 class ExpectationsTable(Table):
     """Time limits: how soon a due run must start and end, and how long the job may go without a successful run."""
 
-    start: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
-    end: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
-    success: Annotated[str, _DURATION_WITHOUT_PATTERN] = "0s"
+    start: Annotated[
+        str, Key("a run that has not started this long after it is due is a problem", duration=True, limits=_NO_PATTERN)
+    ] = "0s"
+    end: Annotated[
+        str, Key("a run that has not ended this long after it is due is a problem", duration=True, limits=_NO_PATTERN)
+    ] = "0s"
+    success: Annotated[
+        str, Key("it is a problem if no run has succeeded in this time", duration=True, limits=_NO_PATTERN)
+    ] = "0s"
 
 
 class KeepTable(Table):
@@ -220,38 +241,89 @@ class KeepTable(Table):
     limits still apply.
     """
 
-    history: Annotated[str | None, _DURATION_WITHOUT_PATTERN] = None
-    output: Annotated[str | None, _DURATION_WITHOUT_PATTERN] = None
-    output_max: str | None = None
+    history: Annotated[
+        str | None,
+        Key(
+            "how long each node remembers the job's ended runs, instead of `--keep-history`",
+            duration=True,
+            limits=_NO_PATTERN,
+        ),
+    ] = None
+    output: Annotated[
+        str | None,
+        Key(
+            "how long the outputs of its runs and their copies are kept, instead of `--keep-output`",
+            duration=True,
+            limits=_NO_PATTERN,
+        ),
+    ] = None
+    output_max: Annotated[str | None, Key("total size of its outputs on each node; the oldest go first")] = None
+
+
+class PausedBy(StrEnum):
+    APPLICATION = "application"
+
+
+class PauseTable(Table):
+    """The end and the note of a pause. A key that is missing stays as it is."""
+
+    until: Annotated[
+        dt.datetime | None,
+        Key("when the pause ends; after that, `paused = true` has no effect", limits={"format": "date-time"}),
+    ] = None
+    why: Annotated[str, Key("a note that is shown with the job", limits={"maxLength": limits.REASON_LENGTH_MAX})] = ""
+    by: Annotated[PausedBy | None, Key("an export writes this key if an application has paused its own job")] = None
 
 
 class DstTable(Table):
-    gap: DstGap | None = None
-    overlap: DstOverlap | None = None
+    gap: Annotated[DstGap | None, Key("a slot whose local time does not exist on the day of a clock change")] = None
+    overlap: Annotated[DstOverlap | None, Key("a slot whose local time exists twice")] = None
 
 
 class ReferenceTable(Table):
     """Where a node finds a secret. Exactly one of the keys is set."""
 
-    file: str | None = None
-    env: str | None = None
-    credential: str | None = None
+    file: Annotated[str | None, Key("a file on the node")] = None
+    env: Annotated[str | None, Key("an environment variable of the node")] = None
+    credential: Annotated[str | None, Key("a systemd credential of the node")] = None
 
 
 class HttpTable(Table):
     url: Annotated[str | dict[str, object], Key("the URL, or where the node reads it", form="text_or_reference")]
-    method: Annotated[str | None, Key(limits={"enum": [*METHODS, None]})] = None
-    headers: Annotated[dict[str, object], Key(form="headers")] = msgspec.field(default_factory=dict)
-    body: str | None = None
-    body_base64: str | None = None
-    json: object = msgspec.UNSET
-    expect: int | tuple[int, ...] | ExpectResponseTable = ()
+    method: Annotated[str | None, Key("HTTP method", limits={"enum": [*METHODS, None]})] = None
+    headers: Annotated[dict[str, object], Key("further headers; each is text or a reference", form="headers")] = (
+        msgspec.field(default_factory=dict)
+    )
+    body: Annotated[str | None, Key("body as text")] = None
+    body_base64: Annotated[str | None, Key("body as bytes")] = None
+    json: Annotated[object, Key("body as JSON")] = msgspec.UNSET
+    expect: Annotated[int | tuple[int, ...] | ExpectResponseTable, Key("statuses that count as success")] = ()
     references: Annotated[
         dict[str, object] | None,
         Key("`url` and `headers` that are references, as a response shows them; `url` is then empty"),
     ] = None
-    ca: str = ""
+    ca: Annotated[str, Key("trust the certificate authorities in this file on the node, besides those of its host")] = (
+        ""
+    )
     proxy: Annotated[bool, Key("false: call directly, also if the node has a forward proxy")] = True
+
+
+#: The tasks that start a program on the node.
+_COMMANDS = ("command", "shell", "script", "script_file")
+_NOT_BLANK = {"pattern": r"\S"}
+
+
+class ParamTable(Table):
+    """A declared param. A job that has one refuses unknown params and invalid values."""
+
+    default: Annotated[str | int | float | bool | None, Key("the value for runs that are given none")] = None
+    description: Annotated[str, Key("what the param is for; the dashboard and the shell show it")] = ""
+    choices: Annotated[
+        tuple[str | int | float | bool, ...] | None,
+        Key("the only values that are allowed", limits={"minItems": 1, "maxItems": limits.CHOICES_MAX}),
+    ] = None
+    pattern: Annotated[str, Key("a regular expression that the whole value must match")] = ""
+    required: Annotated[bool, Key("refuse a run without a value; not for a job that starts by itself")] = False
 
 
 class JobTable(Table):
@@ -266,7 +338,11 @@ class JobTable(Table):
             in_defaults=False,
         ),
     ] = None
-    namespace: Annotated[str, Key(form="name")] = "default"
+    moved_from: Annotated[
+        str | tuple[str, ...],
+        Key("former names; `apply` renames the job that has one of them, and keeps its history", in_defaults=False),
+    ] = ()
+    namespace: Annotated[str, Key("a group of jobs; commands call the job NAMESPACE/NAME", form="name")] = "default"
     description: Annotated[
         str | None, Key("for people", limits={"maxLength": limits.DESCRIPTION_LENGTH_MAX}, in_defaults=False)
     ] = None
@@ -294,7 +370,10 @@ class JobTable(Table):
         dt.datetime | None,
         Key("run once, at this instant", limits={"format": "date-time"}, role="trigger", in_defaults=False),
     ] = None
-    anchor: Annotated[dt.datetime | None, Key(limits={"format": "date-time"}, in_defaults=False)] = None
+    anchor: Annotated[
+        dt.datetime | None,
+        Key("slots lie at whole multiples of `every` from here", limits={"format": "date-time"}, in_defaults=False),
+    ] = None
     not_before: Annotated[str | None, Key("first date or instant of `schedule` or `every`")] = None
     not_after: Annotated[str | None, Key("last date or instant of `schedule` or `every`")] = None
     when: Annotated[str | None, Key("run each time this condition becomes true", role="trigger", in_defaults=False)] = (
@@ -323,7 +402,20 @@ class JobTable(Table):
         Key("a program and its arguments", limits={"minItems": 1}, role="task", in_defaults=False),
     ] = None
     shell: Annotated[
-        str | None, Key("command line for /bin/sh -c", limits={"pattern": r"\S"}, role="task", in_defaults=False)
+        str | None, Key("command line for /bin/sh -c", limits=_NOT_BLANK, role="task", in_defaults=False)
+    ] = None
+    script: Annotated[
+        str | None,
+        Key("text of a script; its #! line names the interpreter", limits=_NOT_BLANK, role="task", in_defaults=False),
+    ] = None
+    script_file: Annotated[
+        str | None,
+        Key(
+            "file with the script, relative to the job file; `peercron apply` reads it, and the API refuses this key",
+            limits=_NOT_BLANK,
+            role="task",
+            in_defaults=False,
+        ),
     ] = None
     http: Annotated[HttpTable | None, Key("an HTTP call", main_key="url", role="task", in_defaults=False)] = None
     tcp: Annotated[
@@ -346,37 +438,44 @@ class JobTable(Table):
         str | None,
         Key(
             "memory that all processes of an attempt may use together",
-            tasks=("command", "shell", "class", "container"),
+            tasks=(*_COMMANDS, "class", "container"),
             in_defaults=False,
         ),
     ] = None
     background: Annotated[
         Background | None,
-        Key("what happens to processes that are alive when the command exits", tasks=("command", "shell")),
+        Key("what happens to processes that are alive when the command exits", tasks=_COMMANDS),
     ] = None
     processes_max: Annotated[
         int | None,
         Key(
+            "an attempt with more processes is ended; counted ten times a second",
             limits={"minimum": 1, "maximum": limits.PROCESSES_MAX_MAX},
-            tasks=("command", "shell", "class", "container"),
+            tasks=(*_COMMANDS, "class", "container"),
             stored_as="processes_max",
         ),
     ] = None
     params: Annotated[
         dict[str, object] | None,
         Key(
-            "values for each run; a request can override them",
+            "for each param its default, which a request can override, or a table that declares it",
             form="params",
             limits={"maxProperties": limits.PARAMS_MAX},
         ),
     ] = None
-    timezone: str | None = None
-    dst: DstTable | None = None
+    declared_params: Annotated[
+        dict[str, object] | None,
+        Key("the tables of `params`, as a response shows them", form="declared_params", in_defaults=False),
+    ] = None
+    timezone: Annotated[
+        str | None, Key("time zone of the job's days and local times, and of an `at` without an offset")
+    ] = None
+    dst: Annotated[DstTable | None, Key("what happens to slots on the day of a clock change")] = None
     timeout: Annotated[
         str, Key("kill an attempt after this time; 0s: never", duration=True, stored_as="timeout_ms")
     ] = "0s"
     overlap: Annotated[Overlap, Key("what to do with a slot while an earlier run is live")] = Overlap.FORBID
-    guarantee: Guarantee = Guarantee.AT_LEAST_ONCE
+    guarantee: Annotated[Guarantee, Key("whether a run whose node was lost is started again")] = Guarantee.AT_LEAST_ONCE
     misfire: Annotated[
         MisfireTable, Key("what to do with slots that no node could start in time", main_key="policy")
     ] = msgspec.field(default_factory=MisfireTable)
@@ -398,7 +497,7 @@ class JobTable(Table):
         Key(
             "environment variables; each value is text, or an object that says where the node reads the value",
             form="environment",
-            tasks=("command", "shell", "class", "container"),
+            tasks=(*_COMMANDS, "class", "container"),
         ),
     ] = None
     env_file: Annotated[
@@ -406,13 +505,11 @@ class JobTable(Table):
         Key(
             "path of a dotenv file on the node; `env` overrides its variables",
             form="env_file",
-            tasks=("command", "shell", "class", "container"),
+            tasks=(*_COMMANDS, "class", "container"),
         ),
     ] = None
-    user: Annotated[str | None, Key(tasks=("command", "shell"))] = None
-    cwd: Annotated[
-        str | None, Key("an absolute path", limits={"pattern": "^/"}, tasks=("command", "shell", "class"))
-    ] = None
+    user: Annotated[str | None, Key("run as this user; the node must run as root", tasks=_COMMANDS)] = None
+    cwd: Annotated[str | None, Key("an absolute path", limits={"pattern": "^/"}, tasks=(*_COMMANDS, "class"))] = None
     kill_grace: Annotated[str, Key("time between SIGTERM and SIGKILL", duration=True, stored_as="kill_grace_ms")] = (
         "10s"
     )
@@ -427,13 +524,21 @@ class JobTable(Table):
     on_disconnect: Annotated[OnDisconnect, Key("what to do with a live attempt if its node loses the cluster")] = (
         OnDisconnect.KILL
     )
-    retry: Annotated[RetryTable | None, Key(main_key="max")] = None
-    exit_codes: Annotated[ExitCodesTable | None, Key(tasks=("command", "shell", "container", "class"))] = None
+    retry: Annotated[RetryTable | None, Key("further attempts after a failure", main_key="max")] = None
+    exit_codes: Annotated[
+        ExitCodesTable | None,
+        Key("exit codes that count as success, or are worth a retry", tasks=(*_COMMANDS, "container", "class")),
+    ] = None
     jitter: Annotated[
         str | None, Key("maximum delay of a slot; the actual delay is random but reproducible", duration=True)
     ] = None
-    checks: Annotated[tuple[CheckTable, ...], Key(limits={"maxItems": limits.CHECKS_PER_JOB_MAX})] = ()
-    failback: Annotated[Failback | None, Key(mode=Mode.STANDBY, in_defaults=False)] = None
+    checks: Annotated[
+        tuple[CheckTable, ...],
+        Key("health checks; the job runs only on nodes that pass them", limits={"maxItems": limits.CHECKS_PER_JOB_MAX}),
+    ] = ()
+    failback: Annotated[
+        Failback | None, Key("when a standby job returns to an earlier node", mode=Mode.STANDBY, in_defaults=False)
+    ] = None
     failback_after: Annotated[
         str | None,
         Key(
@@ -446,7 +551,7 @@ class JobTable(Table):
     after: Annotated[
         tuple[str, ...], Key("run after these jobs", limits={"maxItems": limits.AFTER_MAX}, in_defaults=False)
     ] = ()
-    require: Require | None = None
+    require: Annotated[Require | None, Key("which outcomes of `after` start the job")] = None
     flow: Annotated[
         FlowTable,
         Key(
@@ -454,8 +559,12 @@ class JobTable(Table):
             main_key="overlap",
         ),
     ] = msgspec.field(default_factory=FlowTable)
-    notify: Annotated[NotifyTable, Key(main_key="to")] = msgspec.field(default_factory=NotifyTable)
-    expect: ExpectationsTable = msgspec.field(default_factory=ExpectationsTable)
+    notify: Annotated[NotifyTable, Key("the channels that hear of the job's problems", main_key="to")] = msgspec.field(
+        default_factory=NotifyTable
+    )
+    expect: Annotated[ExpectationsTable, Key("time limits; missing one is a problem")] = msgspec.field(
+        default_factory=ExpectationsTable
+    )
     ping: Annotated[
         str | dict[str, object] | None,
         Key("URL that the leader requests after each success, or where it reads the URL", form="text_or_reference"),
@@ -482,9 +591,11 @@ class JobTable(Table):
             stored_as="keep_result_ms",
         ),
     ] = None
-    mailto: str | None = None
-    mailfrom: str | None = None
-    concurrency: ConcurrencyTable = msgspec.field(default_factory=ConcurrencyTable)
+    mailto: Annotated[str | None, Key("mails the output of each run to these addresses, as cron does")] = None
+    mailfrom: Annotated[str | None, Key("sender of the mails of `mailto`")] = None
+    concurrency: Annotated[ConcurrencyTable, Key("how many attempts of the job may run at a time")] = msgspec.field(
+        default_factory=ConcurrencyTable
+    )
     pool: Annotated[str | None, Key("the pool that limits how many attempts run at the same time")] = None
     lock: Annotated[str | None, Key("lock that each attempt holds; a run waits for it", form="name_in_namespace")] = (
         None
@@ -497,7 +608,9 @@ class JobTable(Table):
             in_defaults=False,
         ),
     ] = None
-    calendar: CalendarTable = msgspec.field(default_factory=CalendarTable)
+    calendar: Annotated[CalendarTable, Key("calendars that choose the days of the schedule")] = msgspec.field(
+        default_factory=CalendarTable
+    )
     where: Annotated[
         str, Key("run only on nodes for which this expression is true", limits={"maxLength": limits.WHERE_LENGTH_MAX})
     ] = ""
@@ -555,6 +668,12 @@ class JobTable(Table):
     paused: Annotated[
         bool | None, Key("whether the job is paused; missing or null in a request: no change", in_defaults=False)
     ] = None
+    pause: Annotated[
+        PauseTable | None, Key("with `paused = true`: the end and the note of the pause", in_defaults=False)
+    ] = None
+    done: Annotated[
+        bool, Key("with `at`: the slot has had its turn, so a new job does not run it late", in_defaults=False)
+    ] = False
 
 
 class KeyField(NamedTuple):
@@ -589,7 +708,7 @@ MODE_KEYS = {name: key.mode for name, key in JOB_KEYS.items() if key.mode and no
 DEFAULTS_OF_MODE = {name: key.mode for name, key in JOB_KEYS.items() if key.mode and key.in_defaults}
 #: Field of `Definition` -> the key whose value it has; see `Key.stored_as`.
 STORED_KEYS = {key.stored_as: name for name, key in JOB_KEYS.items() if key.stored_as}
-DOCUMENT_KEYS = ("version", "owner", "defaults", "jobs")
+DOCUMENT_KEYS = ("version", "owner", "defaults", "calendars", "pools", "channels", "jobs")
 #: Keys that a later version will support. The message for them is "not supported by this version".
 PLANNED_KEYS = frozenset({"limits"})
 
@@ -635,7 +754,7 @@ def convert(table: dict[str, object], kind: type[TableT], path: str) -> tuple[Ta
                 try:
                     fields[field.attribute] = msgspec.convert(respelled(name, value, field.kind, field.key), field.kind)
                 except msgspec.ValidationError:
-                    problems.append(_problem(str(error), name, path, value))
+                    problems.append(_problem(str(error), name, path, value, kind))
         elif field.required:
             problems.append(Problem(join_path(path, name), "required"))
     return (None, problems) if problems else (kind(**fields), [])
@@ -662,7 +781,7 @@ def _unknown_key(key: str, known: Collection[str]) -> str:
     return f"unknown key; write {right}" if is_right else f"unknown key{nearest(key, tuple(known))}"
 
 
-def _problem(error: str, key: str, path: str, value: object) -> Problem:
+def _problem(error: str, key: str, path: str, value: object, table: type[Table]) -> Problem:
     """Convert an error message of msgspec to a Problem.
 
     The message may end with the location inside the value, like "… - at `$.http.url`".
@@ -670,14 +789,14 @@ def _problem(error: str, key: str, path: str, value: object) -> Problem:
     text, _, place = error.partition(" - at `$")
     key += place.rstrip("`")
     if found := _UNKNOWN_KEY.fullmatch(text):
-        known = _type_of(key).__struct_encode_fields__
+        known = _type_of(key, table).__struct_encode_fields__
         return Problem(join_path(path, f"{key}.{found[1]}"), _unknown_key(found[1], known))
     if found := _MISSING_KEY.fullmatch(text):
         return Problem(join_path(path, f"{key}.{found[1]}"), "required")
-    return Problem(join_path(path, key), _message(text, key, value))
+    return Problem(join_path(path, key), _message(text, key, value, table))
 
 
-def _message(text: str, key: str, value: object) -> str:
+def _message(text: str, key: str, value: object, table: type[Table]) -> str:
     if key == "command" and isinstance(value, str):
         words = ", ".join(f'"{word}"' for word in value.split()[:4])
         return f"must be a list of words, like [{words}]; for a whole command line use shell"
@@ -689,7 +808,7 @@ def _message(text: str, key: str, value: object) -> str:
         accepted = [_TYPE_NAMES.get(name, name) for name in found[1].split(" | ") if name != "null"]
         return f"must be {' or '.join(accepted)}; got {_TYPE_NAMES.get(found[2], found[2])}"
     if found := _WRONG_CHOICE.fullmatch(text):
-        choices = [choice.value for choice in _type_of(key)]
+        choices = [choice.value for choice in _type_of(key, table)]
         return f"must be one of {', '.join(choices)}; got {found[1]!r}{nearest(found[1], choices)}"
     if "RFC3339" not in text:
         return text
@@ -711,9 +830,9 @@ def table_types(table: type[Table] = JobTable) -> list[type[Table]]:
     return list(dict.fromkeys([table, *[found for kind in inner for found in table_types(kind)]]))
 
 
-def _type_of(key: str) -> Any:
-    """Return the type of a key: a table type or an enum. `key` is a path in the job, like "checks[0].service"."""
-    kind: Any = JobTable
+def _type_of(key: str, table: type[Table]) -> Any:
+    """Return the type of a key: a table type or an enum. `key` is a path in `table`, like "checks[0].service"."""
+    kind: Any = table
     for name in _INDEX.sub("", key).split("."):
         (kind,) = [found for found in _classes(fields_of(kind)[name].kind) if issubclass(found, Table | StrEnum)]
     return kind

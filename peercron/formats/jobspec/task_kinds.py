@@ -7,7 +7,7 @@ import binascii
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -43,6 +43,7 @@ from peercron.formats.jobspec.schema import (
     fields_of,
     unknown_keys,
 )
+from peercron.formats.jobspec.scripts import checked_script
 from peercron.system.text.credentials import shown_address
 from peercron.units import format_size, parse_size
 
@@ -51,18 +52,21 @@ RESERVED_PREFIX = "PEERCRON_"
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _CLASS_NAME = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*", re.ASCII)
 _KEYS_IN_CONTAINER = {"user": "; use container.user", "cwd": "; use container.workdir"}
+#: Messages do not suggest these tasks. Only schedulers write `application`, and only files have `script_file`.
+_NOT_OFFERED = ("application", "script_file")
 _HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
 def read_task(table: JobTable, add_problem: AddProblem) -> Task:
     given = [key for key in TASK_KEYS if getattr(table, fields_of(JobTable)[key].attribute) is not None]
     if len(given) != 1:
-        offered = [key for key in TASK_KEYS if key != "application" or key in given]  # only schedulers write this key
+        offered = [key for key in TASK_KEYS if key not in _NOT_OFFERED or key in given]
         add_problem(given[1] if given else "command", exactly_one_of(offered, given))
     for key, tasks in KEYS_OF_TASKS.items():
         if getattr(table, key) is not None and given and not set(tasks) & set(given):
             hint = _KEYS_IN_CONTAINER.get(key, "") if "container" in given else ""
-            add_problem(key, f"allowed only with {' or '.join(tasks)}{hint}")
+            offered = [task for task in tasks if task not in _NOT_OFFERED]
+            add_problem(key, f"allowed only with {' or '.join(offered)}{hint}")
     if table.http is not None:
         return _http(with_references_in_place(table.http, add_problem), add_problem)
     if table.tcp is not None:
@@ -79,6 +83,8 @@ def render_task(task: Task) -> dict[str, Any]:
     match task:
         case CommandTask(argv, shell, env, cwd, user, memory_max_bytes, background):
             table: dict[str, Any] = {"shell": shell} if shell else {"command": list(argv)}
+            if task.script:
+                table = {"script": task.script}
             if task.container is not None:
                 table = {"container": render_container(task.container)}
             table |= _render_environment(env) | _render_env_file(task.env_file)
@@ -127,7 +133,20 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
         table.background or Background.KILL,
         container=read_container(table.container) if table.container is not None else None,
         env_file=_env_file(table, add_problem),
+        script=_script(table, add_problem),
     )
+
+
+def _script(table: JobTable, add_problem: AddProblem) -> str:
+    if table.script_file is not None:
+        add_problem(
+            "script_file", "a node reads no file for a request; use `peercron apply`, or give the text as script"
+        )
+    try:
+        return checked_script(table.script) if table.script is not None else ""
+    except ValueError as error:
+        add_problem("script", str(error))
+        return ""
 
 
 def _class(table: JobTable, target: str, add_problem: AddProblem) -> ClassTask:
@@ -146,7 +165,15 @@ def _env_file(table: JobTable, add_problem: AddProblem) -> Reference | None:
     if isinstance(given, str) and not given.startswith("/"):
         add_problem("env_file", f"must be an absolute path, because it is read on the nodes; got {given!r:.80}")
         return None
-    return parse_reference("env_file", {"file": given} if isinstance(given, str) else given, add_problem, ("mask",))
+    keys: dict[str, object] = {"file": given} if isinstance(given, str) else given
+    names = keys.get("mask", True)
+    if isinstance(names, bool):
+        return parse_reference("env_file", keys, add_problem, ("mask",))
+    if not isinstance(names, list) or not names or not all(isinstance(name, str) and name for name in names):
+        add_problem("env_file.mask", 'must be true, false, or the names of the secret variables, like ["DB_PASSWORD"]')
+        return None
+    file = parse_reference("env_file", keys | {"mask": True}, add_problem, ("mask",))
+    return file and replace(file, masked_names=tuple(dict.fromkeys(names)))
 
 
 def _render_env_file(file: Reference | None) -> dict[str, Any]:

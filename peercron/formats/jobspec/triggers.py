@@ -95,7 +95,7 @@ def read_trigger(table: JobTable, add_problem: AddProblem) -> Trigger:
     return _on(table.on, table.namespace, add_problem) if table.on is not None else ManualTrigger()
 
 
-def render_trigger(trigger: Trigger) -> dict[str, Any]:
+def render_trigger(trigger: Trigger, *, has_calendar: bool = False) -> dict[str, Any]:
     """Return a trigger as keys of a job. Keys with their default value are left out."""
     dates = {key: text for key, text in zip(DATE_KEYS, date_texts(trigger), strict=True) if text}
     zone = {} if timezone_of(trigger) == "UTC" else {"timezone": timezone_of(trigger)}
@@ -104,7 +104,9 @@ def render_trigger(trigger: Trigger) -> dict[str, Any]:
             dst = {name: str(value) for name, value in (("gap", gap), ("overlap", overlap)) if value}
             return {"schedule": "; ".join(trigger.expressions)} | zone | ({"dst": dst} if dst else {}) | dates
         case EveryTrigger(every_ms, anchor_ms):
+            # In these cases, an interval without an anchor would be read as another trigger.
             has_anchor = anchor_ms or not _same_in_zone(every_ms, trigger.timezone)
+            has_anchor = has_anchor or bool(has_calendar and zone and _cron_expression(every_ms))
             anchor = {"anchor": format_instant(anchor_ms)} if has_anchor else {}
             return {"every": format_duration(every_ms)} | anchor | zone | dates
         case AtTrigger(at_ms):

@@ -145,7 +145,8 @@ def _getter(names: list[str]) -> Callable[[Any], tuple[Any, ...]]:
 
 
 def _union_codec(options: tuple[Any, ...]) -> tuple[Encode, Decode]:
-    rows: dict[Any, tuple[Encode, Decode]] = {o: _codec(o) for o in options if dataclasses.is_dataclass(o)}  # type: ignore[arg-type]
+    """Return the functions for a union. They build the codec of a row at its first use, to save time at the start."""
+    rows: list[Any] = [option for option in options if dataclasses.is_dataclass(option)]
     others = [option for option in options if option is not type(None)]
     if not rows or len(others) == 1:
         if len(others) != 1 or _codec(others[0])[0] is _same:
@@ -155,12 +156,14 @@ def _union_codec(options: tuple[Any, ...]) -> tuple[Encode, Decode]:
             lambda value: None if value is None else encode_one(value),
             lambda data: None if data is None else decode_one(data),
         )
-    by_tag = {TAGS[row]: decode_row for row, (_, decode_row) in rows.items()}
+    tags = {row: TAGS[row] for row in rows}
+    by_tag = {tag: row for row, tag in tags.items()}
 
     def encode(value: Any) -> Any:
         if value is None:
             return None
-        return TAGS[type(value)], rows[type(value)][0](value)
+        row: Any = type(value)
+        return tags[row], _codec(row)[0](value)
 
     def decode(data: Any) -> Any:
         if data is None:
@@ -170,7 +173,7 @@ def _union_codec(options: tuple[Any, ...]) -> tuple[Encode, Decode]:
             raise TypeError("a type tag must be a string")
         if name not in by_tag:
             raise UnknownRow(repr(name))
-        return by_tag[name](fields)
+        return _codec(by_tag[name])[1](fields)
 
     return encode, decode
 
@@ -181,7 +184,19 @@ def _tuple_codec(arguments: tuple[Any, ...]) -> tuple[Encode, Decode]:
         if encode is _same:
             return _same, _same
         return lambda value: tuple([encode(v) for v in value]), lambda data: tuple([decode(d) for d in data])
-    return _same, _same
+    codecs = [_codec(argument) for argument in arguments]
+    if all(plan == (_same, _same) for plan in codecs):
+        return _same, _same
+
+    def encode_items(value: Any) -> Any:
+        return tuple([encode(item) for (encode, _), item in zip(codecs, value, strict=True)])
+
+    def decode_items(data: Any) -> Any:
+        if type(data) is not tuple:
+            raise TypeError("a tuple must be an array")
+        return tuple([decode(item) for (_, decode), item in zip(codecs, data, strict=True)])
+
+    return encode_items, decode_items
 
 
 _encode_proposal, _decode_proposal = _codec(commands.Proposal)

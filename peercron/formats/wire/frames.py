@@ -16,11 +16,12 @@ from __future__ import annotations
 import hashlib
 import hmac
 import struct
-from dataclasses import dataclass
+from collections.abc import Sequence
 from typing import Final
 
 import msgpack
 
+from peercron.core.struct_rows import as_struct
 from peercron.errors import PeerRejected
 
 #: The protocol versions that this build speaks. Neighbouring releases share at least one version.
@@ -48,7 +49,7 @@ def secret_key(secret: bytes) -> bytes:
     return hashlib.blake2b(secret, person=b"peercron-secret", digest_size=32).digest()
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Credentials:
     """The identity of this member, and the key that proves it to its peers."""
 
@@ -64,9 +65,19 @@ class Credentials:
     #: The number of this member's newest session. It has a random part, so two processes that use copies of the same
     #: data directory get different numbers.
     session: int = 0
+    #: While the secret is being changed: the key of the other one, with which a peer may prove itself too.
+    second_key: bytes = b""
 
 
-@dataclass(frozen=True, slots=True)
+def credentials_of(
+    secrets: Sequence[bytes], member: str, cluster: str, *, address: str, incarnation: str = "", session: int = 0
+) -> Credentials:
+    """Return the credentials of a node that has no secret, one, or two with its own first."""
+    key, second_key, *_ = (*map(secret_key, secrets or [b""]), b"")
+    return Credentials(member, cluster, key, incarnation, address, session, second_key)
+
+
+@as_struct
 class Claim:
     """The identity that a peer claims in its greeting."""
 
@@ -105,7 +116,7 @@ class Channel:
         self._greeting: bytes = msgpack.packb((self._oldest, self._newest, *identity, credentials.session))
         self._buffer = bytearray()
         self._outgoing = b""
-        self._send_key = self._receive_key = b""
+        self._send_key = self._receive_key = self._second_receive_key = b""
         self._sent = self._received = 0
         #: The peer's member id. None: the peer has not proven yet that it has the secret.
         self.peer: str | None = None
@@ -166,7 +177,7 @@ class Channel:
         """Read the peer's greeting. Returns whether it is complete."""
         buffer = self._buffer
         if buffer.startswith(_TLS_RECORDS):
-            raise PeerRejected("the peer uses TLS, and this node does not (--tls-cert)")
+            raise PeerRejected("the peer uses TLS, and this node does not (--tls-cert); give all nodes the same --tls")
         if not buffer.startswith(_MAGIC[: len(buffer)]):
             raise PeerRejected("not a peercron member: the greeting is missing")
         head = len(_MAGIC) + _LENGTH.size
@@ -195,11 +206,12 @@ class Channel:
             raise PeerRejected(f"{claim.member} answered at the address of {self._expect}")
         dialed, dialing = (theirs, self._greeting) if self._dialer else (self._greeting, theirs)
         transcript = _LENGTH.pack(len(dialing)) + dialing + dialed
-        keys = [
-            hashlib.blake2b(transcript + way, key=self._credentials.key, digest_size=32).digest()
-            for way in (b">", b"<")
-        ]
-        self._send_key, self._receive_key = keys if self._dialer else reversed(keys)
+        own, second = self._credentials.key, self._credentials.second_key
+        out, back = (b">", b"<") if self._dialer else (b"<", b">")
+        self._send_key, self._receive_key, self._second_receive_key = (
+            hashlib.blake2b(transcript + way, key=key, digest_size=32).digest()
+            for key, way in ((own, out), (own, back), (second or own, back))
+        )
         self.claimed = claim
         self._outgoing += self.seal(b"")  # the proof: only a holder of the secret can make this frame
 
@@ -218,6 +230,8 @@ class Channel:
 
     def _open(self, mac: bytes, payload: bytes, payloads: list[bytes]) -> None:
         """Authenticate a frame. The first one proves that the peer has the secret. Later empty ones are keep-alives."""
+        if self.peer is None and hmac.compare_digest(mac, self._mac(self._second_receive_key, 0, payload)):
+            self._receive_key = self._second_receive_key
         if not hmac.compare_digest(mac, self._mac(self._receive_key, self._received, payload)):
             if self.peer is None:
                 raise PeerRejected(f"{self.claimed.member} {OTHER_SECRET}")

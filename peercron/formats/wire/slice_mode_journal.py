@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any, Final
 
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.reconciler.slice_mode import SlicePlan
+from peercron.core.struct_rows import as_struct
 from peercron.formats.wire.codec import UnknownRow, from_plain, to_plain
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class PlanRecord:
     """The plan of a job as of state index `index`. `plan` is None if the node no longer starts the job's slots."""
 
@@ -20,7 +20,7 @@ class PlanRecord:
     plan: SlicePlan | None
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class SlotStartRecord:
     """The node starts a run for this slot. The record is written before the run starts."""
 
@@ -28,7 +28,7 @@ class SlotStartRecord:
     slot_ms: int
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class SlotEndRecord:
     """The result of a slot. `folded` counts the job's older results that were dropped for lack of room."""
 
@@ -37,7 +37,7 @@ class SlotEndRecord:
     folded: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class SlotsReportedRecord:
     """The cluster has the results of the job's slots up to `through_ms`, or does not need them.
 

@@ -11,7 +11,7 @@ import dataclasses
 import gc
 import struct
 import typing
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from hashlib import blake2b
 from typing import Any, Final
@@ -23,9 +23,12 @@ from peercron.core.copy_on_write_table import Table, View
 from peercron.core.feature_level import default_of, late_fields
 from peercron.errors import TooOld
 from peercron.formats.wire.codec import UnknownRow, decoder, encoder, from_plain, to_plain
+from peercron.formats.wire.shared_definitions import SharedDefinitions
 from peercron.units import counted
 
-FORMAT: Final = 1
+#: The newest format. Format 2 has `shared_definitions`, and is written from feature level SHARING_LEVEL on.
+FORMAT: Final = 2
+SHARING_LEVEL: Final = 5
 DIGEST_BYTES: Final = 16
 #: A block ends when it reaches BLOCK_ROWS rows or BLOCK_BYTES bytes. Small blocks let the event loop do other work in
 #: between.
@@ -58,7 +61,7 @@ def freeze(state: ClusterState) -> dict[str, Any]:
 
 def blocks(frozen: dict[str, Any]) -> Iterator[bytes]:
     """Return the frozen tables as bytes, block by block."""
-    yield _block(("peercron", FORMAT))
+    yield _block(("peercron", FORMAT if frozen["level"] >= SHARING_LEVEL else 1))
     for head, rows in _tables(frozen):
         yield from [_block(head)] if rows is None else _group(head, rows)
 
@@ -105,6 +108,7 @@ class SnapshotReader:
     def __init__(self, current: ClusterState | None = None) -> None:
         self._state, self._current = ClusterState(), current
         self._annotations = dict(_fields())
+        self._definitions = SharedDefinitions()
         self._rest = b""
         self._begun = False
         #: The fields that every snapshot has, but that have not arrived yet.
@@ -141,11 +145,22 @@ class SnapshotReader:
         if name not in self._annotations:
             raise TooOld(f"the snapshot holds a table {name!r}, which this version does not know")
         try:
-            _fill(self._state, name, self._annotations[name], rest, self._current)
+            if name == "runs":
+                self._take_runs(rest[-1])
+            else:
+                _fill(self._state, name, self._annotations[name], rest, self._current)
         except UnknownRow as unknown:
             what = f"the snapshot holds {unknown} in its table {name!r}"
             raise TooOld(f"{what}, which this version does not know") from None
         self._awaited.discard(name)
+
+    def _take_runs(self, rows: Iterable[tuple[str, Any]]) -> None:
+        known = self._current.runs if self._current is not None else {}
+        for key, plain in rows:
+            run = self._definitions.decode(plain, self._state.jobs)
+            if run is None:
+                raise SnapshotUnreadable(f"a part is missing: the definition of run {key!r}")
+            self._state.runs[key] = _shared(run, known.get(key))
 
 
 class SnapshotChecker(SnapshotReader):
@@ -157,7 +172,7 @@ class SnapshotChecker(SnapshotReader):
 
 
 def _check_format(first: tuple[Any, ...] | None) -> None:
-    if first == ("peercron", FORMAT):
+    if first in [("peercron", version) for version in range(1, FORMAT + 1)]:
         return
     version = first[1] if first is not None and first[:1] == ("peercron",) and len(first) > 1 else None
     if isinstance(version, int) and version > FORMAT:
@@ -215,13 +230,14 @@ def _tables(frozen: dict[str, Any]) -> Iterator[tuple[tuple[Any, ...], Iterator[
         if typing.get_origin(of_rows) is dict:
             row = typing.get_args(of_rows)[1]
             for key, table in value.items():
-                yield (name, key), _rows(table, row)
+                yield (name, key), _rows(table, encoder(row))
+        elif name == "runs" and frozen["level"] >= SHARING_LEVEL:
+            yield (name,), _rows(value, SharedDefinitions().encode)
         else:
-            yield (name,), _rows(value, of_rows)
+            yield (name,), _rows(value, encoder(of_rows))
 
 
-def _rows(table: dict[Any, Any] | View[Any, Any], row: Any) -> Iterator[bytes]:
-    encode = encoder(row)
+def _rows(table: dict[Any, Any] | View[Any, Any], encode: Callable[[Any], Any]) -> Iterator[bytes]:
     return (_pack((key, encode(value))) for key, value in table.items())
 
 

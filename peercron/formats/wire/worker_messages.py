@@ -27,6 +27,7 @@ from peercron.core.model.task_kinds import Task
 from peercron.core.queries.capacity import room_on
 from peercron.core.reconciler.assignments import Assignment, AttemptTerms, assignments, attempt_terms, is_stopping
 from peercron.core.reconciler.attempt_specs import AttemptSpec
+from peercron.core.struct_rows import as_struct
 from peercron.formats.wire.codec import UnknownRow, encoder
 from peercron.formats.wire.strict_rows import strict_decoder
 
@@ -59,7 +60,7 @@ def _message(tag: str) -> Callable[[type[T]], type[T]]:
 
 
 @_message("hello")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Hello:
     """Asks to open or to resume a session. The voter passes a read barrier, and then takes the first rule that fits.
 
@@ -85,10 +86,13 @@ class Hello:
     held: tuple[tuple[str, int], ...] = ()
     #: True: the cluster forgets the worker when its session ends.
     ephemeral: bool = False
+    #: Only from a removed worker that is about to exit: those of `held` that it has ended. The voter records them as
+    #: lost, and then answers with `Rejected` (REMOVED).
+    ended: tuple[tuple[str, int], ...] | None = None
 
 
 @_message("heartbeat")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Heartbeat:
     """Asks to renew the session. The worker sends the first one right after `Welcome`, and has no lease before that."""
 
@@ -100,7 +104,7 @@ Reported = AttemptStarted | AttemptFinished | ExtendAttempt | ReportHealth | Sto
 
 
 @_message("report")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Report:
     """Asks the voter to check and propose a command about this worker. The voter sends exactly one `Answer`.
 
@@ -113,7 +117,7 @@ class Report:
 
 
 @_message("output")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class OutputPiece:
     """Answers the `ReadOutput` with this number."""
 
@@ -124,7 +128,7 @@ class OutputPiece:
 
 
 @_message("upload")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class UploadOutput:
     """Carries a piece of an ended attempt's output, compressed with gzip as a whole. The voter sends one `Answer`.
 
@@ -140,11 +144,30 @@ class UploadOutput:
     is_last: bool
 
 
+@_message("host")
+@as_struct
+class HostReport:
+    """Lists all faults of the worker: after each change, and once a minute. The voter answers with `ClusterTime`."""
+
+    number: int
+    #: (value of `FaultKind`, cause). A voter ignores the kinds that it does not know.
+    faults: tuple[tuple[str, str], ...] = ()
+
+
 # Messages of a voter.
 
 
+@_message("time")
+@as_struct
+class ClusterTime:
+    """Answers the `HostReport` with this number, so that the worker can check its clock."""
+
+    number: int
+    wall_ms: int
+
+
 @_message("welcome")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Welcome:
     """Says that the session is open. `Assigned` follows, even if it is empty. Repeated when `voters` change."""
 
@@ -186,7 +209,7 @@ class Rejected:
 
 
 @_message("expired")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Expired:
     """Says that the session is over. The worker ends its attempts without a `lost_after`, and opens a new session."""
 
@@ -195,7 +218,7 @@ class Expired:
 
 
 @_message("confirmed")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Confirmed:
     """Says that the leader has received this heartbeat, and has proved afterwards that it still leads."""
 
@@ -203,13 +226,13 @@ class Confirmed:
 
 
 @_message("waiting")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Waiting:
     """Answers a heartbeat if the one before it is unconfirmed: this voter is alive, and waits for its leader."""
 
 
 @_message("answer")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Answer:
     """Answers a `Report` or an `UploadOutput`. Changed assignments and checks are sent first.
 
@@ -222,7 +245,7 @@ class Answer:
 
 
 @_message("assigned")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Assigned:
     """Lists all attempts of the open session. The voter sends it after each change; see `assigned_to`.
 
@@ -241,7 +264,7 @@ class Assigned:
 
 
 @_message("spec")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Spec:
     """Has all that one attempt needs. It comes once per connection, before or after the `Assigned` that lists it.
 
@@ -256,7 +279,7 @@ class Spec:
     upload: bool = True
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class WorkerCheck:
     """A health check that a worker runs on itself."""
 
@@ -269,7 +292,7 @@ class WorkerCheck:
 
 
 @_message("checks")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Checks:
     """Lists all health checks of the worker. The voter sends it after `Welcome`, and after each change."""
 
@@ -278,7 +301,7 @@ class Checks:
 
 
 @_message("read")
-@dataclass(frozen=True, slots=True)
+@as_struct
 class ReadOutput:
     """Asks for a piece of an attempt's output. The worker answers with one `OutputPiece`."""
 
@@ -289,8 +312,10 @@ class ReadOutput:
     bytes_max: int = OUTPUT_PIECE_BYTES_MAX
 
 
-FromWorker = Hello | Heartbeat | Report | OutputPiece | UploadOutput
-FromVoter = Welcome | Rejected | Expired | Confirmed | Waiting | Answer | Assigned | Spec | Checks | ReadOutput
+FromWorker = Hello | Heartbeat | Report | OutputPiece | UploadOutput | HostReport
+FromVoter = (
+    Welcome | Rejected | Expired | Confirmed | Waiting | Answer | Assigned | Spec | Checks | ReadOutput | ClusterTime
+)
 
 _FROM_WORKER: Final = {_TAGS[row]: row for row in get_args(FromWorker)}
 _FROM_VOTER: Final = {_TAGS[row]: row for row in get_args(FromVoter)}

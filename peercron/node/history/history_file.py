@@ -9,13 +9,13 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
 from peercron.core.model.event_statistics import label_for
 from peercron.core.model.history_rows import HistoryRow, Incident, JobMove, Unwritten
 from peercron.core.model.runs import RunState
+from peercron.core.struct_rows import as_struct
 from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside
 from peercron.node.history.limits import GAPS_MAX, QUESTION_S_MAX
 from peercron.node.history.schema import (
@@ -68,7 +68,7 @@ class Gap(NamedTuple):
     final: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Retention:
     """How long rows are kept, and how large the file may become."""
 

@@ -6,11 +6,11 @@ import re
 import sqlite3
 from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import RunState
+from peercron.core.struct_rows import as_struct
 from peercron.core.terminal_text import last_shown_line
 from peercron.node.history.history_file import OWN_FLOW, Gap
 from peercron.node.history.schema import OUTCOMES, UNSERVED
@@ -34,7 +34,7 @@ class Place(NamedTuple):
     name: str
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Window:
     """Selects the rows that ended between two instants, both included."""
 

@@ -15,6 +15,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from peercron.core.struct_rows import as_struct
+
 #: After a node has announced a list of founders to another node, it must not announce a different list for this long.
 #: The other node needs this time to finish its round of questions, and to found the cluster.
 HOLD_S: Final = 10.0
@@ -23,7 +25,7 @@ HOLD_S: Final = 10.0
 ROUND_S_MAX: Final = 3.0
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Waiting:
     """The answer of a node that belongs to no cluster yet."""
 
@@ -54,21 +56,21 @@ class Member:
 Answer = Waiting | Member | None
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Found:
     """The decision to found the cluster with these founders."""
 
     founders: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Join:
     """The decision to join the cluster of these members."""
 
     members: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Wait:
     """The decision to wait, with the reason."""
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 from peercron.consensus.transport import DIAL_TIMEOUT_S, UNPROVEN_MAX
 from peercron.core.limits import MEMBERS_MAX
 from peercron.errors import ConfigError, PeerRejected, Problem
-from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, secret_key
+from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, credentials_of
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Answer, Bootstrap, Found, Join, Member, Waiting
@@ -89,7 +89,7 @@ async def look_at(
 
 def _as_guest(settings: Settings) -> Credentials:
     me = settings.self_address
-    return Credentials(f"{me} (waits for its cluster)", "", secret_key(settings.secret or b""), address=me)
+    return credentials_of(settings.secrets, f"{me} (waits for its cluster)", "", address=me)
 
 
 async def find_cluster(

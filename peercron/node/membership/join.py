@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from peercron.errors import ConfigError, DataDirError, PeerRejected, Problem, Refused
-from peercron.formats.wire.frames import Credentials, secret_key
+from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.node.membership.non_member_requests import ask_member
 from peercron.system.config.settings import Settings
@@ -126,7 +126,7 @@ class _Joiner:
 
     async def _request(self, address: str) -> Mapping[str, Any]:
         settings = self._settings
-        own = Credentials(self._identity.member, "", secret_key(settings.secret or b""), address=settings.self_address)
+        own = credentials_of(settings.secrets, self._identity.member, "", address=settings.self_address)
         return await ask_member(address, own, self._admit_request(), self._certificates)
 
     def _admit_request(self) -> dict[str, object]:

@@ -63,7 +63,7 @@ async def _exchange(
             # this node's proof.
             raise PeerRejected(f"{channel.claimed.member} {OTHER_SECRET}")
         if not data:
-            hint = "" if channel.claimed.member or uses_tls else "; if it uses TLS, give --tls-cert"
+            hint = "" if channel.claimed.member or uses_tls else "; if it uses TLS, give --tls auto or --tls-cert"
             raise OSError(f"the member closed the connection{hint}")
         payloads = channel.receive(data)
         writer.write(channel.take())

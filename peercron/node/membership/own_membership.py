@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict
 from typing import Any, Final, Protocol
 
@@ -15,6 +15,7 @@ from peercron.errors import ProposalError, Refused
 from peercron.formats.wire.frames import Claim
 from peercron.node.data_dir import Identity, cluster_name, is_of_copy
 from peercron.node.leader_requests import LeaderRequests
+from peercron.node.membership import last_reports
 from peercron.node.membership.bootstrap import Member
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import split_address
@@ -80,6 +81,8 @@ class OwnMembership:
         #: Set when this node is expelled.
         self.ended = asyncio.Event()
         self._seen_revision = -1
+        #: Answers the last report of a removed member. The node sets it, once it can propose commands.
+        self.on_last_report: Callable[[Mapping[str, Any]], Awaitable[Mapping[str, Any]]] | None = None
         #: Set when this node's seat may differ from its settings.
         self._seat_changed = asyncio.Event()
         self._seat_changed.set()
@@ -211,11 +214,15 @@ class OwnMembership:
     async def answer_guest(self, request: Any) -> Mapping[str, Any]:
         """Answer a node that belongs to no cluster. That node asks about this cluster (`look`), or asks to join.
 
+        A member that was removed sends its last report in this way too.
+
         The answer to a request to join is `admitted`, `refused` or `later`. After `later`, the node must ask again.
         """
         members = [seat.address for seat in self._driver.replica.configuration.seats]
         if isinstance(request, dict) and request.get("type") == "look":
             return {"type": "member", **asdict(self.answer)}
+        if isinstance(request, dict) and request.get("type") == last_reports.REQUEST and self.on_last_report:
+            return await self.on_last_report(request)
         try:
             body = tuple(str(request[key]) for key in ("id", "name", "address", "role"))
             # Requests of release 0.2.0 have no key `cluster`.

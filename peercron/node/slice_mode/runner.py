@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
@@ -21,6 +21,7 @@ from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot, decide, local_ineligibility, plan_of
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_for_all
 from peercron.core.schedule.slots import ScheduleError
+from peercron.core.struct_rows import as_struct
 from peercron.core.timer_queue import TimerQueue
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Executor, Until
 from peercron.formats.api.slice_mode import SliceJob
@@ -47,7 +48,7 @@ SLOTS_PER_SEARCH: Final = 10
 DECIDE_S_MAX: Final = 0.02
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class RunningSlot:
     """A slot of this node whose attempt is alive."""
 

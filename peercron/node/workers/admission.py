@@ -75,26 +75,34 @@ def objection_to_origin(settings: Settings, origin: Origin) -> Rejected | None:
         reason = "workers need a cluster with a secret; start all members with --secret-file"
         return Rejected(codes.UNAUTHORIZED, reason, retry=False)
     if not (origin.is_private or settings.insecure):
-        reason = "workers on other hosts need TLS; start the members with --tls-cert and --tls-key, or with --insecure"
+        reason = "workers on other hosts need TLS; start the members with --tls auto or --tls-cert, or with --insecure"
         return Rejected(codes.UNAUTHORIZED, reason, retry=False)
     return None
+
+
+def has_key(state: ClusterState, hello: Hello) -> bool:
+    """Return whether the state has a worker with the id and the key of this message."""
+    known = state.workers.get(hello.info.id)
+    return known is not None and hmac.compare_digest(known.key_digest, digest_of(hello.key))
 
 
 def objection_to_identity(state: ClusterState, hello: Hello, token: str, cluster: str, now_ms: int) -> Rejected | None:
     """Return why neither its key nor its token admits the worker, or None. `cluster`: the id of this cluster."""
     if state.level < SINCE[OpenWorkerSession]:
         return Rejected(codes.UNSUPPORTED, "some members are too old for workers; upgrade all members", retry=True)
-    known = state.workers.get(hello.info.id)
-    has_key = known is not None and hmac.compare_digest(known.key_digest, digest_of(hello.key))
-    if not has_key and hello.cluster not in ("", cluster):
-        reason = "this worker belongs to another cluster; check --addr, or start it with an empty data directory"
+    known, is_known = state.workers.get(hello.info.id), has_key(state, hello)
+    if not is_known and hello.cluster not in ("", cluster):
+        reason = (
+            "this worker belongs to another cluster; check --addr, restore a snapshot of that cluster here, "
+            "or start the worker with an empty data directory"
+        )
         return Rejected(codes.OTHER_CLUSTER, reason, retry=False)
     if hello.info.id in state.removed_workers or (known is not None and known.removed):
         return WAS_REMOVED
     if not state.tokens:
         reason = "workers need a cluster with access tokens; run `peercron token create NAME --scope admin` first"
-        return Rejected(codes.UNAUTHORIZED, reason, retry=has_key)
-    if has_key:
+        return Rejected(codes.UNAUTHORIZED, reason, retry=is_known)
+    if is_known:
         return None
     if known is not None:
         reason = "the cluster knows another key for this worker; start it with an empty data directory"

@@ -62,6 +62,8 @@ class ServedWorker:
     checks_basis: tuple[int, ...] = ()
     #: Held while the worker is asked for output.
     reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+    #: When the last `HostReport` was handled, in monotonic seconds.
+    host_reported_s: float = float("-inf")
     is_closed: bool = False
 
     def send(self, message: FromVoter) -> None:

@@ -26,14 +26,19 @@ OnVerdict = Callable[[Verdict | None], None]
 
 
 class FairProposals:
-    """Proposes at most PROPOSED_MAX commands at a time. Beyond that, the workers take turns."""
+    """Proposes at most PROPOSED_MAX commands at a time. Beyond that, the workers take turns.
+
+    A worker repeats a report whose verdict is late. The copy shares that verdict, so a backlog does not feed itself.
+    """
 
     def __init__(self, submit: Submit) -> None:
         self._submit = submit
         #: Worker id -> its commands that are not proposed yet. The first worker has the next turn.
-        self._waiting: dict[str, deque[tuple[Command, OnVerdict]]] = {}
+        self._waiting: dict[str, deque[tuple[Command, list[OnVerdict]]]] = {}
         #: Worker id -> number of its commands without a verdict, over all its connections.
         self._taken: dict[str, int] = {}
+        #: Worker id -> its newest command, while that has no verdict, and all who wait for the verdict.
+        self._newest: dict[str, tuple[Command, list[OnVerdict]]] = {}
         self._waiting_count = self._proposed_count = 0
 
     def propose(self, worker_id: str, command: Command, on_verdict: OnVerdict) -> None:
@@ -43,7 +48,11 @@ class FairProposals:
             on_verdict(None)
             return
         self._taken[worker_id] = taken + 1
-        self._waiting.setdefault(worker_id, deque()).append((command, on_verdict))
+        if (newest := self._newest.get(worker_id)) is not None and newest[0] == command:
+            newest[1].append(on_verdict)
+            return
+        newest = self._newest[worker_id] = command, [on_verdict]
+        self._waiting.setdefault(worker_id, deque()).append(newest)
         self._waiting_count += 1
         self._propose_waiting()
 
@@ -57,25 +66,28 @@ class FairProposals:
         while self._waiting and self._proposed_count < PROPOSED_MAX:
             worker_id = next(iter(self._waiting))
             commands = self._waiting.pop(worker_id)
-            command, on_verdict = commands.popleft()
+            command, waiters = commands.popleft()
             self._waiting_count -= 1
             if commands:
                 self._waiting[worker_id] = commands
             try:
                 future = self._submit(command, TIMEOUT_S)
             except ProposalError:
-                self._finish(worker_id, on_verdict, None)
+                self._finish(worker_id, waiters, None)
             else:
                 self._proposed_count += 1
-                future.add_done_callback(partial(self._decided, worker_id, on_verdict))
+                future.add_done_callback(partial(self._decided, worker_id, waiters))
 
-    def _decided(self, worker_id: str, on_verdict: OnVerdict, future: asyncio.Future[Verdict]) -> None:
+    def _decided(self, worker_id: str, waiters: list[OnVerdict], future: asyncio.Future[Verdict]) -> None:
         self._proposed_count -= 1
-        self._finish(worker_id, on_verdict, None if future.cancelled() or future.exception() else future.result())
+        self._finish(worker_id, waiters, None if future.cancelled() or future.exception() else future.result())
         self._propose_waiting()
 
-    def _finish(self, worker_id: str, on_verdict: OnVerdict, verdict: Verdict | None) -> None:
-        self._taken[worker_id] -= 1
+    def _finish(self, worker_id: str, waiters: list[OnVerdict], verdict: Verdict | None) -> None:
+        if worker_id in self._newest and self._newest[worker_id][1] is waiters:
+            del self._newest[worker_id]
+        self._taken[worker_id] -= len(waiters)
         if not self._taken[worker_id]:
             del self._taken[worker_id]
-        on_verdict(verdict)
+        for on_verdict in waiters:
+            on_verdict(verdict)

@@ -19,6 +19,7 @@ from peercron.errors import NoLeader, ProposalError
 from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.proposals import Submit
 from peercron.node.state_machine import StateMachine
+from peercron.node.workers.awaited_workers import AwaitedWorkers
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.timeouts import WORKER_LEASE_MS_LONGEST, Timers
 
@@ -46,6 +47,8 @@ class WorkerLeases:
         self._machine, self._driver, self._submit, self._timers, self._clock = machine, driver, submit, timers, clock
         self._sessions = SessionLeases(timers.worker_lease_ms / 1000)
         self._attempts = AttemptExpiry(0, submit)  # each attempt brings the lease of its worker
+        self._awaited = AwaitedWorkers(timers.worker_lease_ms / 1000, submit)
+        self._generation = machine.generation
         self._every_s = timers.worker_lease_ms / CHECKS_PER_LEASE / 1000
         #: The time of the last check, and the state index then.
         self._checked_s, self._checked_index = float("-inf"), -1
@@ -83,7 +86,10 @@ class WorkerLeases:
         if now_s - self._checked_s < self._every_s:
             return
         self._checked_s = now_s
+        self._awaited.check(self._machine.state, now_s)
         workers, open_before = self._machine.state.workers, self._sessions.own_lease_s
+        if self._generation != self._machine.generation:  # a restore may give any worker disconnected attempts
+            self._generation, open_before = self._machine.generation, {}
         has_changed, self._checked_index = self._checked_index != self._machine.state.index, self._machine.state.index
         if has_changed:
             leases_s = {(id_, row.session): row.lease_ms / 1000 for id_, row in workers.items() if row.open}

@@ -34,6 +34,7 @@ from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.health_checks import is_probed_by_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_run
+from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.execution.flow_result_files import encode_result, parse_result
 from peercron.formats.wire.worker_messages import Reported
 
@@ -80,6 +81,9 @@ def _check_attempt(state: ClusterState, worker: Worker, report: AttemptReport, n
         return WorkerReport(worker.info.id, worker.session, _checked_end(report, attempt, now_ms, is_call=is_call))
     if not 0 <= report.lost_after_ms <= LOST_AFTER_MS_MAX:
         return _invalid(state, f"lost_after must be between 0 and {LOST_AFTER_MS_MAX} ms")
+    assert run is not None, "the attempt is one of this run"
+    # The worker uses only the value that is committed, so a smaller one than it has asked for is safe.
+    report = replace(report, lost_after_ms=min(report.lost_after_ms, lost_after_range(state, run).longest_ms))
     if isinstance(report, AttemptStarted):
         if attempt.state is AttemptState.STARTED:
             return Done(state.index, report.token)

@@ -15,6 +15,7 @@ from peercron.core.commands import Command
 from peercron.core.commands.workers import OpenWorkerSession
 from peercron.core.model.members import Role
 from peercron.core.model.workers import Worker
+from peercron.errors import ProposalError
 from peercron.formats.api.credentials import run_credential
 from peercron.formats.wire.worker_messages import (
     REPORTS_IN_FLIGHT_MAX,
@@ -22,6 +23,7 @@ from peercron.formats.wire.worker_messages import (
     Expired,
     Heartbeat,
     Hello,
+    HostReport,
     MalformedMessage,
     OutputPiece,
     Rejected,
@@ -30,8 +32,10 @@ from peercron.formats.wire.worker_messages import (
     pack,
     unpack_from_worker,
 )
+from peercron.node.cluster_clock import ClusterClock
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.data_dir import Identity
+from peercron.node.membership.last_reports import LastReport, LastReports, lost
 from peercron.node.proposals import Proposals
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers import admission
@@ -40,6 +44,7 @@ from peercron.node.workers.check_lists import CheckLists
 from peercron.node.workers.connections import Origin, ServedWorker, WorkerConnection
 from peercron.node.workers.fair_proposals import FairProposals
 from peercron.node.workers.heartbeats import HeartbeatRelay
+from peercron.node.workers.host_reports import HostReports
 from peercron.node.workers.leases import WorkerLeases
 from peercron.node.workers.output_reads import OutputReads
 from peercron.node.workers.output_uploads import OutputUploads
@@ -57,6 +62,7 @@ STRANGERS_MAX: Final = 256
 #: How often the connections, the leader and the voters' addresses are checked while workers are connected.
 SWEEP_S: Final = 0.5
 #: A voter keeps its workers this long without a leader, or two election timeouts. So an election moves no worker.
+#: It also keeps them while it hears a majority: then the others have no leader either, and may be short of time.
 LEADERLESS_S: Final = 2.0
 #: The voter reads this much from one worker, and then no more until BURST_S after it began. Each message counts as
 #: BURST_MESSAGE_BYTES more than it has.
@@ -73,6 +79,7 @@ class WorkerServer:
     Args:
         identity: the ids of this node and its cluster, and the number of this process's first session.
         proposals: submits commands to the cluster's log.
+        pin: the pin of `--tls auto`, for the credentials of runs.
     """
 
     def __init__(
@@ -83,6 +90,7 @@ class WorkerServer:
         driver: Driver,
         proposals: Proposals,
         clock: Clock,
+        pin: str = "",
     ) -> None:
         self._settings, self._machine, self._driver, self._clock = settings, machine, driver, clock
         self._cluster, self._timers, self._submit_as_leader = (
@@ -90,6 +98,8 @@ class WorkerServer:
             settings.timers,
             proposals.submit_as_leader,
         )
+        #: Returns whether this node has no session for a longer time. The node sets it.
+        self.lacks_session: Callable[[], bool] = lambda: False
         #: Worker id -> the worker on its newest connection.
         self.served: dict[str, ServedWorker] = {}
         self.reads, self.uploads, self._checks = OutputReads(), OutputUploads(machine), CheckLists(machine)
@@ -99,11 +109,14 @@ class WorkerServer:
             UploadOutput: self.uploads.on_upload,
             OutputPiece: self.reads.on_piece,
         }
-        credential_of = partial(run_credential, settings.secret or b"", settings.cluster)
+        credential_of = partial(run_credential, settings.secret or b"", settings.cluster, pin=pin)
         self.updates = Updates(machine, cluster=identity.cluster, url=settings.http_url, credential_of=credential_of)
         self.updates.hooks.append(self._checks.send)
         self._heartbeats = HeartbeatRelay(driver, self._timers.renew_ms / 1000, identity.session, lambda: self._leases)
         self._proposals = FairProposals(proposals.submit)
+        self._last_reports = LastReports(identity.cluster, lambda: machine.state, proposals.submit, clock.wall_ms)
+        cluster_clock = ClusterClock(driver.replica.clocks, clock)
+        self.handlers[HostReport] = HostReports(machine, self._proposals, cluster_clock.now_ms).on_report
         self._barrier = SharedBarrier(lambda: driver.read_barrier(clock.monotonic() + self._timers.lease_ms / 1000))
         #: The connections that are not authenticated yet, oldest first.
         self._strangers: dict[WorkerConnection, None] = {}
@@ -203,6 +216,8 @@ class WorkerServer:
         if not await self._barrier.passed():
             return unavailable("this voter reaches no leader")
         found = self._session_for(hello, origin)
+        if found is admission.WAS_REMOVED and hello.ended is not None:
+            return await self._take_last_report(hello)
         if not isinstance(found, OpenWorkerSession):
             return found
         self._strangers.pop(connection, None)
@@ -213,6 +228,21 @@ class WorkerServer:
         if isinstance(verdict, Refused) and verdict.code is not Refusal.STALE_SESSION:
             return admission.rejection(verdict, self._driver.replica.kernel.term)
         return unavailable("the cluster has not opened the session yet")
+
+    async def _take_last_report(self, hello: Hello) -> Rejected:
+        """Record the ends of a removed worker's attempts. It may be stolen, so it can only say that they are lost."""
+        state, now_ms = self._machine.state, self._clock.wall_ms()
+        if admission.has_key(state, hello):
+            live = state.live_attempts.get(hello.info.id, {}).items()
+            ended = set(hello.ended or ())
+            ends = tuple([lost(run_id, token, now_ms) for run_id, token in live if (run_id, token) in ended])
+            try:
+                await self._last_reports.take(
+                    LastReport(hello.info.id, hello.session, hello.info.place, hello.info.machine, ends, hello.held)
+                )
+            except ProposalError as error:
+                return unavailable(str(error))
+        return admission.WAS_REMOVED
 
     def _session_for(self, hello: Hello, origin: Origin) -> Worker | OpenWorkerSession | Rejected | Expired:
         lease_ms, term = self._timers.worker_lease_ms, self._driver.replica.kernel.term
@@ -234,6 +264,8 @@ class WorkerServer:
         seat = replica.configuration.seat(replica.me)
         if seat is not None and Role.WITNESS in (seat.role, seat.becomes if seat.role is Role.LEARNER else None):
             return unavailable("this member is a witness, and serves no workers; give --addr the voters")
+        if self.lacks_session():  # it could confirm heartbeats, but propose no report
+            return unavailable("this voter has no session with its cluster; see `peercron status`")
         return None
 
     # Open sessions.
@@ -293,7 +325,7 @@ class WorkerServer:
         self.updates.request([worker])
 
     async def _sweep(self) -> None:
-        """Close silent connections, follow the addresses of the voters, and send workers away without a leader."""
+        """Close silent connections, follow the addresses of the voters, and send workers away when cut off."""
         patience_s = max(LEADERLESS_S, 2 * self._timers.election_max_ms / 1000)
         swept_s = led_s = self._clock.monotonic()
         while self.served:
@@ -302,8 +334,9 @@ class WorkerServer:
             is_late, swept_s = now_s - swept_s > 2 * SWEEP_S, now_s  # after a stall, messages may be waiting unread
             if is_late or self._driver.replica.kernel.leader is not None:
                 led_s = now_s
-            lost = unavailable("this voter has lost its leader") if now_s - led_s > patience_s else None
-            if rejected := self._objection() or lost:
+            is_cut_off = now_s - led_s > patience_s and not self._hears_majority(now_s - patience_s)
+            leaderless = unavailable("this voter has lost its leader") if is_cut_off else None
+            if rejected := self._objection() or leaderless:
                 await self._send_away(rejected)
             silent = [each for each in self.served.values() if (now_s - each.heard_s) * 1000 > each.lease_ms]
             async for worker in iterate_cooperatively([] if is_late else silent):
@@ -311,6 +344,10 @@ class WorkerServer:
             if (voters := self._voters()) != self.updates.voters:
                 self.updates.voters = voters
                 self.updates.request(self.served.values())
+
+    def _hears_majority(self, since_s: float) -> bool:
+        kernel, heard_s = self._driver.replica.kernel, self._driver.heard_s
+        return 1 + sum(heard_s.get(peer, since_s) > since_s for peer in kernel.voters) >= kernel.quorum
 
     async def _send_away(self, rejected: Rejected) -> None:
         async for worker in iterate_cooperatively(tuple(self.served.values())):

@@ -133,12 +133,28 @@ FIELDS = (
         Kind.PATH, None,
     ),
     Field(
+        "second_secret_file", "FILE",
+        "File with another secret that this node accepts too, while the secret of the cluster is being changed.",
+        Kind.PATH, None,
+    ),
+    Field(
         "first_token", "FILE",
         "Start a new cluster with an access token. Each node that starts the cluster writes the token to this file.",
         Kind.PATH, None,
     ),
     Field(
         "insecure", "", "Run without a secret although other machines can reach the nodes.", Kind.SWITCH, default=False,
+    ),
+    Field(
+        "tls", "MODE",
+        "With auto, the node issues and renews its own certificate, under an authority that is derived from the "
+        "secret. With off, it uses TLS only if --tls-cert is given.",
+        default="off", choices=("off", "auto"),
+    ),
+    Field(
+        "tls_name", "NAME",
+        "Further name or IP address for the certificate of --tls auto; repeatable. Example: cron.example.org.",
+        Kind.LIST, (),
     ),
     Field("tls_cert", "FILE", "Certificate chain (PEM) for HTTP and for connections between nodes.", Kind.PATH, None),
     Field("tls_key", "FILE", "Private key (PEM) of --tls-cert.", Kind.PATH, None),
@@ -216,7 +232,7 @@ FIELDS = (
     ),
     Field(
         "beat", "URL",
-        "Request this URL each minute while the cluster has a leader. An outside service can raise an alarm when "
+        "Request this URL each minute while the cluster plans slots. An outside service can raise an alarm when "
         "the requests stop. Set it on all nodes.",
     ),
     Field(
@@ -273,7 +289,9 @@ WORKER_FIELDS = (
         Kind.PATH, None,
     ),
     Field(
-        "cacert", "FILE", "Certificate authority (PEM) for https addresses. Default: those of the system.",
+        "cacert", "FILE",
+        "Certificate authority (PEM) for https addresses. Default: the one with the token's pin, or those of the "
+        "system.",
         Kind.PATH, None,
     ),
     _as_for_nodes("insecure", "Allow http:// for addresses that are not loopback."),

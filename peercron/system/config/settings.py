@@ -50,6 +50,9 @@ OUTPUT_BYTES_MAX_MIN = 16 << 20
 KEEP_OUTPUT_MS_MIN = 3_600_000
 #: A shorter secret causes a warning, because an attacker who has recorded one handshake can guess it offline.
 SECRET_BYTES_ADVISED = 16
+#: With --tls auto, anyone who can reach a node can test guesses of the secret on a machine of their own.
+TLS_SECRET_BYTES_MIN = 32
+_TLS_NAME = re.compile(r"(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*\.?|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*", re.ASCII)
 
 #: Each alert repeats this URL, and chat services limit the length of a message.
 DASHBOARD_URL_LENGTH_MAX = 200
@@ -146,9 +149,14 @@ class Settings:
     secret: bytes | None = field(default=None, repr=False)
     #: The file from which `secret` was read. None: there is no secret, or it comes from the environment.
     secret_file: Path | None = None
+    #: While the secret is being changed: the other one. The node accepts it, and signs nothing with it.
+    second_secret: bytes | None = field(default=None, repr=False)
     #: File to which each founder writes the first access token of a new cluster. None: the cluster begins without one.
     first_token: Path | None = None
     insecure: bool = False
+    #: "auto": the node issues its own certificate, for its own hosts and `tls_names`.
+    tls: str = "off"
+    tls_names: tuple[str, ...] = ()
     tls_cert: Path | None = None
     tls_key: Path | None = None
     tls_ca: Path | None = None
@@ -170,6 +178,16 @@ class Settings:
         return PROFILES[self.profile]
 
     @property
+    def secrets(self) -> tuple[bytes, ...]:
+        """The secrets that this node accepts, its own first."""
+        return tuple(filter(None, (self.secret, self.second_secret)))
+
+    @property
+    def uses_tls(self) -> bool:
+        """Whether both ports use TLS, with either kind of certificate."""
+        return self.tls == "auto" or self.tls_cert is not None
+
+    @property
     def http_advertised(self) -> str:
         """The "host:port" at which clients and other nodes reach this node's HTTP server.
 
@@ -181,7 +199,7 @@ class Settings:
     @property
     def http_url(self) -> str:
         """The base URL of this node."""
-        return f"{'https' if self.tls_cert else 'http'}://{self.http_advertised}"
+        return f"{'https' if self.uses_tls else 'http'}://{self.http_advertised}"
 
 
 def load(
@@ -338,7 +356,7 @@ class _SettingsReader(ValueReader):
         data_dir = self.get("data_dir") or Path("peercron-data") / name
         for text in misspelt_variables(environ):
             self.warn("misspelt_variable", text)
-        tls, seed, imports = self.tls(), self.existing("seed"), self.imports()
+        tls, seed, imports = self.tls(secret, peers), self.existing("seed"), self.imports()
         if self.get("first_token") and secret is None and max(len(peers), self.get("expect")) > 1:
             self.wrong("first_token", "requires --secret-file, from which all nodes derive the same token")
         remove_dead_after_ms, runs_max, expect = self.absence_ms("remove_dead_after"), self.runs_max(), self.expect()
@@ -380,9 +398,7 @@ class _SettingsReader(ValueReader):
             seed=seed,
             secret=secret,
             secret_file=None if self.has_literal_secret(environ) else self.get("secret_file"),
-            tls_cert=tls[0],
-            tls_key=tls[1],
-            tls_ca=tls[2],
+            **tls,
             tags=tuple(sorted(self.get("tags").items())),
             warnings=tuple(self.warnings),
             origins={f.key: self.values[f.key].origin for f in FIELDS},
@@ -519,26 +535,66 @@ class _SettingsReader(ValueReader):
             self.wrong("secret_file", "PEERCRON_SECRET is set too; give only one of them")
         if self.has_literal_secret(environ):
             return os.fsencode(literal)  # the original bytes, even if they are not UTF-8
+        return self.secret_in("secret_file")
+
+    def second_secret(self, secret: bytes | None) -> bytes | None:
+        second = self.secret_in("second_secret_file")
+        if second is not None and secret is None and not self.problems_with("secret_file"):
+            self.wrong("second_secret_file", "requires --secret-file")
+        if second is not None and second == secret:
+            self.wrong("second_secret_file", "has the same secret as --secret-file; give the old one and the new one")
+        if second is not None:
+            advice = "remove --second-secret-file as the last step of changing the secret"
+            self.warn("second_secret", f"this node accepts two secrets; {advice}")
+        return second
+
+    def secret_in(self, key: str) -> bytes | None:
+        path: Path | None = self.get(key)
         if path is None:
             return None
         try:
             secret = path.read_bytes().strip()
         except OSError as error:
-            self.wrong("secret_file", f"cannot read {path}: {error.strerror}")
+            self.wrong(key, f"cannot read {path}: {error.strerror}")
             return None
         if not secret:
-            self.wrong("secret_file", f"{path} is empty")
+            self.wrong(key, f"{path} is empty")
             return None
         if path.stat().st_mode & 0o007:
             self.warn("readable_secret", f"every user of this host can read {path}; run: chmod o= {path}")
         return secret
 
-    def tls(self) -> tuple[Path | None, Path | None, Path | None]:
-        cert, key, ca = (self.existing(f"tls_{part}") for part in ("cert", "key", "ca"))
+    def tls(self, secret: bytes | None, peers: tuple[str, ...]) -> dict[str, Any]:
+        """Return the fields of `Settings` for TLS, and the second secret."""
+        files = {key: self.existing(key) for key in ("tls_cert", "tls_key", "tls_ca")}
         for has, lacks in (("cert", "key"), ("key", "cert"), ("ca", "cert")):
             if self.get(f"tls_{has}") and not self.get(f"tls_{lacks}"):
                 self.wrong(f"tls_{has}", f"requires --tls-{lacks}")
-        return cert, key, ca
+        second = self.second_secret(secret)
+        names = self.tls_auto(secret, second, peers)
+        return files | {"second_secret": second, "tls": self.get("tls"), "tls_names": names}
+
+    def tls_auto(self, secret: bytes | None, second_secret: bytes | None, peers: tuple[str, ...]) -> tuple[str, ...]:
+        """Check the settings of --tls auto. Returns the further names of the certificate."""
+        names: tuple[str, ...] = tuple(self.get("tls_name"))
+        if self.get("tls") != "auto":
+            if names:
+                self.wrong("tls_name", "requires --tls auto")
+            return ()
+        if self.get("tls_cert"):
+            self.wrong("tls", "auto issues its own certificate; leave out either this or --tls-cert")
+        make = "write a random one to a file (openssl rand -hex 32), and give the same to all nodes"
+        if secret is None and not self.problems_with("secret_file"):
+            self.wrong("tls", f"auto needs --secret-file, from which the authority is derived: {make}")
+        for key, each in (("secret_file", secret), ("second_secret_file", second_secret)):
+            if each is not None and len(each) < TLS_SECRET_BYTES_MIN:
+                why = f"--tls auto needs at least {TLS_SECRET_BYTES_MIN}, because its authority is derived from it"
+                self.wrong(key, f"the secret has {len(each)} bytes, and {why}: {make}")
+        for name in names:
+            if not _TLS_NAME.fullmatch(name):
+                self.wrong("tls_name", f"{name!r} must be a name in ASCII or an IP address, without a port or a scheme")
+        # With --expect, the entries of --peers are names of all replicas, which clients use too.
+        return (*names, *(split_address(peer)[0] for peer in peers if self.get("expect")))
 
     def bootstrap(self) -> bool:
         if self.get("bootstrap") not in (0, 1):

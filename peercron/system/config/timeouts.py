@@ -26,6 +26,8 @@ class Timers:
     kill_ms: int
     #: The lease of a worker's session. All other times of a worker are fractions of it.
     worker_lease_ms: int = 15_000
+    #: A member that is silent for this long is suspect. None: the time between its answers plus `election_min_ms`.
+    suspect_ms: int | None = None
 
     def __post_init__(self) -> None:
         assert self.heartbeat_ms * 3 <= self.election_min_ms < self.election_max_ms
@@ -35,7 +37,7 @@ class Timers:
 
 
 PROFILES = {
-    "lan": Timers(50, 250, 600, 1_500, 300, 900, 1_300),
+    "lan": Timers(62, 250, 600, 1_500, 300, 900, 1_300, suspect_ms=450),
     "wan": Timers(250, 1_500, 3_000, 6_000, 1_200, 3_600, 5_200, worker_lease_ms=30_000),
     "demo": Timers(50, 200, 400, 1_000, 200, 600, 850, worker_lease_ms=5_000),
 }

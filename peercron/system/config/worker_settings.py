@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
 import socket
 import ssl
 import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -25,9 +26,12 @@ from peercron.system.config.settings import (
 )
 from peercron.system.net.address import is_loopback
 from peercron.system.net.forward_proxy import ForwardProxy
+from peercron.system.text.credentials import has_ending
 from peercron.system.text.decoding import TextError, decode_text
 
 TOKEN_VARIABLE: Final = "PEERCRON_TOKEN"
+#: The file in the data directory with the authorities that the worker has learned under `--tls auto`.
+AUTHORITIES_FILE: Final = "authorities.pem"
 #: The default of --stop-wait for an ephemeral worker. Kubernetes kills a pod 30 s after its SIGTERM.
 EPHEMERAL_STOP_WAIT_MS: Final = 20_000
 #: A default name has at most this many characters of the host's name.
@@ -46,7 +50,7 @@ class WorkerSettings:
     #: The worker token is in `token_file`, or else in `token`. Only a worker that has not joined yet needs one.
     token_file: Path | None = None
     token: str = field(default="", repr=False)
-    #: The certificate authority for https addresses. None: those of the system.
+    #: The certificate authority for https addresses. None: the one with the token's pin, or those of the system.
     cacert: Path | None = None
     #: True: plain HTTP is allowed beyond loopback.
     insecure: bool = False
@@ -98,7 +102,7 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
     for text in misspelt_variables(environ):
         read.warn("misspelt_variable", text)
     settings = WorkerSettings(
-        addresses=_addresses(read),
+        addresses=(),
         name=name,
         data_dir=read.get("data_dir") or usual_dir,
         token=environ.get(TOKEN_VARIABLE, ""),
@@ -117,6 +121,7 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
         **{key: read.get(key) for key in ("guardian_socket", "log_format", "log_level")},
         warnings=tuple(read.warnings),
     )
+    settings = replace(settings, addresses=_addresses(read, "https" if _has_pin(settings) else "http"))
     if read.problems:
         raise ConfigError(read.problems)
     return settings
@@ -144,8 +149,19 @@ def url_problem(url: str, *, insecure: bool) -> str:
     return ""
 
 
-def _addresses(read: ValueReader) -> tuple[str, ...]:
-    urls = tuple(dict.fromkeys((text if "://" in text else f"http://{text}").rstrip("/") for text in read.get("addr")))
+def _has_pin(settings: WorkerSettings) -> bool:
+    """Return whether the worker's cluster has `--tls auto`, by its token or by an earlier start."""
+    if not settings.ephemeral and os.path.exists(settings.data_dir / AUTHORITIES_FILE):
+        return True
+    try:
+        return has_ending(settings.read_token())
+    except ConfigError:
+        return False  # the worker reports it, if it needs its token
+
+
+def _addresses(read: ValueReader, scheme: str) -> tuple[str, ...]:
+    given = (text if "://" in text else f"{scheme}://{text}" for text in read.get("addr"))
+    urls = tuple(dict.fromkeys(url.rstrip("/") for url in given))
     if not urls and not read.problems_with("addr"):
         read.wrong("addr", "required: the HTTP addresses of the voters, like https://a:8400,https://b:8400")
     if len(urls) > MEMBERS_MAX:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import os
 import secrets
@@ -11,6 +12,7 @@ from typing import Final
 
 from peercron.errors import DataDirError
 from peercron.system.host.atomic_files import write_atomically
+from peercron.system.host.file_status import exists
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.machine import machine_identity
 
@@ -38,7 +40,7 @@ class LockedDirectory:
         self.path = path
         try:
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            self._lock = open_lock(path / "lock")
             _take_lock(self._lock)
         except BlockingIOError:
             os.close(self._lock)
@@ -104,6 +106,16 @@ class LockedDirectory:
         except OSError as error:
             cannot = DataDirError(f"{self.path} cannot be written: {error.strerror}")
             raise disk_full(error, self.path) or cannot from error
+
+
+def open_lock(path: Path) -> int:
+    """Open or create a lock file, and return its descriptor. An existing one also serves on a read-only disk."""
+    try:
+        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    except OSError as error:
+        if error.errno != errno.EROFS or not exists(path):
+            raise
+        return os.open(path, os.O_RDONLY | os.O_CLOEXEC)
 
 
 def _digest(text: str) -> str:

@@ -133,6 +133,10 @@ class Acceptor:
             raise
         self._accepting |= {each: loop.create_task(self._accept(each)) for each in listening}
 
+    def hosts(self) -> list[str]:
+        """Return the IP addresses at which it listens."""
+        return [each.getsockname()[0] for each in self._accepting]
+
     async def close(self) -> None:
         """Stop listening, and cancel unfinished handshakes. Open connections stay open."""
         tasks = [*self._accepting.values(), *self._opening]

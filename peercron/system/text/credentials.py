@@ -10,6 +10,16 @@ _IN_URL = re.compile(r"""(://[^\s/:@\["]*:)(?!\d*[/?#]|\d+["'][,;)\]}]|[\w.-]+@s
 _IN_ADDRESS = re.compile(r"^((?:\w+://)?+[^:/\[]*:)(?!\d+/).*@", re.DOTALL)
 #: The signature in a PEERCRON_TOKEN. The second form is a token that has lost its beginning where a text was cut.
 _RUN_TOKEN = re.compile(r"(?<=pcr_run_)[0-9a-f]+|[0-9a-f]{40}(?=_\d+_)")
+_WITH_ENDING = re.compile(r"pcr_[0-9a-f]{40}(?:\.|.*pin_)")
+
+
+def has_ending(token: str) -> bool:
+    """Return whether an access token goes on with a pin, whole or damaged.
+
+    >>> has_ending(f"pcr_{'0f' * 20}.pi"), has_ending(f"pcr_{'0f' * 20}")
+    (True, False)
+    """
+    return _WITH_ENDING.match(token) is not None
 
 
 def without_passwords(text: str) -> str:

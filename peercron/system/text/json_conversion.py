@@ -1,15 +1,18 @@
-"""Converts Python values to JSON and back, including datetimes, timedeltas and dataclasses."""
+"""Converts Python values to JSON and back, including datetimes, UUIDs, Decimals, enums, dataclasses and models."""
 
 from __future__ import annotations
 
 import json
+import sys
 import types
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import date, datetime, timedelta
-from enum import Enum
-from typing import Any, Final, TypeAlias, TypeVar, Union, get_args, get_origin
+from enum import Enum, EnumType
+from typing import Any, Final, Literal, TypeAlias, TypeVar, Union, cast, get_args, get_origin
 
+from peercron.system.text import pydantic_models
 from peercron.system.text.type_hints import field_types, underlying
 from peercron.units import format_duration, parse_duration_ms
 
@@ -25,7 +28,8 @@ def to_json(value: object, *, naive: bool = False) -> Any:
     """Return a value that `json.dumps` can write. This function also works as the `default` of `json.dumps`.
 
     Conversions: datetime -> RFC 3339 instant, timedelta -> duration like 1h30m, set -> list, Enum -> its value,
-    dataclass -> object. Any other object that JSON cannot represent raises TypeError.
+    UUID and Decimal -> text, dataclass and pydantic model -> object. Any other object that JSON cannot represent raises
+    TypeError.
 
     A datetime without a time zone raises ValueError unless `naive` is True. Set `naive` only if another key of the same
     object names the zone.
@@ -36,7 +40,7 @@ def to_json(value: object, *, naive: bool = False) -> Any:
     if isinstance(value, _PLAIN):
         return value
     if isinstance(value, Mapping):
-        return {key: to_json(each, naive=naive) for key, each in value.items()}
+        return {_key(key, naive=naive): to_json(each, naive=naive) for key, each in value.items()}
     if isinstance(value, list | tuple):
         return [to_json(each, naive=naive) for each in value]
     if isinstance(value, set | frozenset):
@@ -54,7 +58,22 @@ def to_json(value: object, *, naive: bool = False) -> Any:
         return to_json(value.value, naive=naive)
     if is_dataclass(value) and not isinstance(value, type):
         return {field.name: to_json(getattr(value, field.name), naive=naive) for field in fields(value)}
+    if _is_instance(value, "uuid", "UUID") or _is_instance(value, "decimal", "Decimal"):
+        return str(value)
+    if pydantic_models.is_model(type(value)):
+        return pydantic_models.dump(value)
     raise TypeError(f"{type(value).__name__} has no form in JSON: use text, numbers, lists, dicts or dataclasses")
+
+
+def _is_instance(value: object, module: str, name: str) -> bool:
+    """Return whether a value has this class. The module is not imported, because attempts start faster without it."""
+    return isinstance(value, getattr(sys.modules.get(module), name, ()))
+
+
+def _key(key: object, *, naive: bool) -> object:
+    if not isinstance(plain := to_json(key, naive=naive), _PLAIN):
+        raise TypeError(f"{type(key).__name__} cannot be a key in JSON: use text or numbers")
+    return plain
 
 
 def duration_text(duration: timedelta) -> str:
@@ -112,16 +131,29 @@ def from_json(value: object, kind: type[T], name: str) -> T:
     members = _members_of_union(kind)
     if kind is Any or kind is object or (isinstance(value, str) and (kind is str or str in members)):
         return value  # type: ignore[return-value]
+    text_kinds = [each for each in members or (kind,) if _may_be_text(underlying(each))]
+    if isinstance(value, str) and (value == "null" or value[:1] in ("[", "{")):  # `to_param` writes JSON like this
+        for each in text_kinds:
+            with suppress(ValueError):
+                return cast("T", _convert(value, each))
     if value == "null" and types.NoneType in members:
-        return None  # type: ignore[return-value] # `to_param` writes None as null
+        return None  # type: ignore[return-value]
     try:
-        is_text = any(underlying(each) in (str, object, Any) for each in members or (kind,))
-        if isinstance(value, str) and value[:1] in ("[", "{") and not is_text:
+        if isinstance(value, str) and value[:1] in ("[", "{") and all(map(_is_root_model, text_kinds)):
             value = json.loads(value)
-        converted: T = _convert(_with_timedeltas(value, kind), kind)
+        converted: T = _convert(_with_parsed_text(value, kind), kind)
     except ValueError as error:
         raise TypeError(f"{name}: {error}") from None
     return converted
+
+
+def _may_be_text(kind: object) -> bool:
+    is_choice = isinstance(kind, EnumType) or get_origin(kind) is Literal
+    return kind in (str, object, Any) or is_choice or _is_root_model(kind)
+
+
+def _is_root_model(kind: object) -> bool:
+    return getattr(kind, "__pydantic_root_model__", False)
 
 
 def _convert(value: object, kind: Any) -> Any:
@@ -129,28 +161,62 @@ def _convert(value: object, kind: Any) -> Any:
     import msgspec  # imported here, because attempts start faster without it
 
     try:
-        return msgspec.convert(value, kind, strict=False)
+        return msgspec.convert(value, kind, strict=False, dec_hook=_custom)
     except msgspec.ValidationError as error:
         raise ValueError(str(error)) from None
     except (NameError, AttributeError) as error:  # a class in `kind` has an annotation only for type checkers
-        return _convert_parts(value, underlying(kind), error)
+        problem = f"the annotations of {kind!r} cannot be evaluated: {error}; import that name at run time"
+    except TypeError as error:  # msgspec refuses some unions and enums
+        problem = str(error)
+    return _convert_parts(value, underlying(kind), problem)
 
 
-def _convert_parts(value: object, kind: Any, unresolved: Exception) -> Any:
+def _custom(kind: type, value: object) -> object:
+    """Convert a value to a class that msgspec does not know. msgspec checks the class of the result."""
+    return pydantic_models.load(value, kind) if pydantic_models.is_model(kind) else value
+
+
+def _member_of(value: object, members: Sequence[object], name: str) -> object:
+    for form in (to_json, to_param):
+        for member in members:
+            if form(member) == value:
+                return member
+    raise ValueError(f"{value!r:.80} is not a value of {name}")
+
+
+def _first_fitting(value: object, members: Sequence[Any]) -> object:
+    """Convert a value to the first type of a union that it fits. Among dataclasses or models, the closest wins."""
+    if value is None and types.NoneType in members:
+        return None
+    models = tuple(filter(pydantic_models.is_model, map(underlying, members)))
+    errors = []
+    others = (each for each in members if each is not types.NoneType)
+    for member in sorted(others, key=lambda each: _differing_fields(value, underlying(each))):
+        try:
+            return pydantic_models.load(value, *models) if underlying(member) in models else _convert(value, member)
+        except ValueError as error:
+            errors.append(str(error))
+    raise ValueError("; ".join(dict.fromkeys(errors)))
+
+
+def _differing_fields(value: object, kind: Any) -> int:
+    """Return how many fields only the value or only the dataclass has. A dataclass drops those that it lacks."""
+    if isinstance(value, Mapping) and is_dataclass(kind := get_origin(kind) or kind):
+        return len(value.keys() ^ {field.name for field in fields(kind)})
+    return 0
+
+
+def _convert_parts(value: object, kind: Any, problem: str) -> Any:
     """Convert the parts of a value one by one. A field of an unknown type keeps its JSON. Raises ValueError."""
     origin, inner = get_origin(kind) or kind, get_args(kind)
     if kind is object:
         return value
     if members := _members_of_union(kind):
-        if value is None and types.NoneType in members:
-            return None
-        errors = []
-        for member in (each for each in members if each is not types.NoneType):
-            try:
-                return _convert(value, member)
-            except ValueError as error:
-                errors.append(str(error))
-        raise ValueError("; ".join(errors))
+        return _first_fitting(value, members)
+    if isinstance(kind, type) and issubclass(kind, Enum):
+        return _member_of(value, list(kind), kind.__name__)
+    if origin is Literal:
+        return _member_of(value, inner, str(kind))
     if isinstance(origin, type) and is_dataclass(origin):
         return _dataclass_of(_convert(value, dict), origin)
     if len(inner) == 2 and isinstance(origin, type) and issubclass(origin, Mapping):
@@ -159,7 +225,7 @@ def _convert_parts(value: object, kind: Any, unresolved: Exception) -> Any:
         has_own_types = origin is tuple and inner[-1] is not Ellipsis
         items = _convert(value, types.GenericAlias(tuple, (Any,) * len(inner)) if has_own_types else list)
         return _convert([_convert(each, of_item) for each, of_item in _with_types(items, kind)], origin)
-    raise ValueError(f"the annotations of {kind!r} cannot be evaluated: {unresolved}; import that name at run time")
+    raise ValueError(problem)
 
 
 def _dataclass_of(value: Mapping[str, object], kind: Any) -> object:
@@ -182,23 +248,30 @@ def _dataclass_of(value: Mapping[str, object], kind: Any) -> object:
     return instance
 
 
-def _with_timedeltas(value: object, kind: object) -> object:
-    """Replace durations like 1h30m by timedeltas where the type asks for them. msgspec cannot read such durations."""
+def _with_parsed_text(value: object, kind: object) -> object:
+    """Parse the text that msgspec gets wrong: durations like 1h30m, and Decimals in a union with other numbers."""
     kind = underlying(kind)
     inner, members = get_args(kind), [underlying(each) for each in _members_of_union(kind)]
     if isinstance(value, str):
+        decimal: Any = getattr(sys.modules.get("decimal"), "Decimal", None)
+        if decimal in members and str not in members and (int in members or float in members):
+            with suppress(ArithmeticError):
+                return decimal(value)
         is_duration = kind is timedelta or (timedelta in members and str not in members)
         return timedelta(milliseconds=parse_duration_ms(value)) if is_duration else value
     if members:
         for each in members:
-            value = _with_timedeltas(value, each)
-    elif isinstance(value, Mapping) and isinstance(kind, type) and is_dataclass(kind):
+            value = _with_parsed_text(value, each)
+    elif isinstance(value, Mapping) and isinstance(kind, type) and (is_dataclass(kind) or issubclass(kind, dict)):
         hints = field_types(kind)
-        return {key: _with_timedeltas(each, hints.get(key)) for key, each in value.items()}
+        return {key: _with_parsed_text(each, hints.get(key)) for key, each in value.items()}
     elif isinstance(value, Mapping) and len(inner) == 2:
-        return {key: _with_timedeltas(each, inner[1]) for key, each in value.items()}
+        return {key: _with_parsed_text(each, inner[1]) for key, each in value.items()}
+    elif isinstance(value, list) and isinstance(kind, type) and len(getattr(kind, "_fields", ())) == len(value):
+        hints = field_types(kind)  # a NamedTuple
+        return [_with_parsed_text(each, hints.get(kind._fields[at])) for at, each in enumerate(value)]  # type: ignore[attr-defined]
     elif isinstance(value, list) and inner:
-        return [_with_timedeltas(each, of_item) for each, of_item in _with_types(value, kind)]
+        return [_with_parsed_text(each, of_item) for each, of_item in _with_types(value, kind)]
     return value
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from functools import cached_property
+from typing import Literal
 
 from peercron.system.text.secret_forms import forms_of
 
@@ -12,6 +14,31 @@ MASK = b"***"
 PIECE_BYTES_MAX = 128
 #: If the data ends with at least this much of the beginning of a secret, that counts as a secret that was cut off.
 CUT_BYTES_MIN = 8
+#: Shorter data is searched for each piece. That is faster than building the tables of `_Words`.
+_INDEXED_BYTES_MIN = 2_048
+#: The same for so few pieces.
+_INDEXED_PIECES_MIN = 8
+_WORDS: tuple[tuple[Literal["I", "Q"], int], ...] = (("Q", 8), ("I", 4))
+
+
+class _Words:
+    """Tells in one pass which pieces may be in some data, however many pieces there are.
+
+    The data is read as machine words. Wherever a piece of at least two words, less one byte, stands in the data, one
+    of these words begins within the first word of the piece, and lies inside the piece.
+    """
+
+    def __init__(self, pieces: Iterable[bytes], word: Literal["I", "Q"], width: int) -> None:
+        self._word, self._width = word, width
+        self._pieces: dict[int, list[bytes]] = {}
+        for piece in pieces:
+            for start in range(width):
+                self._pieces.setdefault(memoryview(piece[start : start + width]).cast(word)[0], []).append(piece)
+        self._words = frozenset(self._pieces)
+
+    def candidates(self, data: bytes) -> Iterable[bytes]:
+        words = memoryview(data)[: len(data) - len(data) % self._width].cast(self._word)
+        return (piece for word in self._words.intersection(words) for piece in self._pieces[word])
 
 
 class Mask:
@@ -49,12 +76,29 @@ class Mask:
     def spans(self, data: bytes) -> list[tuple[int, int]]:
         """Return the start and end of each secret in the data, in no order. They may overlap."""
         found = []
-        for piece in self._pieces:
+        for piece in self._candidates(data):
             start = data.find(piece)
             while start >= 0:
                 found.append((start, start + len(piece)))
                 start = data.find(piece, start + 1)
         return found
+
+    def _candidates(self, data: bytes) -> Collection[bytes]:
+        if len(data) < _INDEXED_BYTES_MIN:
+            return self._pieces
+        others, indexes = self._indexes
+        return set(others).union(*(index.candidates(data) for index in indexes))
+
+    @cached_property
+    def _indexes(self) -> tuple[list[bytes], list[_Words]]:
+        """The pieces that are always searched for, and the tables of the other ones."""
+        others, indexes = self._pieces, []
+        for word, width in _WORDS:
+            long = [piece for piece in others if len(piece) >= 2 * width - 1]
+            if len(long) >= _INDEXED_PIECES_MIN:
+                others = [piece for piece in others if len(piece) < 2 * width - 1]
+                indexes.append(_Words(long, word, width))
+        return others, indexes
 
     def open_end(self, data: bytes) -> int:
         """Return where the data ends with the beginning of a secret, or its length if it does not."""
@@ -78,7 +122,7 @@ class MaskedStream:
     def __init__(self, mask: Mask) -> None:
         self._mask = mask
         self._held = b""
-        #: Where the last mask or gap ends, counted from the first held byte. -1: before that byte.
+        #: Where the last mask ends, counted from the first held byte. -1: before that byte.
         self._covered = -1
 
     def feed(self, chunk: bytes, *, is_last: bool = False) -> bytes:
@@ -96,12 +140,3 @@ class MaskedStream:
         parts.append(data[max(0, covered) : end])
         self._held, self._covered = data[end:], max(-1, covered - end)
         return b"".join(parts)
-
-    def skip(self) -> int:
-        """Go on after a gap in the data. Returns how many further bytes are dropped.
-
-        These are the held bytes, and the first ones after the gap, which may be the rest of a secret.
-        """
-        dropped = len(self._held) + PIECE_BYTES_MAX
-        self._held, self._covered = b"", PIECE_BYTES_MAX
-        return dropped

@@ -9,6 +9,8 @@ from base64 import b64encode
 from collections.abc import Iterator
 from urllib.parse import quote, quote_plus, unquote
 
+from peercron.system.text.secret_values import MASKED_CHARS_MIN, values_inside
+
 #: A shorter secret is not masked: it would match ordinary output, and the masks would give it away.
 SECRET_CHARS_MIN = 4
 #: The same for a part of an encoded secret.
@@ -16,6 +18,7 @@ ENCODED_BYTES_MIN = 8
 #: The password in a URL, or in a connection string like "host=db password=x".
 _PASSWORD = re.compile(r"://[^\s/:@]*:([^\s/]+)@|\b(?:password|pwd)=([^\s;&]+)", re.IGNORECASE)
 _AFTER_SCHEME = re.compile(r"(?:Bearer|Basic|Token) +(\S+)", re.IGNORECASE)
+_BEFORE_PIN = re.compile(r"pcr_\S+(?=\.pin_)")
 #: Each table escapes characters as some programs do.
 _ESCAPES = [
     str.maketrans(table)
@@ -41,12 +44,19 @@ def forms_of(secret: str) -> set[bytes]:
     >>> {b"it's me", b"it%27s%20me", b"aXQncyBtZQ=="} <= forms_of("it's me"), forms_of("abc")
     (True, set())
     """
+    return set().union(*map(_forms_of_value, {secret, *values_inside(secret)}))
+
+
+def _forms_of_value(secret: str) -> set[bytes]:
     forms: set[bytes] = set()
     for whole in filter(_is_long_enough, {secret.strip(), *_credentials_in(secret)}):
         forms.update(map(os.fsencode, _escaped(whole)))
         forms.update(each for each in _encoded(os.fsencode(whole)) if len(each) >= ENCODED_BYTES_MIN)
     # A logger may put a prefix before each line, and the reason of a run has only the first line of an error.
-    for line in filter(_is_long_enough, map(str.strip, secret.splitlines())):
+    lines = set(filter(_is_long_enough, map(str.strip, secret.splitlines())))
+    # The `echo` of some shells turns these two characters into a line end.
+    lines.update(part for line in tuple(lines) for part in line.split("\\n") if len(part) >= MASKED_CHARS_MIN)
+    for line in lines:
         forms.update(map(os.fsencode, _escaped(line)))
     return forms
 
@@ -56,7 +66,8 @@ def _is_long_enough(text: str) -> bool:
 
 
 def _credentials_in(secret: str) -> Iterator[str]:
-    """Yield the passwords in a URL or connection string, and the token after a word like "Bearer"."""
+    """Yield the passwords in a URL or connection string, and a token after a word like "Bearer" or before a pin."""
+    yield from _BEFORE_PIN.findall(secret)
     for found in _PASSWORD.finditer(secret):
         yield from (password := found[1] or found[2], unquote(password))
     if token := _AFTER_SCHEME.fullmatch(secret):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
+from peercron.core.struct_rows import as_struct
 from peercron.views.problems.repairs import Repair, repair_view
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ class Severity(StrEnum):
     NOTE = "note"  # Worth knowing, and possibly intended.
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Finding:
     """One problem at one place."""
 

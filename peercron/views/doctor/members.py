@@ -9,6 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import LEVEL, members_behind
 from peercron.core.reasons import words
 from peercron.units import counted, span
+from peercron.views.disconnected_attempts import WORKERS_AWAITED
 from peercron.views.doctor.finding import Finding, critical, note, warning
 
 if TYPE_CHECKING:
@@ -36,6 +37,9 @@ def of_cluster(status: Status, state: ClusterState) -> Iterator[Finding]:
     elif not status.get("survives") and status.get("voters", 0) > 2:
         what = f"the next failure stops the cluster: {status['quorum']} of {status['voters']} voters must be online"
         yield warning("no_spare", "cluster", what, "start the missing member, or remove it and add another one")
+    yield from _planning(status)
+    if state.awaited_grace_ms:
+        yield warning("workers_awaited", "cluster", WORKERS_AWAITED, "start the workers; the wait ends by itself")
     yield from _voters(status)
     if state.paused:
         end = f" until {status['paused_until']}" if "paused_until" in status else ""
@@ -78,6 +82,14 @@ def _member(row: MemberView, *, has_leader: bool) -> Iterator[Finding]:
     if (row.get("behind") or 0) > BEHIND_MAX:
         what = f"{row['behind']} log entries behind: it cannot replace another member yet"
         yield warning("member_behind", where, what, "it catches up by itself; if not, check its disk and its load")
+
+
+def _planning(status: Status) -> Iterator[Finding]:
+    for code, text in zip(status.get("note_codes", ()), status.get("notes", ()), strict=False):
+        if code in ("not_planning", "session_refused", "planner_failed"):
+            what, _, advice = text.rpartition("; ")
+            level = critical if code == "not_planning" else warning
+            yield level(code, "cluster", what or text, advice if what else "see the log of that node")
 
 
 def _drained(row: MemberView) -> Finding:

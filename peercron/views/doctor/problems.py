@@ -32,6 +32,7 @@ CHECKS: Final[dict[str, tuple[str, str]]] = {
     WAITING: ("run_waits", "job"),
     ProblemKind.DEAD_LETTERS: ("dead_letters", "queue"),
     ProblemKind.WORKERS_LOST: ("workers_lost", "group"),
+    ProblemKind.WORKERS_FAULTY: ("workers_faulty", "group"),
     ProblemKind.NODE_LOST: ("member_unreachable", "node"),
     DISCONNECTED: ("attempts_disconnected", "node"),
     ProblemKind.CLOCK: ("clock_off", "node"),
@@ -94,6 +95,8 @@ def _advice(problem: Problem, repair: Repair | None) -> str:
         return "wait for the run that repairs it"
     if problem.kind in _OF_HOSTS:
         return f"run `peercron doctor --addr` with the address of {problem.subject}"
+    if problem.kind == ProblemKind.NODE_LOST and problem.known_repair is not None:
+        return "see the log of the node"  # its repair is the doctor itself
     if problem.kind == ProblemKind.WORKERS_LOST:
         return (
             f"{repair.command}; if they are gone for good: peercron worker remove --offline --group {problem.subject}"

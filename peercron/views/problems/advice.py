@@ -89,6 +89,8 @@ def _repair_without_job(problem: Problem) -> Repair:
         return ReplayQueue(problem.subject)
     if problem.kind == ProblemKind.WORKERS_LOST:
         return Look(group=problem.subject)
+    if problem.kind == ProblemKind.WORKERS_FAULTY:
+        return Look(group=problem.subject, faulty=True)
     return Look(node=problem.subject) if problem.kind == ProblemKind.NODE_LOST else Look()
 
 
@@ -162,12 +164,7 @@ def repair_of_ended_run(state: ClusterState, run_id: str) -> Repair | None:
         return None
     slots = recent_slots(state, job, entry.slot_ms)
     wanted = [slot for slot in slots.open if slot.slot_ms == entry.slot_ms]
-    if not wanted:
-        return None
-    repair = repair_of_open_slots(state, job, slots, wanted)
-    if job.definition.mode is Mode.QUEUE and not wanted[0].is_missed and not isinstance(repair, ReplayQueue | Look):
-        return None  # its item may have been replayed, and that run has another slot
-    return with_note(state, repair)
+    return with_note(state, repair_of_open_slots(state, job, slots, wanted)) if wanted else None
 
 
 def repair_of_kept_flow(state: ClusterState, known: KnownFlow) -> Repair:

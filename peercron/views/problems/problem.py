@@ -44,6 +44,13 @@ class Standing(Enum):
     OVER = auto()  # It has left no work undone.
 
 
+class PlanningStop(NamedTuple):
+    """The leader plans no slots. The state cannot know that, so the answering node says it."""
+
+    reason: str
+    lasts_ms: int
+
+
 class Problem(NamedTuple):
     """One entry of the list. It is cheap to make: `error_of` and `repair_of` run only for those that are shown."""
 
@@ -109,6 +116,8 @@ def verdict_of(problems: Iterable[Problem], *, has_leader: bool, members_are_wel
     if not has_leader:
         return "no_leader"
     kinds = {problem.kind for problem in problems if problem.standing is Standing.OPEN}
+    if ProblemKind.NOT_PLANNING in kinds:
+        return "not_planning"
     if not members_are_well or kinds - _OF_JOBS - {ProblemKind.DEAD_LETTERS}:
         return "degraded"
     return "attention" if kinds else "healthy"

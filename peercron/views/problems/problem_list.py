@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import chain, islice
 from typing import Final, Protocol
 
@@ -19,16 +18,27 @@ from peercron.core.queries.slot_outcomes import live_slots
 from peercron.core.queries.streaks import problem_of
 from peercron.core.queries.workers import workers_of
 from peercron.core.reasons import words
+from peercron.core.struct_rows import as_struct
 from peercron.units import counted, span
 from peercron.views.capacity_shortages import due_ms
 from peercron.views.disconnected_attempts import member_disconnection
 from peercron.views.job_nodes import lacks_node
 from peercron.views.long_runs import started_ms
 from peercron.views.name_lists import first_names
-from peercron.views.problems.problem import AWAY, DISCONNECTED, LATER_SUCCESS, RUNS_AGAIN, WAITING, Problem, Standing
-from peercron.views.problems.repairs import ConfirmDown
+from peercron.views.problems.problem import (
+    AWAY,
+    DISCONNECTED,
+    LATER_SUCCESS,
+    RUNS_AGAIN,
+    WAITING,
+    PlanningStop,
+    Problem,
+    Standing,
+)
+from peercron.views.problems.repairs import ConfirmDown, Look
 from peercron.views.problems.run_repairs import dead_letters_of, is_repeated_by_queue, takes_requests
 from peercron.views.problems.unfinished_flows import Unfinished, lacking_partner, unfinished_problems
+from peercron.views.worker_faults import fault_lines
 from peercron.views.workers import missed_workers
 
 #: At most this many of the runs that wait for a node are examined, the oldest first.
@@ -59,7 +69,7 @@ class Trouble(Protocol):
     def by_hand(self) -> bool: ...
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class Past:
     """What a node's history says about a period. Without it, the list has the problems that the state knows."""
 
@@ -96,6 +106,19 @@ def list_problems(state: ClusterState, past: Past, now_ms: int) -> Iterator[Prob
     yield from list(_lost_members(state))
     yield from (_disconnected(state, node_id) for node_id in tuple(state.live_attempts))
     yield from _absences(past.incidents)
+
+
+def problem_of_planning(cluster: str, stop: PlanningStop, now_ms: int) -> Problem:
+    """Return the problem without the advice of its reason, which the status and the doctor give."""
+    reason = stop.reason.rpartition("; ")[0] or stop.reason
+    return Problem(ProblemKind.NOT_PLANNING.value, cluster, now_ms - stop.lasts_ms, now_ms, reason)
+
+
+def with_running_members(problem: Problem, running: Collection[str]) -> Problem:
+    """Return the problem, reworded if it is about a lost member that runs. `running`: names of those that answer."""
+    if problem.kind != ProblemKind.NODE_LOST or problem.subject not in running:
+        return problem
+    return problem._replace(reason="the node runs, but has no session", known_repair=Look())
 
 
 def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Collection[str]) -> Problem | None:
@@ -141,6 +164,8 @@ def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> Problem:
     """Return the problem of an open alert. `known`: the open problems that the history has given."""
     kind, times = alert.kind, alert.count if alert.kind in COUNTED else 1
     reason = _lost_workers(state, alert.subject) if kind is ProblemKind.WORKERS_LOST else _reason(alert.reason)
+    if kind is ProblemKind.WORKERS_FAULTY:
+        reason = ". ".join(fault_lines(state, alert.subject))
     return Problem(
         *(kind.value, alert.subject, alert.since_ms, alert.last_ms, reason),
         times=times,

@@ -145,6 +145,8 @@ class Look(_Noted):
     group: str = ""
     #: A member that is offline.
     node: str = ""
+    #: True: look at the faulty workers of the group, and not at the lost ones.
+    faulty: bool = False
 
     @property
     def command(self) -> str:
@@ -153,7 +155,7 @@ class Look(_Noted):
         if self.job:
             return _command("job", "explain", short_name(self.job))
         if self.group:
-            return _command("worker", "list", "--group", self.group, "--state", "lost")
+            return _command("worker", "list", "--group", self.group, "--state", "faulty" if self.faulty else "lost")
         if self.node:
             remove = _command("member", "remove", self.node)
             return f"systemctl start peercron    # on {self.node}; if it is gone for good: {remove}"

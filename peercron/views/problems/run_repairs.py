@@ -35,11 +35,13 @@ from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slo
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.revisions import find_revision
+from peercron.core.queries.run_params import params_of_retry
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.queries.unfinished_flows import Cause, cause_of
 from peercron.core.schedule.job_slots import slots_in_range
 from peercron.core.schedule.pairing import nearest_slot
 from peercron.core.schedule.slots import ScheduleError
+from peercron.core.validation.params import flaw_of_run
 from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import OpenSlot, Slots
 from peercron.views.problems.repairs import (
@@ -225,7 +227,8 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
     if not takes_requests(job) or _is_in_the_way(state, job):
         return Look(job=job.key)
     if (known := run or entry) is None:
-        return Look(job=job.key) if job.definition.mode is Mode.PARALLEL else RunJob(job.key)
+        needs_care = job.definition.mode is Mode.PARALLEL or flaw_of_run(job.definition, ())
+        return Look(job=job.key) if needs_care else RunJob(job.key)
     if queue_of_ended_run(job.definition, manual=known.manual):
         return Look(job=job.key)
     if run is not None:  # before an edit, the job may have taken items
@@ -237,6 +240,8 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
     # After an edit of `after`, the problem of a flow can outlast the success of its former step.
     if lacks_input or (entry is not None and entry.outcome is RunState.SUCCEEDED):
         return Look(run=run_id)
+    if _has_refused_params(state, job, run_id):
+        return Look(run=run_id)
     alone = run is not None and run.flow == ALONE and not flow_to_repeat(state, job, run_id)
     if not _may_be_partly_done(state, job, run_id):
         return RetryRun(job.key, run_id, alone)
@@ -247,6 +252,15 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
         is_shard_done(each, LATE_SUCCESS_LEVEL) and not is_shard_done(each, state.level) for each in run.ended
     )
     return Look(run=run_id) if repeats_success else RetryFailedParts(job.key, run_id, alone)
+
+
+def _has_refused_params(state: ClusterState, job: Job, run_id: str) -> bool:
+    """Return whether the job's declarations refuse the params that a retry of this run would have."""
+    if not job.definition.declared_params:
+        return False
+    known = find_flow(state, flow_to_repeat(state, job, run_id))
+    given = params_of_retry(state, job, find_run(state, run_id), known.flow if known is not None else None)
+    return bool(flaw_of_run(job.definition, given))
 
 
 def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:

@@ -156,6 +156,7 @@ def test_restore_replaces_data_only_with_force(shell: Shell, file: Path) -> None
     shell.node.state.index -= 1
     assert digest(shell.node.state) == before
     shell.node.state.index += 1
+    assert "peercron member confirm-down w" in " ".join(output.split())
     assert shell.json("snapshot", "restore", "--force", str(file))["generation"] == 3
 
 

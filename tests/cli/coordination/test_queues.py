@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.cli.coordination import queues
+from peercron.cli.errors import NOT_FOUND
 from peercron.client import Answer, Connection
 from peercron.core.commands.message_queues import AckItems, PutItem
 from peercron.errors import OutcomeUnknown
@@ -128,3 +129,12 @@ def test_items_are_printed_even_if_it_is_unknown_whether_they_were_acknowledged(
     shell.node.propose = lose_answer  # type: ignore[method-assign]
     got = shell("queue", "get", "mail", "--ack")
     assert (got.exit_code, "precious" in got.stdout, "When done" in got.stdout) == (7, True, True)
+
+
+def test_a_waiting_item_is_moved_and_cancelled_by_its_id_or_its_key(shell: Shell) -> None:
+    item = shell.ok("queue", "put", "mail", "1", "--key", "k", "-o", "name").strip()
+    assert shell.ok("queue", "reschedule", "mail", item, "--delay", "1h") == f"item {item} rescheduled\n"
+    assert shell.node.state.items["default/mail"][int(item)].not_before_ms > shell.node.state.now_ms
+    assert shell.ok("queue", "cancel", "mail", "--key", "k") == f"item {item} cancelled\n"
+    assert shell("queue", "cancel", "mail", item).exit_code == NOT_FOUND
+    assert shell("queue", "cancel", "mail").exit_code == 2

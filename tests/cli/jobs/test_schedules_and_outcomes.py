@@ -64,3 +64,24 @@ def test_a_backfill_is_shown_with_the_days_that_were_asked_for(shell: Shell) -> 
     shown = shell.ok("backfill", "show", started["id"], TZ="America/New_York")
     assert "SLOT (Asia/Tokyo)" in shown
     assert "2026-12-01T02:00:00+09:00" in shown
+
+
+def test_a_pause_names_the_pause_that_it_replaces(shell: Shell) -> None:
+    shell.ok("job", "add", "a", "--shell", "true")
+    for command in (("job", "pause", "a"), ("pause",)):
+        assert "replaces" not in shell.ok(*command, "--for", "1d")
+        assert shell.ok(*command, "--for", "1h").endswith("; this replaces the pause until 2027-01-16 08:00:00 UTC\n")
+        assert "replaces the pause until 2027-01-15 09:00:00" in shell.ok(*command)
+        assert "replaces" not in shell.ok(*command)
+        assert shell.ok(*command, "--for", "1h").endswith("; this replaces the pause without an end\n")
+    shell.ok("job", "pause", "a", "--why", "new disks")
+    assert shell.ok("job", "pause", "a") == 'job "a" paused; this replaces the pause without an end (new disks)\n'
+
+
+def test_backfills_are_listed_with_their_slots_in_the_zones_of_their_jobs(shell: Shell) -> None:
+    for name, zone in (("a", "Asia/Tokyo"), ("b", "Europe/Berlin")):
+        shell.ok("job", "add", name, "--schedule", "0 2 * * *", "--tz", zone, "--shell", "true", "--paused")
+        shell.ok("job", "backfill", name, "--from", "2026-12-01", "--to", "2026-12-02", "--force")
+    listed = shell.ok("backfill", "list", TZ="America/New_York")
+    assert all(f"2026-12-0{day}T02:00:00+0{hours}:00" in listed for day in (1, 2) for hours in (9, 1))
+    assert shell.ok("backfill", "list", "--job", "a", TZ="America/New_York").count("+09:00") == 3

@@ -372,3 +372,11 @@ def test_the_failed_repair_of_an_older_flow_does_not_hide_the_newer_one(cluster:
     repair(cluster, f"peercron run retry {find_flow(cluster.state, older).steps['default/spread'].run_id} --failed")
     repair(cluster, f"peercron flow retry {older}")
     assert {subject for subject, _ in home(cluster)} == {"default/spread"}
+
+
+def test_nothing_is_called_fine_while_a_recovered_cluster_waits_for_its_workers(shell: Shell) -> None:
+    shell.node.state.awaited_grace_ms = 1
+    status, doctor = shell("status"), shell("doctor", "-o", "json")
+    assert (status.exit_code, shell.json("status")["healthy"]) == (0, True)
+    assert (status.stdout.split()[2], shell.ok("top").split()[1]) == ("degraded", "degraded")
+    assert '"workers_awaited"' in doctor.stdout

@@ -360,3 +360,23 @@ def test_the_list_of_jobs_says_why_the_cluster_is_degraded(shell: Shell, size: t
     assert lines[1].startswith("workers lost web: 1 of 2 workers is lost")
     assert height < 24 or lines[2] == "  → peercron worker list --group web --state lost"
     assert sum("job-3" in line for line in lines) == 1
+
+
+def test_a_long_event_cuts_nothing_in_a_pipe(busy: Shell) -> None:
+    name = "nightly-" + "x" * 50
+    busy.ok("job", "add", name, "--every", "1h", "--shell", "true")
+    busy.ok("lock", "acquire", name, "--owner", "o" * 60)
+    printed = busy.ok("top", "--once", COLUMNS="120")
+    assert "o" * 60 in printed
+    assert "…" not in printed
+
+
+def test_waiting_runs_are_listed_with_their_reasons(shell: Shell) -> None:
+    shell.ok("job", "add", "far", "--node", "nowhere", "--overlap", "queue_all", "--shell", "true")
+    first, _ = (shell.json("job", "run", "far") for _ in range(2))
+    output = shell.ok("top")
+    rows = [line for line in output.splitlines() if line.split()[:3] == ["far", "–", "queued"]]
+    assert ("runs  2, 2 of them waiting" in output, len(rows), first["id"] in "".join(rows[1:])) == (True, 2, True)
+    of_old_node = overview(shell)
+    del of_old_node["queued"], of_old_node["counts"]["queued"]
+    assert "runs  2, 1 of them waiting" in "".join(drawn(draw("n1", of_old_node, rows=5)))

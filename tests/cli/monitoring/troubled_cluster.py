@@ -12,10 +12,12 @@ from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.message_queues import PutItem, PutQueue
 from peercron.core.commands.runs import ExtendAttempt, RunJob
 from peercron.core.commands.tokens import CreateToken
+from peercron.core.commands.workers import SetFaults
 from peercron.core.model.policies import Concurrency, Mode, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
+from peercron.core.model.workers import Fault, FaultKind
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.queue_item_runs import item_facts
@@ -45,6 +47,7 @@ JOBS = {
     "items": [step("mail", queue="default/mails", **QUEUE)],
     "posted runs": [definition("render", trigger=HOURLY, mode=Mode.QUEUE, queue="default/renders", **QUEUE)],
     "lost worker": [step("migrate", workers=("db",))],
+    "faulty worker": [step("tidy", workers=("web",))],
     "lost member": [step("reindex")],
 }
 
@@ -140,6 +143,9 @@ class TroubledCluster:
                 self.do(ResumeJob("default/backup"))
         if "lost worker" in troubles:
             self.lose_worker()
+        if "faulty worker" in troubles:
+            self.do(SetFaults("w1.1", 1, (Fault(FaultKind.DISK, "the disk is full"),)))
+            self.lost.append(SetFaults("w1.1", 1, ()))
         if "lost member" in troubles:
             self.add(step("reindex", nodes=("n2",)))
             self.lose_host("reindex", OpenSession(info("n2"), 1), lambda: ExpireSession("id-n2", 1))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import threading
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
@@ -82,6 +83,7 @@ class World:
         self.clock, self.state = ManualClock(wall_ms=START_MS), builders.cluster("a")
         self.processes, self.ran = [], []
         self.is_down, self.answers_to_drop = False, 0
+        self.lock = threading.Lock()
 
     def process(self, **options):
         return Process(self, **options)
@@ -116,6 +118,10 @@ class World:
         return verdict
 
     def request(self, method, path, body=None, *, params=None, again=False):
+        with self.lock:
+            return self._answer(method, path, body, params)
+
+    def _answer(self, method, path, body, params):
         if self.is_down:
             raise Unreachable("the node is down")
         if path == "/v1/jobs":

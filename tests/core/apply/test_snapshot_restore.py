@@ -13,12 +13,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from peercron.core.apply import apply, snapshot_restore
-from peercron.core.apply.snapshot_restore import GROWING, KEPT, LOST, adopt, taken
+from peercron.core.apply.snapshot_restore import GROWING, KEPT, LOST, adopt, len_of, taken
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import PauseJob
-from peercron.core.commands.members import OpenSession
+from peercron.core.commands.members import ConfirmDown, OpenSession
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.commands.shared_state import PutKey
@@ -40,6 +40,7 @@ from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState, RunState
 from peercron.core.model.shared_state import KeyOrder
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
+from peercron.core.queries.disconnected_attempts import all_disconnected, attempts_before_restore
 from peercron.core.reasons import coded
 from peercron.views.json_rows import run_view
 from tests.core.builders import (
@@ -90,6 +91,13 @@ def restored(holds: ClusterState, into: ClusterState, *, force: bool = False) ->
     done(into, adoption(force=force))
     into.staged_state = None
     return into
+
+
+def confirmed_down(state: ClusterState) -> ClusterState:
+    """Confirm that the hosts of the old cluster are off."""
+    for node_id in tuple(state.live_attempts):
+        done(state, ConfirmDown(node_id), state.now_ms)
+    return state
 
 
 def some_state(dice: Random, steps: int) -> ClusterState:
@@ -165,8 +173,13 @@ def test_the_restored_data_equal_the_saved_data(seed: int, steps: int) -> None:
     # After a restore the change history is empty, and watchers must start again.
     changes = {name for name in KEPT if name.startswith("change")}
     # These tables have the rows of both clusters.
-    joined = {"tokens", "former_names"}
-    for name in KEPT - GROWING - changes - joined - {"stage", "staged", "adopted", "roster_revision"}:
+    joined = {"tokens", "former_names", "members", "floors", "workers", "drained", "awaited_grace_ms"}
+    assert {id_: row for id_, row in new.members.items() if row.open} == here["members"]
+    assert (new.live_attempts, len(all_disconnected(new))) == (old.live_attempts, len_of(old.live_attempts))
+    assert not any(worker.open for worker in new.workers.values())
+    assert attempts_before_restore(new) == 0
+    of_restore = {"stage", "staged", "adopted", "roster_revision", "restored_attempts"}
+    for name in KEPT - GROWING - changes - joined - of_restore:
         assert getattr(new, name) == here[name], name
     names = {member_id: member.info.name for member_id, member in old.members.items()}
     assert new.former_names == here["former_names"] | old.former_names | names
@@ -208,24 +221,33 @@ def test_a_live_run_continues_after_the_restore_with_a_larger_token() -> None:
     old = running()
     before = only_run(old)
     new = restored(old, cluster("p"))
-    run = only_run(new)
+    assert (len(all_disconnected(new)), violations(new)) == (1, [])
+    run = only_run(confirmed_down(new))
     assert [a.state for a in run.attempts] == [AttemptState.LOST, AttemptState.ASSIGNED]
-    assert (run.attempts[0].reason, node_of(new, run)) == (LOST, "p")
+    assert node_of(new, run) == "p"
     assert attempt_of(run).token > attempt_of(before).token
     assert attempt_of(run).token >> GENERATION_SHIFT == new.generation - 1 == 1
     done(new, finished(run), NOW + 2 * SECOND)
     assert outcomes(new) == {NOW + SECOND: "succeeded"}
 
 
+def test_a_cluster_that_restores_its_own_snapshot_has_seen_the_end_of_its_attempts() -> None:
+    new = restored(running(), cluster("a", "b"))
+    assert [(a.state, a.reason) for a in only_run(new).attempts] == [
+        (AttemptState.LOST, LOST),
+        (AttemptState.ASSIGNED, ""),
+    ]
+
+
 def test_a_restored_run_names_the_nodes_of_the_old_cluster() -> None:
-    new = restored(running(), cluster("p"))
+    new = confirmed_down(restored(running(), cluster("p")))
     assert [attempt["node"] for attempt in run_view(new, only_run(new))["attempts"]] == ["a", "p"]
 
 
 def test_a_started_at_most_once_run_is_not_retried_after_the_restore() -> None:
     old = running(guarantee=Guarantee.AT_MOST_ONCE)
     done(old, started(only_run(old)))
-    new = restored(old, cluster("p"))
+    new = confirmed_down(restored(old, cluster("p")))
     assert outcomes(new) == {NOW + SECOND: "lost"}
 
 
@@ -234,7 +256,7 @@ def test_the_restore_starts_one_run_and_the_others_wait_to_be_placed() -> None:
     put(old, overlap=Overlap.ALLOW)
     for second in (1, 2, 3):
         fired(old, NOW + second * SECOND)
-    new = restored(old, cluster("p"))
+    new = restored(old, cluster("a"))
     assert len(new.unplaced) == 2
     for run_id in tuple(new.unplaced):
         done(new, PlaceRun(run_id))
@@ -303,7 +325,7 @@ def test_a_data_directory_wiped_after_a_restore_is_detected() -> None:
 def test_tokens_still_grow_in_the_last_generation() -> None:
     old = running()
     old.generation, old.index = GENERATION_MAX, (GENERATION_MAX << GENERATION_SHIFT) - 5
-    new = restored(old, cluster("p"))
+    new = confirmed_down(restored(old, cluster("p")))
     assert new.generation == GENERATION_MAX
     assert attempt_of(only_run(new)).token > old.index
 
@@ -552,7 +574,7 @@ def test_a_restore_keeps_the_members_of_the_running_cluster() -> None:
     old, new = running(), cluster("p")
     kept = new.members
     adopt(new, copy.deepcopy(old))
-    assert new.members is kept
+    assert {id_: row for id_, row in new.members.items() if row.open} == kept
     assert new.staged == {}
 
 

@@ -25,7 +25,7 @@ from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.leases import OpenClient
 from peercron.core.commands.locks import AcquireLock
 from peercron.core.commands.members import Invite
-from peercron.core.commands.message_queues import PutItem, PutQueue, ReceiveItems
+from peercron.core.commands.message_queues import CancelItem, PutItem, PutQueue, ReceiveItems, RescheduleItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Checkpoint, RunJob
 from peercron.core.commands.shared_state import IncrKey, PutKey
@@ -45,6 +45,8 @@ SAMPLES: tuple[Any, ...] = (
     IncrKey("default", "n"),
     PutQueue("default", "q", 30_000, 5),
     PutItem("default", "q", b"1"),
+    CancelItem("default", "q", 1),
+    RescheduleItem("default", "q", 1),
     ReceiveItems("default", "q"),
     AcquireLock("default", "l", CLAIM),
     OpenClient("batch", 30_000),
@@ -83,6 +85,7 @@ CUT = {
     "AbandonRestore", "AdoptSnapshot", "AttemptFinished", "AttemptReady", "AttemptStarted", "BeginMessage",
     "BeginRestore", "ConfirmDown", "Contend", "ExpireAttempt", "ExtendAttempt", "StopSession", "SuspectSession",
     "DrainMember", "EndRuns", "ExpireSession", "Fire", "GrantLock", "NackItems", "OpenSession", "PlaceRun",
+    "SetFaults",
     "SetProcesses", "PairEnds", "OpenWorkerSession", "RemoveWorker", "RemoveOfflineWorkers", "WorkerReport",
     "RecordDelivery", "RecordPing", "RecordSlices", "ReportHealth", "ReportProblems", "StageSnapshot", "TakeItem",
 }  # fmt: skip

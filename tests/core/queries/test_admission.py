@@ -445,6 +445,21 @@ def test_items_of_the_level_before_that_wait_for_flows_leave_room_for_the_first_
     assert successes(cluster) == [DAY, 2 * DAY]
 
 
+@pytest.mark.parametrize("is_deadlocked", [True, False])
+def test_items_of_the_level_before_that_wait_for_flows_go_behind_the_repair_of_the_first_flow(is_deadlocked):
+    first = scheduled("bill", "0 2 * * *", flow=FlowPolicy(Overlap.QUEUE_ALL), overlap=Overlap.QUEUE_ALL, **BY_QUEUE)
+    cluster = NightlyCluster(None, first, step("send", "bill"), level=4)
+    cluster.outcome = lambda run: AttemptState.SUCCEEDED if run.job_key == BILL else None
+    cluster.run_until(NIGHTS[2] + HOUR)
+    cluster.must(RunJob(BILL, again=cluster.rows("bill")[0].run_id))
+    if is_deadlocked:
+        finish(cluster)
+        assert successes(cluster) == [NIGHTS[0]]
+    cluster.must(OpenSession(replace(info("a"), level=5), 2))
+    finish(cluster)
+    assert (successes(cluster), cluster.state.runs) == ([NIGHTS[0], *NIGHTS], {})
+
+
 def test_the_name_of_a_job_in_a_reason_does_not_pass_for_a_success():
     cluster = after_three_failures(step("undone_by", "bill"), step("send", "undone_by"), failing="undone_by", level=4)
     assert [*outcomes_by_slot(cluster.state, "default/send")] == list(NIGHTS)
@@ -517,3 +532,23 @@ def test_the_retry_of_a_later_flow_ends_no_problem_with_a_success_from_before_th
         cluster.must(RetryFlow(flow.run_id))
         cluster.settle()
         assert [str(each.kind) for each in cluster.state.problems.values()].count("flow") == problems
+
+
+@pytest.mark.parametrize("name", ["bill", "send"])
+def test_a_success_after_a_run_by_hand_counts_when_only_the_ledger_has_it(name):
+    cluster = NightlyCluster(None, scheduled("bill", "0 2 * * *"), step("send", "bill"), level=5)
+
+    def retry(row, outcome):
+        cluster.outcome = lambda run: outcome
+        cluster.must(RunJob(f"default/{name}", again=row.run_id))
+        cluster.settle()
+        return cluster.rows(name)[-1]
+
+    cluster.outcome = lambda run: AttemptState.FAILED if name == "bill" else AttemptState.SUCCEEDED
+    cluster.must(RunJob(BILL))
+    cluster.settle()
+    (first,) = cluster.rows(name)
+    success = retry(first, AttemptState.SUCCEEDED) if name == "bill" else first
+    forced = retry(success, AttemptState.FAILED)
+    cluster.state.ended_runs[first.job_uid] = cluster.state.ended_runs[first.job_uid][-1:]
+    assert parts_of(retry(forced, AttemptState.SUCCEEDED).reason) == ["done_by", success.run_id]

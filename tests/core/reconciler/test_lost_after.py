@@ -9,11 +9,12 @@ import pytest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.pools import SetPool
-from peercron.core.commands.runs import RunJob
+from peercron.core.commands.runs import Contend, RunJob
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.lost_after import lost_after_range
 from tests.core.builders import HOUR, NOW, done, info, only_run, put
+from tests.core.worker_builders import opening, run_on_workers, with_workers
 
 ONCE = {"guarantee": Guarantee.AT_MOST_ONCE}
 PINNED = {"nodes": ("a",)}
@@ -82,3 +83,35 @@ def test_a_run_that_has_lost_two_started_attempts_begins_higher(losses: int, sta
     run = only_run(state)
     lost = replace(run.attempts[0], state=AttemptState.LOST, started_ms=started_ms)
     assert lost_after_range(state, replace(run, attempts=(*[lost] * losses, *run.attempts))).wanted_ms(0) == value_ms
+
+
+@pytest.mark.parametrize(
+    ("keys", "value_s"),
+    [
+        ({}, 86_400),
+        ({"order": ("a",)}, 86_400),
+        (PINNED | {"count": 1}, 86_400),
+        ({"count": 1}, 0),
+        ({"shards": 1}, 0),
+        (PINNED | {"shards": 1}, 86_400),
+        ({"pool": "db"}, 0),
+        ({"machine": ""}, 0),
+        (PINNED | {"mode": Mode.CONTEND}, 86_400),
+        ({"mode": Mode.CONTEND}, 0),
+    ],
+    ids=str,
+)
+def test_a_part_that_no_other_node_can_take_lasts_like_a_pinned_run(keys: dict, value_s: int) -> None:
+    state = running(**{"mode": Mode.PARALLEL} | keys)
+    if keys.get("mode") is Mode.CONTEND:
+        done(state, Contend(only_run(state).id, info("a").id, state.members[info("a").id].session))
+    (part,) = (run for run in state.runs.values() if run.parent)
+    assert lost_after_range(state, part).wanted_ms(0) == value_s * 1_000
+
+
+@pytest.mark.parametrize(("ephemeral", "value_s"), [(False, 86_400), (True, 0)])
+def test_nobody_waits_a_day_for_the_part_of_a_worker_that_will_not_return(ephemeral: bool, value_s: int) -> None:
+    state = with_workers()
+    done(state, opening("w", ephemeral=ephemeral, machine="iron"))
+    part = state.runs[run_on_workers(state, mode=Mode.PARALLEL) + "#0"]
+    assert lost_after_range(state, part).wanted_ms(0) == value_s * 1_000

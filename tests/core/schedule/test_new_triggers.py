@@ -40,3 +40,23 @@ def test_a_single_slot_that_waits_for_a_business_day_is_skipped_when_it_gets_a_l
     assert (ledger(cluster), problems(cluster)) == (["05-01 09 skipped due_at_edit"], [])
     cluster.run_until(at("2027-05-06T00:00"))
     assert ledger(cluster)[1:] == ["05-05 09 succeeded"]
+
+
+def test_each_slot_that_waits_for_a_business_day_is_missed_when_the_trigger_goes():
+    cluster = cluster_at("2027-04-30T00:00", moving("0 9,15 1 * *", Move.NEXT))
+    cluster.run_until(at("2027-05-02T12:00"))
+    later = moving("0 9 20 * *", Move.NEXT)
+    (note,) = notes(cluster, later)
+    assert note.startswith("the slot of 2027-05-01 09:00 UTC and 1 later one will be missed")
+    cluster.must(PutJob(later))
+    cluster.run_until(at("2027-05-04T00:00"))
+    assert ledger(cluster) == ["05-01 09 missed due_at_edit", "05-01 15 missed due_at_edit"]
+
+
+@pytest.mark.parametrize("days", [{"move": None, "exclude": ()}, {"move": Move.NEXT}])
+def test_one_edit_of_trigger_and_days_revives_no_slot_that_was_before_the_job(days):
+    cluster = cluster_at("2027-02-10T00:00", moving("0 9 10 * *", Move.PREVIOUS), rules=("02-10",))
+    cluster.run_until(at("2027-02-11T12:00"))
+    cluster.must(PutJob(replace(moving("0 9 25 * *", Move.PREVIOUS), **days)))
+    cluster.settle()
+    assert ledger(cluster) == []

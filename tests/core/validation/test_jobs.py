@@ -104,6 +104,8 @@ INVALID: list[tuple[dict[str, Any], str]] = [
     (SLICED | {"jitter_ms": 1}, "slice_jitter"),
     (SLICED | {"flow": FlowPolicy(within_ms=1)}, "slice_flow"),
     ({"task": CommandTask()}, "one_command"),
+    ({"task": CommandTask(shell="true", script="true\n")}, "one_command"),
+    ({"task": CommandTask(script="\0")}, "nul_in_text"),
     ({"task": CommandTask(("true",), shell="true")}, "one_command"),
     ({"task": CommandTask(("",))}, "empty_program"),
     ({"task": CommandTask(("a\0",))}, "nul_in_text"),

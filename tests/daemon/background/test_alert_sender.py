@@ -85,20 +85,42 @@ async def test_a_test_opens_an_incident_and_resolves_it(site, receiver, pagerdut
     assert "not resolved" in (await site.ask("POST", "/v1/channels/ops:test")).json["answer"]
 
 
-async def test_a_rejected_event_is_dropped_alone_and_sent_again_when_the_channel_is_set(site, receiver, pagerduty):
+async def test_an_incident_whose_details_are_rejected_opens_without_them(site, receiver, pagerduty):
     sender = await sender_with(site, **pagerduty)
-    for name in "abc":
+    for name in "ab":
         await fail(site, name)
     receiver.answers = [(400, "Event object is invalid"), (202, ""), (503, "down")]
     for _ in range(4):
         await a_minute_later(site, sender)
-    assert [each["payload"]["component"][-1] for each in events(receiver)] == ["a", "b", "c", "c"]
-    assert (site.node.state.notices, site.node.state.channels["ops"].dropped) == ({}, 1)
-    assert [row["told"] for row in (await site.get("/v1/alerts")).json["alerts"]] == [[], ["ops"], ["ops"]]
-    assert "Event object is invalid" in (await checks(site))["alerts_dropped"]
-    await sender_with(site, **pagerduty)
+    sent = [(each["dedup_key"].split()[1][-1], "custom_details" in each["payload"]) for each in events(receiver)]
+    assert sent == [("a", True), ("a", False), ("b", True), ("b", True)]
+    assert [row["told"] for row in (await site.get("/v1/alerts")).json["alerts"]] == [["ops"], ["ops"]]
+
+
+async def test_a_rejected_digest_holds_up_no_incident(site, receiver, pagerduty):
+    sender = await sender_with(site, **pagerduty, digest="07:00")
+    await fail(site, "a")
+    site.clock.advance(86_000)
+    await ProblemWatcher(site.node, site.clock, None).look()
+    receiver.answers = [(202, ""), (400, "Event object is invalid")]
+    await send_due(sender)
     await a_minute_later(site, sender)
-    assert [each["payload"]["component"][-1] for each in events(receiver)[4:]] == ["a"]
+    assert ([path for path, _, _ in receiver.got], site.node.state.notices) == (
+        ["/v2/enqueue", "/v2/change/enqueue"],
+        {},
+    )
+
+
+async def test_a_rejected_message_is_sent_again_when_the_channel_is_set(site, receiver):
+    sender = await sender_with(site, kind="webhook", target=receiver.url)
+    await fail(site, "a")
+    receiver.answers = [(422, "too odd")]
+    await a_minute_later(site, sender)
+    assert [row["told"] for row in (await site.get("/v1/alerts")).json["alerts"]] == [[]]
+    assert "too odd" in (await checks(site))["alerts_dropped"]
+    await sender_with(site, kind="webhook", target=receiver.url)
+    await a_minute_later(site, sender)
+    assert [b"job a failed" in body for _, _, body in receiver.got] == [True, False, True]
     assert "alerts_dropped" not in await checks(site)
 
 
@@ -112,7 +134,8 @@ async def test_a_rejected_message_does_not_hold_up_the_next(site, receiver, tmp_
     for name in "ab":
         await fail(site, name)
         await a_minute_later(site, sender)
-    assert [b"job a failed" in body for _, _, body in receiver.got] == [True, False]
+    assert [b"job a failed" in body for _, _, body in receiver.got] == [True, False, False]
+    assert b"an alert was refused" in receiver.got[1][2]
     assert "alerts_dropped" in await checks(site) if level == 4 else "alert_dropped" in caplog.messages
 
 
@@ -162,3 +185,44 @@ async def test_only_ntfy_takes_a_token_and_only_as_a_reference(site):
     for change in ({"kind": "webhook"}, {"token": "tk_abc"}, {"token": {"file": "tk_abc"}}, {"token": {"env": 1}}):
         answer = await site.ask("PUT", "/v1/channels/ops", ntfy | change)
         assert (answer.status in (400, 422), "tk_abc" in answer.text) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("kind", "refusal"),
+    [
+        ("pagerduty", "Invalid routing key"),
+        ("pagerduty", """{"status":"invalid event","errors":["Length of 'routing_key' is incorrect"]}"""),
+        ("teams", '{"error":{"code":"WorkflowTriggerIsNotEnabled"}}'),
+        ("webhook", "unknown tenant"),
+    ],
+)
+async def test_an_alert_waits_until_the_set_up_is_corrected(site, receiver, pagerduty, tmp_path, kind, refusal):
+    (tmp_path / "url").write_text(receiver.url)
+    others = {"teams": {"file": str(tmp_path / "url")}, "webhook": {"target": receiver.url}}
+    sender = await sender_with(site, **others.get(kind, pagerduty) | {"kind": kind})
+    receiver.status, receiver.text = 400, refusal
+    await fail(site, "a")
+    for _ in range(3):
+        await a_minute_later(site, sender)
+    receiver.status, receiver.got = 202, []
+    await a_minute_later(site, sender)
+    assert [b"job a failed" in body for _, _, body in receiver.got] == [True]
+    assert "alerts_dropped" not in await checks(site)
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        "554 Message rejected: Email address is not verified.",
+        "554 5.2.252 SendAsDenied; me@x.test not allowed to send as cron@x.test",
+    ],
+)
+async def test_a_mail_waits_until_its_sender_is_accepted(site, serve, refusal):
+    server = serve()
+    sender = await sender_with(site, f"127.0.0.1:{server.port}", kind="mail", target="a@x")
+    server.answers = {"DATA": refusal}
+    await fail(site, "a")
+    await a_minute_later(site, sender)
+    server.answers = {}
+    await a_minute_later(site, sender)
+    assert [b"job a failed" in each.content for each in server.got] == [True]

@@ -15,11 +15,11 @@ from tests.daemon.http.conftest import Site
 class Watcher:
     def __init__(self) -> None:
         self.got: list[str] = []
-        self.status, self.url = 200, ""
+        self.status, self.url, self.text = 200, "", "OK"
 
     async def handle(self, request: web.Request) -> web.Response:
         self.got.append(request.path_qs)
-        return web.Response(status=self.status)
+        return web.Response(status=self.status, text=self.text)
 
 
 @pytest.fixture
@@ -143,3 +143,12 @@ async def test_jobs_that_share_a_url_leave_no_backlog_of_old_successes(site, wat
         await site.node.finish_attempt(run["id"])
     await send_due(WatcherPings(site.node, site.clock, site.session))
     assert (watcher.got, site.node.state.pings) == (["/all"] * 5, {})
+
+
+@pytest.mark.parametrize("text", ["OK (not found)", "OK (rate limited)"])
+async def test_a_ping_that_healthchecks_ignores_is_not_delivered(site, watcher, caplog, text):
+    await site.put_job("backup", ping=f"{watcher.url}/u")
+    watcher.text = text
+    await run_once(site, WatcherPings(site.node, site.clock, site.session))
+    assert len(site.node.state.pings) == 1
+    assert [text in each.reason for each in caplog.records if each.msg == "ping_not_sent"] == [True]

@@ -14,6 +14,7 @@ from peercron.core.commands.members import OpenSession
 from peercron.core.model.alerts import ChannelKind
 from peercron.daemon.background.outage_alerts import NEXT_NODE_S, RETRY_S, TOLD_AFTER_S, OutageAlerts
 from peercron.daemon.http.interfaces import BACKGROUND
+from peercron.views.problems.problem import PlanningStop
 from tests.core.builders import info
 from tests.daemon.http.conftest import Site
 
@@ -50,6 +51,17 @@ async def test_an_outage_and_its_end_are_reported_once_each(site: Site, outage: 
     assert len(await outage.pass_time(3_600)) == 1
     site.node.has_leader = True
     assert (await outage.pass_time(1))[1:] == ["[peercron] cluster peercron has a leader again"]
+
+
+async def test_a_leader_that_plans_nothing_is_reported_although_nothing_can_be_written(site: Site, outage: Outage):
+    site.node.has_leader, site.node.stop = True, PlanningStop("its planner fails; restart it", 0)
+    index = site.node.state.index
+    assert await outage.pass_time(15) == ["[peercron] cluster peercron plans no slots"]
+    site.node.has_leader = False
+    assert len(await outage.pass_time(3_600)) == 1
+    site.node.has_leader, site.node.stop = True, None
+    assert (await outage.pass_time(1))[1:] == ["[peercron] cluster peercron plans slots again"]
+    assert site.node.state.index == index
 
 
 async def test_a_short_outage_is_not_reported(site: Site, outage: Outage) -> None:

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from peercron.daemon.doctor.certificates import certificate_findings
-from peercron.system.net.tls.certificates import MS_PER_DAY
+from peercron.system.net.tls.certificate_files import CertificateFiles
+from peercron.system.net.tls.contexts import MS_PER_DAY
 from tests.machine.net.tls.certificate_authority import Authority
 
 
@@ -44,7 +45,9 @@ def test_a_refused_certificate_and_unusable_new_files_are_reported(tmp_path: Pat
     (finding,) = certificate_findings("node a", certificates, now_ms)
     assert finding.check == "certificate_not_loaded"
     assert certificates.problem in finding.what
-    for_server = type(certificates)(*authority.issue_for("serverAuth", "a", "a"), authority.ca_file, ("a",))
+    for_server = type(certificates)(
+        CertificateFiles(*authority.issue_for("serverAuth", "a", "a"), authority.ca_file, ("a",))
+    )
     (finding,) = certificate_findings("node a", for_server, now_ms)
     assert (finding.check, finding.severity.value) == ("certificate_refused", "critical")
     assert not list(certificate_findings("node a", None, now_ms))

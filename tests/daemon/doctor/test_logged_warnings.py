@@ -37,6 +37,9 @@ def test_a_job_that_moved_to_another_module_can_be_deleted_with_the_given_comman
         ("peer_refused", RECENT_MS, True),
         ("peer_refused", RECENT_MS + 1, False),
         ("import_failed", RECENT_MS * 100, True),
+        ("ping_not_sent", 70_000, True),
+        ("ping_not_sent", 180_000, False),
+        ("beat_not_sent", 180_000, False),
         ("no_leader", 0, False),
     ],
 )

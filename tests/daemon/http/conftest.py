@@ -33,6 +33,7 @@ from peercron.core.model.idempotency import Once
 from peercron.core.model.members import Configuration, MemberInfo
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import KnownTokens
+from peercron.core.queries.pauses import shown_end_ms
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.daemon.background import alert_sender, dead_mans_switch, outage_alerts, problem_watcher
@@ -47,6 +48,7 @@ from peercron.system.config.settings import Settings, load
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.views import json_rows as views
+from peercron.views.problems.problem import PlanningStop
 from tests.core.builders import run_row
 from tests.daemon.http.fake_history import FakeHistory
 from tests.daemon.http.openapi_check import check_exchange
@@ -68,6 +70,7 @@ class FakeNode:
         self.term = 7
         self.fails: PeercronError | None = None
         self.has_leader = True
+        self.stop: PlanningStop | None = None
         self.checks = [("leader", True, "n1"), ("applied", True, "0 behind")]
         self.lives = True
         self.transferred: list[str | None] = []
@@ -147,6 +150,9 @@ class FakeNode:
         self.renewed.append(lease)
         return row.ttl_ms
 
+    def planning_stop(self) -> PlanningStop | None:
+        return self.stop
+
     def status(self) -> dict[str, Any]:
         state, leader = self.state, self.leader()
         rows = [views.member_view(state, row) for row in state.members.values()]
@@ -155,12 +161,14 @@ class FakeNode:
         status = {"cluster": "peercron", "healthy": leader is not None, "leader": leader, "term": self.term}
         status |= {"index": state.index, "level": state.level, "voters": len(rows), "quorum": len(rows) // 2 + 1}
         status |= {"node": self.name, "tzdata": TZDATA_VERSION, "runs_as": "root"}
+        if state.pause_end_ms:
+            status["paused_until"] = views.instant(shown_end_ms(state.pause_end_ms))
+        of_stop = {"notes": [self.stop.reason], "note_codes": ["not_planning"]} if self.stop else {}
+        status |= {"notes": [], "note_codes": []} | (of_stop and of_stop | {"healthy": False, "planning": False})
         return status | {
             "survives": 0,
             "halted": None,
             "paused": state.paused,
-            "notes": [],
-            "note_codes": [],
             "members": here,
         }
 

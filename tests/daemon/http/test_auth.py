@@ -36,7 +36,7 @@ STATE = "/v1/state/default/k"
 ROUTES_BY_SCOPE = {
     "": """
         GET /livez | GET /readyz | GET /openapi.json | POST /v1/hooks/{name} | POST /v1/runs/{id}:checkpoint
-        | GET / | GET /ui/{file} | GET /ui/{folder}/{file} | GET /v1/workers:connect
+        | GET / | GET /ui/{file} | GET /ui/{folder}/{file} | GET /v1/workers:connect | GET /v1/authority
     """,
     "read": """
         GET /metrics | GET /v1/calendars | GET /v1/calendars/{name} | GET /v1/clients | GET /v1/digest | GET /v1/doctor
@@ -70,6 +70,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/queues/{namespace}/{name}/items/{id}:extend | POST /v1/queues/{namespace}/{name}/items/{id}:nack
         | POST /v1/queues/{namespace}/{name}:ack | POST /v1/queues/{namespace}/{name}:extend
         | POST /v1/queues/{namespace}/{name}:nack | POST /v1/queues/{namespace}/{name}:receive
+        | POST /v1/queues/{namespace}/{name}:cancel | POST /v1/queues/{namespace}/{name}:reschedule
         | POST /v1/queues/{namespace}/{name}:replay | PUT /v1/state/{namespace}/{key}
         | DELETE /v1/state/{namespace}/{key} | POST /v1/state/{namespace}/{key}:cas
         | POST /v1/state/{namespace}/{key}:incr
@@ -156,7 +157,7 @@ async def test_without_a_valid_token_only_public_routes_work(site: Site, credent
             assert code(answer) == (401, "unauthenticated"), route
             assert answer.headers["WWW-Authenticate"] == "Bearer"
         elif "checkpoint" not in route and ":connect" not in route:
-            assert answer.status == 200, route
+            assert answer.status == (404 if route == "GET /v1/authority" else 200), route  # this node has no TLS
 
 
 async def test_a_cluster_without_tokens_needs_no_token(site: Site) -> None:

@@ -26,11 +26,14 @@ from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.history_rows import known_rows
 from peercron.daemon.background.problem_watcher import ProblemWatcher
+from peercron.daemon.http.interfaces import CERTIFICATES
 from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
 from peercron.formats.wire.snapshot_parts_reader import Staging
 from peercron.node.gradual_release import release_gradually, replaceable_tables
+from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.net.tls.issued_certificate import IssuedCertificate
 from tests.core.builders import info, only_run
 from tests.core.fleet import add_fleet, end_patch, lose, start_patch
 from tests.daemon.http.conftest import NOW_MS, Site
@@ -250,6 +253,8 @@ async def use_shared_data(walk: Walk) -> None:
         await walk.ask(f"POST {item}:{action}", held)
         await walk.ask(f"POST {queue}:{action}", held)
     await walk.ask(f"POST {queue}:replay")
+    await walk.ask(f"POST {queue}:cancel")
+    await walk.ask(f"POST {queue}:reschedule")
     await walk.ask(f"DELETE {queue}/items")
     await walk.ask("DELETE /v1/queues/many/queue-1/items")
     await walk.ask("DELETE /v1/queues/many/queue-1")
@@ -390,6 +395,10 @@ async def test_no_route_holds_the_event_loop(site: Site, size: Size, monkeypatch
         act_like_a_node(site, monkeypatch)
     walk = Walk(site)
     with walk.timing_turns():
+        with monkeypatch.context() as with_tls:
+            issued = IssuedCertificate([bytes(32)], "peercron", (), lambda: NOW_MS)
+            with_tls.setitem(site.app._state, CERTIFICATES, NodeCertificates(issued))
+            await walk.ask("GET /v1/authority")
         await read_views(walk)
         await use_runs(walk)
         await use_flows(walk)

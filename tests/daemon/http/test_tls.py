@@ -10,10 +10,16 @@ import pytest
 import trustme
 
 from peercron.client import Client
+from peercron.client.request_encoding import authorization
 from peercron.errors import ConfigError, Refused, Unreachable
+from peercron.formats.api.credentials import root_credential, split_pin, with_pin
+from peercron.system.net.tls.authority import Authority as DerivedAuthority
+from peercron.system.net.tls.authority import pin_of
 from tests.client.frame_connections import frames_to, requests_of
 from tests.daemon.http.conftest import StartSite
 from tests.machine.net.tls.certificate_authority import Authority
+
+SECRET = b"s" * 32
 
 
 @pytest.fixture
@@ -112,3 +118,23 @@ async def test_a_client_is_told_how_to_trust_the_certificate(
     ) as client:
         with pytest.raises(Unreachable, match="certificate is refused: Hostname mismatch"):
             await client.state.get("a")
+
+
+async def test_under_tls_auto_the_authority_is_open_and_a_token_may_end_with_its_pin(
+    start_site: StartSite, tmp_path: Path
+) -> None:
+    (tmp_path / "secret").write_bytes(SECRET)
+    site = await start_site("n1", tls="auto", secret_file=str(tmp_path / "secret"))
+    derived = DerivedAuthority(SECRET, "peercron")
+    trust = ssl.create_default_context(cadata=derived.pem)
+    root = with_pin(root_credential(SECRET, "peercron", site.clock.wall_ms()), derived.pin)
+    async with site.session.post(
+        f"{site.url}/v1/tokens", json={"name": "ops", "scopes": ["admin"]}, headers=authorization(root), ssl=trust
+    ) as answer:
+        token = (await answer.json())["token"]
+    assert split_pin(token)[1] == derived.pin
+    for shown, status in ((token, 200), (split_pin(token)[0], 200), (with_pin("pcr_0", derived.pin), 401)):
+        async with site.session.get(f"{site.url}/v1/jobs", headers=authorization(shown), ssl=trust) as answer:
+            assert answer.status == status
+    async with site.session.get(f"{site.url}/v1/authority", ssl=trust) as answer:
+        assert pin_of(await answer.text()) == derived.pin

@@ -2,13 +2,16 @@
 
 import json
 import re
+from dataclasses import replace
 from types import SimpleNamespace
 from urllib.parse import quote
 
 import pytest
 
 from peercron.client import Client
-from peercron.core.commands.workers import OpenWorkerSession
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.workers import OpenWorkerSession, RemoveWorker
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import Scope
@@ -36,6 +39,7 @@ OPEN_TO_RUNS = """
     | POST /v1/queues/{namespace}/{name}/items/{id}:ack | POST /v1/queues/{namespace}/{name}/items/{id}:nack
     | POST /v1/queues/{namespace}/{name}/items/{id}:extend | POST /v1/queues/{namespace}/{name}:ack
     | POST /v1/queues/{namespace}/{name}:nack | POST /v1/queues/{namespace}/{name}:extend
+    | POST /v1/queues/{namespace}/{name}:cancel | POST /v1/queues/{namespace}/{name}:reschedule
     | POST /v1/queues/{namespace}/{name}:receive | POST /v1/queues/{namespace}/{name}:replay
 """
 
@@ -221,6 +225,23 @@ async def test_it_defines_python_jobs_only_for_its_group_and_changes_no_other_jo
     assert list(groups()) == ["shop/sync"]
 
 
+async def test_it_keeps_a_job_that_another_module_is_about_to_take_over(site, application):
+    await define(site, application, {}, {"name": "gone"})
+    body = {"module": "app", "jobs": [], "kept": ["shop/mail", "shop/unknown"]}
+    assert (await site.ask("POST", "/v1/workers:import", body, **with_token(application))).json["changed"] == 1
+    assert set(site.node.state.job_uids) == {"shop/sync", "shop/mail"}
+
+
+async def test_it_moves_a_job_only_between_the_modules_of_its_group(site, application):
+    await define(site, application, {})
+    uid = site.node.state.job_uids["shop/mail"]
+    body = {"module": "tasks", "jobs": [{"name": n, "namespace": "shop", "class": "tasks:A"} for n in ("mail", "sync")]}
+    for more, skipped in (({}, ["app", ""]), ({"moved": ["shop/mail", "shop/sync"]}, [""])):
+        answer = await site.ask("POST", "/v1/workers:import", body | more, **with_token(application))
+        assert [each["module"] for each in answer.json["skipped"]] == skipped
+    assert site.node.state.jobs[uid].definition.task.target == "tasks:A"
+
+
 @pytest.mark.parametrize(
     "table",
     [
@@ -240,3 +261,24 @@ async def test_its_jobs_reach_neither_the_members_nor_another_namespace(site, ap
     index, answer = site.node.state.index, await define(site, application, table)
     assert re.search("outside the token's|must be a Python job|a worker token cannot", answer.text), answer.text
     assert site.node.state.index == index
+
+
+async def test_the_credentials_of_its_runs_end_when_a_worker_is_removed(site, worker):
+    checkpoint = {"token": site.node.state.runs[worker.run].live_attempt.token, "data": 1}
+    path = f"/v1/runs/{worker.run}:checkpoint"
+    assert (await site.ask("POST", path, checkpoint, **worker.own)).status == 200
+    await site.node.do(RemoveWorker("w1.0a"))
+    assert await routes_not_refused(site, worker.credential, run=worker.run) == set()
+    answer = await site.ask("POST", path, checkpoint, **worker.own)
+    assert (code(answer), "worker w1 was removed" in answer.text) == ((401, "stale_token"), True)
+
+
+async def test_its_jobs_use_only_the_pools_of_its_namespace_or_the_one_that_they_have(site, worker, application):
+    for pool in ("db", "shop", "shop.db", "shop.eu.db", "shopping"):
+        await site.node.do(SetPool(pool, 1))
+        answer = await define(site, application, {"pool": pool})
+        assert ("such as shop.db" in answer.text) == (pool not in ("shop", "shop.db")), pool
+    await site.node.do(
+        PutJob(replace(site.node.state.jobs[site.node.state.job_uids["shop/mail"]].definition, pool="db"))
+    )
+    assert (await define(site, application, {"pool": "db", "every": "2h"})).json["changed"] == 1

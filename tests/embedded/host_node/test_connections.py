@@ -10,8 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from peercron.client.launcher import node_socket
 from peercron.daemon.signals import Signals
-from peercron.embedded import node_socket
 from peercron.embedded.host_node import connections as module
 from peercron.embedded.host_node.connections import LINGER_S, TERMINATE_S, Connections
 from peercron.execution.attached.messages import LogLine
@@ -25,9 +25,9 @@ class Host:
         self.folder, self.signals, self.writers = folder, Signals.unset(), []
         self.connections = Connections({"identity": IDENTITY, "leaves": leaves}, self.signals, Mock())
 
-    async def attach(self, *, is_server_worker=True, **identity):
+    async def attach(self, *, is_server_worker=True, more=None, **identity):
         reader, writer = await asyncio.open_unix_connection(sock=node_socket.connect(self.folder))
-        hello = {"is": "hello", "is_server_worker": is_server_worker, "may_replace": True}
+        hello = {"is": "hello", "is_server_worker": is_server_worker, "may_replace": True} | (more or {})
         writer.write(json.dumps(hello | {"identity": IDENTITY | identity}).encode() + b"\n")
         self.writers.append(writer)
         return reader, writer, json.loads(await reader.readline() or "null")
@@ -97,12 +97,13 @@ async def test_a_node_that_leaves_its_cluster_ends_with_the_last_worker(host) ->
     assert host.ends_in_s == 0
 
 
-async def test_after_sigterm_the_node_serves_until_its_processes_have_left(host) -> None:
-    _, first, _ = await host.attach()
+@pytest.mark.parametrize(("hello", "shutdown_s"), [({}, 5), ({"shutdown_s": 120}, 120)])
+async def test_after_sigterm_the_node_serves_until_its_processes_have_left(host, hello, shutdown_s) -> None:
+    _, first, _ = await host.attach(more=hello)
     host.connections.terminate()
     _, second, _ = await host.attach()
     await host.kill(first)
-    assert host.ends_in_s == TERMINATE_S
+    assert host.ends_in_s == TERMINATE_S + shutdown_s
     await host.kill(second)
     assert host.ends_in_s == 0
 

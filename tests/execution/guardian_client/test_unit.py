@@ -21,6 +21,7 @@ from peercron.execution import reasons
 from peercron.execution.guardian import activation
 from peercron.execution.guardian_client import unit as guardian_unit
 from peercron.execution.guardian_client.restart import GuardianNotStarted
+from peercron.execution.host_processes import find_process
 from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.supervisor import Supervisor
 from tests.execution.conftest import Harness
@@ -120,7 +121,7 @@ async def test_a_guardian_in_its_own_unit_has_the_node_s_variables_and_ends_on_s
         (unit, connection), _ = await asyncio.gather(asyncio.to_thread(activate, listener), node.supervisor.start())
     with connection, unit:
         try:
-            assert node.supervisor.guardian_pid == unit.pid
+            assert find_process(node.supervisor.guardian_pid).parent == unit.pid
             shutil.rmtree(credentials)
             node.supervisor.set_lease(math.inf, math.inf)
             env = (EnvEntry("A", SecretSource("env"), "SHOP"), EnvEntry("B", SecretSource("credential"), "db"))
@@ -130,5 +131,31 @@ async def test_a_guardian_in_its_own_unit_has_the_node_s_variables_and_ends_on_s
             await node.process("a")
             unit.send_signal(signal.SIGTERM)
             assert (await node.result(key)).reason == reasons.NODE_STOPPED
+        finally:
+            await node.close()
+
+
+@pytest.mark.processes
+async def test_the_main_process_of_the_unit_outlives_its_guardian_until_the_jobs_have_ended(tmp_path, monkeypatch):
+    """systemd kills the unit's other processes when this one ends. So it must end neither too early nor never."""
+    assert "\nExitType=main\n" in (ROOT / "deploy/systemd/peercron-guardian@.service").read_text()
+    monkeypatch.chdir(tmp_path)
+    node = Harness(tmp_path)
+    config = ExecutionConfig(node.data_dir, "a", guardian_socket=Path("unit.socket"))
+    node.supervisor = Supervisor(config, SystemClock(), node.on_started, node.on_finished)
+    with socket.create_server("unit.socket", family=socket.AF_UNIX) as listener:
+        listener.settimeout(20)
+        (unit, connection), _ = await asyncio.gather(asyncio.to_thread(activate, listener), node.supervisor.start())
+    with connection, unit:
+        try:
+            node.supervisor.set_lease(math.inf, math.inf)
+            key = node.launch("trap 'echo $$ > ending' TERM; echo $$ > a; until [ -e go ]; do sleep 0.02; done")
+            await node.process("a")
+            os.kill(node.supervisor.guardian_pid, signal.SIGKILL)
+            await node.process("ending")
+            assert unit.poll() is None
+            (tmp_path / "go").touch()
+            assert (await node.result(key)).reason == reasons.GUARDIAN_DIED
+            assert await asyncio.to_thread(unit.wait, 20) == 1
         finally:
             await node.close()

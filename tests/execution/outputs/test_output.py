@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import re
 import signal
 import sys
 from pathlib import Path
@@ -14,16 +13,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from peercron.core.error_lines import find_error_line
-from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
+from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.execution import supervisor
 from peercron.execution.constants import (
-    OUTPUT_END_BYTES_MAX,
-    OUTPUT_FILE_BYTES_MAX,
     OUTPUT_GAP_LINE_BYTES_MAX,
     OUTPUT_HEAD_BYTES_MAX,
 )
 from peercron.execution.outputs.output import Output, shorten_tail, split_tail, text_tail
+from peercron.execution.outputs.pieces import read_pieces, size_of
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
@@ -34,25 +32,6 @@ def written(path: Path, *chunks: bytes) -> Output:
         output.write(chunk)
     output.finish()
     return output
-
-
-@pytest.mark.parametrize("size", [1, 5_000, OUTPUT_HEAD_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX + OUTPUT_END_BYTES_MAX])
-def test_output_within_the_limit_is_kept_completely(tmp_path: Path, size: int) -> None:
-    data = os.urandom(size)
-    output = written(tmp_path / "o", *(data[n : n + 60_000] for n in range(0, size, 60_000)))
-    assert (tmp_path / "o").read_bytes() == data
-    assert output.dropped_bytes == 0
-
-
-@pytest.mark.parametrize("extra", [1, 100_000, 3_000_000])
-def test_output_over_the_limit_loses_its_middle_and_the_bytes_are_counted(tmp_path: Path, extra: int) -> None:
-    data = os.urandom(OUTPUT_HEAD_BYTES_MAX + OUTPUT_END_BYTES_MAX + extra)
-    output = written(tmp_path / "o", *(data[n : n + 50_001] for n in range(0, len(data), 50_001)))
-    kept = (tmp_path / "o").read_bytes()
-    line = f"\n... {extra} bytes dropped ...\n".encode()
-    assert output.dropped_bytes == extra
-    assert kept == data[:OUTPUT_HEAD_BYTES_MAX] + line + data[-OUTPUT_END_BYTES_MAX:]
-    assert len(kept) <= OUTPUT_FILE_BYTES_MAX
 
 
 def test_any_number_of_dropped_bytes_fits_into_its_line() -> None:
@@ -75,8 +54,9 @@ def test_an_old_file_is_replaced(tmp_path: Path) -> None:
     assert (tmp_path / "o").read_bytes() == b"new"
 
 
-def test_a_full_disk_loses_the_file_and_keeps_the_tail() -> None:
-    output = written(Path("/dev/full"), b"a" * 70_000, b"the end")
+def test_a_full_disk_loses_the_file_and_keeps_the_tail(tmp_path: Path) -> None:
+    (tmp_path / "o").symlink_to("/dev/full")
+    output = written(tmp_path / "o", b"a" * 70_000, b"the end")
     assert output.error == "No space left on device"
     assert output.tail().endswith("the end")
 
@@ -180,18 +160,15 @@ async def test_a_command_without_output_has_no_file(node: Harness) -> None:
 
 @pytest.mark.processes
 async def test_unlimited_output_fills_no_disk_and_delays_no_other_attempt(node: Harness) -> None:
-    flood = node.launch("yes 'all work and no play'", timeout_ms=1_500)
+    flood = node.launch("yes 'all work and no play'")
     path = await until(lambda: node.supervisor.log_path(*flood))
-    await until(lambda: path.stat().st_size >= OUTPUT_HEAD_BYTES_MAX)
+    await until(lambda: size_of(path) >= 2 * ATTEMPT_OUTPUT_BYTES)
     assert (await node.run("echo quick")).output_tail == "quick\n"
     assert flood in node.supervisor.running, "the other attempt was delayed until the flood had ended"
+    node.supervisor.stop(*flood, "enough")
     result = await node.result(flood)
-    assert result.outcome is AttemptState.TIMED_OUT
-    assert path.stat().st_size <= OUTPUT_FILE_BYTES_MAX
-    gap = re.search(r"\n\.\.\. (\d+) bytes dropped \.\.\.\n", path.read_text())
-    assert gap
-    assert int(gap[1]) > 10_000_000, "there was too little output for this test"
-    assert result.output_tail.endswith("all work and no play\n") or split_tail(result.output_tail)[0] > 10_000_000
+    assert sum(len(piece.data) for piece in read_pieces(path)) <= ATTEMPT_OUTPUT_BYTES + OUTPUT_SEGMENT_BYTES
+    assert split_tail(result.output_tail)[0] > size_of(path) - OUTPUT_TAIL_BYTES_MAX
 
 
 @pytest.mark.processes
@@ -236,17 +213,13 @@ async def test_a_job_goes_on_if_its_output_cannot_be_written(node: Harness) -> N
 
 
 @pytest.mark.processes
-async def test_a_command_without_a_record_is_not_started(node: Harness) -> None:
-    """After a crash, a node finds the processes of an attempt by the attempt's record. If the record cannot be written,
-    the attempt counts as lost, and another node can run the job.
-    """
+async def test_a_command_runs_although_a_full_disk_takes_no_record(node: Harness) -> None:
+    """It may be the job that makes room. The kernel ends its processes if its shepherd dies."""
     spec = node.spec("echo x > ran")
     (node.data_dir / "attempts" / f"{spec.token}-uid%2F{spec.token}.json").symlink_to("/dev/full")
     node.supervisor.launch(spec)
     result = await node.result((spec.run_id, spec.token))
-    assert (result.outcome, result.started_ms) == (AttemptState.LOST, None)
-    assert result.reason == "not started: No space left on device"
-    assert not (node.folder / "ran").exists()
+    assert (result.outcome, (node.folder / "ran").read_text()) == (AttemptState.SUCCEEDED, "x\n")
 
 
 @pytest.mark.processes

@@ -6,13 +6,11 @@ import pytest
 from aiohttp import web
 
 from peercron.core.model.runs import AttemptState
-from peercron.execution.constants import HTTP_BODY_BYTES_MAX, OUTPUT_END_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
-from peercron.execution.outputs.output import Output
+from peercron.execution.constants import HTTP_BODY_BYTES_MAX
 from peercron.execution.secrets.check_output import without_secrets_of
 from peercron.execution.secrets.http_references import with_secrets
 from peercron.formats.jobspec.parse import read_document
 from peercron.system.host.references import Unresolved
-from peercron.system.text.masking import PIECE_BYTES_MAX, Mask
 from tests.execution.test_http_and_tcp_attempts import serve
 
 SECRET = "Zq7xKv9wJm3pRt5yHn8c"
@@ -61,21 +59,16 @@ async def test_a_command_gets_its_secrets_and_prints_masks(node, secret, tmp_pat
     assert missing.reason == "env_file: file /no/file: No such file or directory"
 
 
-@pytest.mark.parametrize("shift", range(0, len(SECRET) + 1, 3))
-@pytest.mark.parametrize("middle", [0, 300_000])
-def test_no_part_of_a_secret_stays_where_a_long_output_is_cut(tmp_path, shift, middle):
-    output = Output(str(tmp_path / "out"))
-    output.hide(Mask([SECRET]))
-    line = SECRET.encode() + b"."
-    data = b"." * (OUTPUT_HEAD_BYTES_MAX - shift) + line + b"." * middle
-    data += line * 20 + b"." * (OUTPUT_END_BYTES_MAX - PIECE_BYTES_MAX + shift) + b"\nend\n"
-    for start in range(0, len(data), OUTPUT_HEAD_BYTES_MAX // 32):
-        output.write(data[start : start + OUTPUT_HEAD_BYTES_MAX // 32])
-    output.finish()
-    kept = (tmp_path / "out").read_text()
-    assert kept.endswith("\nend\n")
-    assert output.tail().endswith("\nend\n")
-    assert set(kept.replace(f"{output.dropped_bytes} bytes dropped", "")) <= set(".*\n end")
+@pytest.mark.processes
+async def test_only_the_named_variables_of_an_env_file_are_masked(node, tmp_path):
+    (tmp_path / ".env").write_text("APP_ENV=production\nDB=tiger\nAUTH_MODE=local\n")
+    env_file = {"file": str(tmp_path / ".env"), "mask": ["DB"]}
+    result = await node.run(task := task_of(shell="echo $APP_ENV $DB $AUTH_MODE", env_file=env_file))
+    assert result.output_tail == without_secrets_of([task], "production tiger local\n") == "production *** local\n"
+    misspelt = await node.run(task := task_of(shell="echo $DB", env_file=env_file | {"mask": ["DB", "BD"]}))
+    assert (misspelt.exit_code, misspelt.output_tail) == (126, "")
+    assert misspelt.reason.endswith("it has no variable BD, which `mask` names; correct one of the two")
+    assert without_secrets_of([task], "production tiger") == "*** ***"
 
 
 @pytest.mark.processes

@@ -15,7 +15,6 @@ import pytest
 
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask, EnvEntry, SecretSource
-from peercron.execution import linux
 from peercron.execution.attempt_records import MARK_VARIABLE
 from peercron.execution.cpu_time_slice import DEFAULT_NS
 from peercron.execution.interfaces import AttemptResult
@@ -33,6 +32,7 @@ from peercron.execution.shepherd.command_start import (
     run_command,
 )
 from peercron.execution.shepherd.guardian_context import GuardianContext
+from peercron.system import linux
 from tests.execution.conftest import Harness
 from tests.execution.guardian.guardian_in_manual_time import launch
 

@@ -12,13 +12,14 @@ from typing import Any
 
 import pytest
 
-from peercron.execution import host_processes, linux
+from peercron.execution import host_processes
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.host_processes import Process
 from peercron.execution.lease import Lease
 from peercron.execution.shepherd import main as shepherd_main
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import ShepherdContext
+from peercron.system import linux
 
 LOCK, CHILD_EXITS = 77, 78
 

@@ -306,13 +306,13 @@ def test_an_attempt_without_a_record_never_starts_although_its_process_exists(
     start: Start, monkeypatch: pytest.MonkeyPatch, order: dict[str, Any]
 ) -> None:
     def fail(*_: object) -> None:
-        raise OSError(errno.ENOSPC, "no space left")
+        raise OSError(errno.EMFILE, "too many open files")
 
     attempt = start(**order)
     monkeypatch.setattr(shepherds, "write_record", fail)
     attempt.time.at(1.0, lambda: attempt._record("go", os.read(attempt.go, 9)))
     attempt.exit(1.0, 126 << 8)
-    why = "not started: no space left"
+    why = "not started: too many open files"
     assert attempt.run() == report(status=126 << 8, ended_at=1.0, why=why, idle=False, never_started=True)
     assert attempt.log_of("go") == [(1.0, b"")]
 
@@ -568,7 +568,7 @@ def test_a_waiting_worker_becomes_an_attempt_with_files_of_its_own(start: Start)
 
 @pytest.mark.parametrize(
     ("error", "why"),
-    [(OSError(errno.ENOSPC, "disk full"), "disk full"), (OSError("only partly written"), "only partly")],
+    [(OSError(errno.EMFILE, "too many files"), "too many files"), (OSError("only partly written"), "only partly")],
 )
 def test_a_waiting_worker_gets_no_work_without_a_record(
     start: Start, monkeypatch: pytest.MonkeyPatch, error: OSError, why: str

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from peercron.execution import linux
 from peercron.execution.cpu_time_slice import DEFAULT_NS, SHORT_NS
 from peercron.execution.shepherd import spawn
 from peercron.execution.shepherd.command_start import IGNORED_SIGNALS
 from peercron.execution.shepherd.spawn import CannotSpawn, _find, can_spawn, spawn_command
+from peercron.system import linux
 from tests.execution.guardian.guardian_in_manual_time import launch
 from tests.execution.shepherd.shepherd_in_manual_time import FakeDeathSignal
 

@@ -12,9 +12,10 @@ import pytest
 
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import Background, CommandTask
-from peercron.execution import host_processes, linux
+from peercron.execution import host_processes
 from peercron.execution.host_processes import Process
 from peercron.execution.shepherd.wait_for_background import stay_with_background
+from peercron.system import linux
 from tests.execution.conftest import Harness, is_dead
 from tests.execution.selector_in_manual_time import ManualTime
 from tests.polling import until

@@ -137,9 +137,9 @@ def test_memory_max_and_background_are_allowed_only_for_tasks_with_processes() -
     assert (task.memory_max_bytes, task.background) == (10**9, Background.KEEP)
     call = {"name": "a", "http": {"url": "http://x/"}}
     assert problems(call | {"memory_max": "1GB"}) == {
-        "memory_max": "allowed only with command or shell or class or container"
+        "memory_max": "allowed only with command or shell or script or class or container"
     }
-    assert problems(call | {"background": "keep"}) == {"background": "allowed only with command or shell"}
+    assert problems(call | {"background": "keep"}) == {"background": "allowed only with command or shell or script"}
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_processes_max_is_limited(change: dict[str, Any], message: str) -> None:
 def test_processes_max_is_allowed_only_for_tasks_with_processes() -> None:
     call = {"name": "a", "every": "1s", "http": {"url": "http://h/"}}
     assert problems(call | {"processes_max": 9}) == {
-        "processes_max": "allowed only with command or shell or class or container"
+        "processes_max": "allowed only with command or shell or script or class or container"
     }
     assert "processes_max" in flaw(replace(read_job(call).definition, processes_max=9))
     (plain, other) = read_document({"defaults": {"processes_max": 9}, "jobs": [PLAIN, call | {"name": "b"}]}).specs
@@ -203,8 +203,8 @@ def test_no_planned_key_is_accepted() -> None:
         ({"anchor": "2026-12-01T10:00:00"}, "anchor", "offset"),
         ({"dst": {"gap": "skip"}}, "dst", "only with schedule"),
         ({"timezone": "Europe/Berln"}, "timezone", "Europe/Berlin"),
-        ({"command": ["x"]}, "shell", "give exactly one of command, shell, http, tcp, class and container"),
-        ({"http": {"url": "http://x"}}, "http", "give exactly one of command, shell, http, tcp, class and container"),
+        ({"command": ["x"]}, "shell", "give exactly one of command, shell, script, http, tcp, class and"),
+        ({"http": {"url": "http://x"}}, "http", "give exactly one of command, shell, script, http, tcp, class and"),
         ({"shell": " "}, "shell", "empty"),
         ({"shell": "a\0b"}, "shell", "NUL"),
         ({"shell": "x" * 70_000}, "shell", "at most"),

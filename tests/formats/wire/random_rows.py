@@ -62,6 +62,7 @@ from peercron.core.commands.members import (
 )
 from peercron.core.commands.message_queues import (
     AckItems,
+    CancelItem,
     DeleteQueue,
     ExtendDelivery,
     NackItems,
@@ -70,6 +71,7 @@ from peercron.core.commands.message_queues import (
     PutQueue,
     ReceiveItems,
     ReplayItems,
+    RescheduleItem,
     TakeItem,
 )
 from peercron.core.commands.pools import DeletePool, SetPool
@@ -92,21 +94,38 @@ from peercron.core.commands.runs import (
 )
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
-from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.snapshot_restore import (
+    AbandonRestore,
+    AdoptSnapshot,
+    BeginRestore,
+    EndRuns,
+    StageSnapshot,
+    StopAwaitingWorkers,
+)
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker, WorkerReport
+from peercron.core.commands.workers import (
+    OpenWorkerSession,
+    RemoveOfflineWorkers,
+    RemoveWorker,
+    SetFaults,
+    WorkerReport,
+)
 from peercron.core.model import health_checks, job_file_uploads, jobs, policies, task_kinds, triggers
 from peercron.core.model.alerts import ChannelKind, ProblemKind, ProblemReport
 from peercron.core.model.application_jobs import Timing
 from peercron.core.model.containers import Container
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.incoming_payloads import Payload
+from peercron.core.model.job_statuses import JobStatus, Pause
 from peercron.core.model.joins import Pairing
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import MemberInfo, Role
+from peercron.core.model.params import DeclaredParam
+from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.tokens import Scope
+from peercron.core.model.workers import Fault, FaultKind
 
 #: Signed integers of 64 bits.
 INTEGERS = st.integers(-(2**63), 2**63 - 1)
@@ -138,6 +157,28 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
     if arguments[-1] is Ellipsis:
         return st.lists(values(arguments[0]), max_size=3).map(tuple)
     return st.tuples(*[values(argument) for argument in arguments])
+
+
+def filled_values(annotation: Any) -> list[Any]:
+    """Return values of this type that together have every field and every option of a union. No tuple is empty."""
+    if annotation is commands.Command:
+        return [DeleteJob("a/b")]
+    if annotation in PLAIN:
+        return [annotation()]
+    if dataclasses.is_dataclass(annotation) and isinstance(annotation, type):
+        hints = typing.get_type_hints(annotation)
+        return [annotation(*row) for row in _filled_rows([hints[f.name] for f in dataclasses.fields(annotation)])]
+    if isinstance(annotation, type) and issubclass(annotation, StrEnum):
+        return list(annotation)
+    arguments = typing.get_args(annotation)
+    if typing.get_origin(annotation) is not tuple:
+        return [value for option in arguments for value in filled_values(option)]
+    return [tuple(filled_values(arguments[0]))] if arguments[-1] is Ellipsis else _filled_rows(arguments)
+
+
+def _filled_rows(annotations: typing.Sequence[Any]) -> list[tuple[Any, ...]]:
+    columns = [filled_values(each) for each in annotations]
+    return [tuple(column[n % len(column)] for column in columns) for n in range(max(map(len, columns), default=1))]
 
 
 DEFINITION = jobs.Definition(
@@ -193,7 +234,18 @@ TASKS_WITH_REFERENCES = (
         "GET", "", url_reference=REFERENCE, header_references=(task_kinds.HeaderReference("A", REFERENCE),)
     ),
     task_kinds.ClassTask("a:B", (task_kinds.EnvEntry("A", REFERENCE.source, "/a", mask=False),), env_file=REFERENCE),
+    task_kinds.ClassTask("a:B", env_file=task_kinds.Reference(REFERENCE.source, "/a", masked_names=("A", "B"))),
 )
+STATUS = JobStatus(Pause(1_800_000_000_000, "new disks", by_application=True), is_done=True)
+FILE_FIELDS: dict[str, Any] = {
+    "statuses": (("default/call", STATUS),),
+    "resources": (
+        DeclaredCalendar("holidays", ("2026-12-25", "sat")),
+        DeclaredPool("db", 3),
+        DeclaredChannel("ops", ChannelKind.SLACK, "t", "/f", "07:00", "22:00-07:00", "Asia/Tokyo", REFERENCE, True),
+    ),
+    "moves": (("ops/old", "default/call"),),
+}
 COMMANDS: tuple[commands.Command, ...] = (
     OpenSession(INFO, 7),
     ExpireSession("h:7400", 7),
@@ -219,6 +271,7 @@ COMMANDS: tuple[commands.Command, ...] = (
     CancelRun("12/1700000000000"),
     Fire("12", 3, 1_000, (2_000, 3_000), 3_000, 4_000, 1_000, 5, 500),
     PlaceRun("12/2000"),
+    PlaceRun("12/2000#1", (2, 3)),
     PairEnds("14", 20, (Pairing(2_000, (("default/orders", 2_000), ("default/rates", 1_500))),), ("12/2000",)),
     AttemptStarted("12/2000", 77, 2_001),
     AttemptFinished("12/2000", 77, AttemptState.TIMED_OUT, 2_500, -9, "killed", "tail", 2_100),
@@ -342,6 +395,12 @@ COMMANDS: tuple[commands.Command, ...] = (
     OpenWorkerSession(INFO, 8, bytes(range(32)), 15_000, bytes(32), (("12/2000", 77),), True),
     RemoveWorker("web-1.5f3a9c01"),
     RemoveOfflineWorkers("web"),
+    SetFaults("web-1.1f", 5, (Fault(FaultKind.DISK, "full"),)),
+    StopAwaitingWorkers(2),
+    PutItem("default", "mail", b"{}", marks_duplicate=True, has_lasting_id=True),
+    PutItem("default", "mail", b"{}", at_ms=5_000, callee="shop:mail", has_one_run=True),
+    CancelItem("default", "mail", 81, "k1"),
+    RescheduleItem("default", "mail", 81, "k1", 2_000),
     WorkerReport("web-1.5f3a9c01", 8, ExtendAttempt("12/2000", 77, 30_000)),
     OpenScheduler("shop", "web-1:4711", 15_000),
     DeclareJob(
@@ -357,4 +416,11 @@ COMMANDS: tuple[commands.Command, ...] = (
     FinishClaimedRun("12/2000", 91, AttemptState.FAILED, "KeyError: 7", "Traceback"),
     ExpireApplicationJob("12"),
     CancelBackfill("12/m17"),
+    PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(script="#!/bin/bash\ndate\n"))),
+    PutJob(dataclasses.replace(CALL, declared_params=(DeclaredParam("day", "Which", ("mon",), "m.*", True),))),
+    PutJob(CALL, status=STATUS),
+    MoveJob("ops/nightly", "billing", "daily", status=STATUS),
+    ApplyJobs((CALL,), "file", more_prune_owners=("web", "db"), **FILE_FIELDS),
+    StageJobs("f1", job_file_uploads.JobsPart(2, (CALL,), **FILE_FIELDS)),
+    AdoptJobs("f1", 3, "file", ("web", "db")),
 )

@@ -29,7 +29,7 @@ from peercron.formats.wire import codec
 from peercron.formats.wire.codec import UnknownRow, from_plain, pack_proposal, to_plain, unpack_proposal
 from tests.core import state_digest
 from tests.formats.wire.format_listing import format_lines, replicated_types
-from tests.formats.wire.random_rows import COMMANDS, DEFINITION, INTEGERS, values
+from tests.formats.wire.random_rows import COMMANDS, DEFINITION, INTEGERS, filled_values, values
 
 GOLDEN = Path(__file__).parent / "golden" / "proposals.txt"
 KINDS = tuple(commands.COMMANDS)
@@ -55,6 +55,13 @@ def test_any_command_survives_a_round_trip(kind: type, data: st.DataObject) -> N
     received = unpack_proposal(pack_proposal(sent))
     assert received == sent
     assert type(received.command) is kind
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
+def test_every_field_of_a_command_survives_a_round_trip(kind: type) -> None:
+    """A few random commands can miss a field, because random tuples are often empty."""
+    for sent in map(proposal, filled_values(kind)):
+        assert repr(unpack_proposal(pack_proposal(sent))) == repr(sent)  # `==` takes a text for its enum value
 
 
 @pytest.mark.parametrize(

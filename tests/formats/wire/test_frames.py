@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from contextlib import nullcontext
 from itertools import pairwise
 
 import msgpack
@@ -21,6 +22,7 @@ from peercron.formats.wire.frames import (
     Channel,
     Claim,
     Credentials,
+    credentials_of,
     secret_key,
 )
 
@@ -310,3 +312,26 @@ def test_a_malformed_greeting_is_refused(greeting: tuple[object, ...]) -> None:
     packed = msgpack.packb(greeting)
     with pytest.raises(PeerRejected, match="unreadable"):
         listening().receive(b"PCRN" + struct.pack(">I", len(packed)) + packed)
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "connect"),
+    [
+        ("o", "on", True),
+        ("on", "no", True),
+        ("no", "n", True),
+        ("o", "no", False),
+        ("o", "n", False),
+        ("x", "no", False),
+    ],
+)
+def test_a_node_proves_its_first_secret_and_accepts_both(one: str, other: str, connect: bool) -> None:
+    for dialing, dialed in ((one, other), (other, one)):
+        a, b = (
+            Channel(credentials_of([each.encode() for each in secrets], name, "c", address=""), bytes(32), dialer=dials)
+            for name, secrets, dials in (("a", dialing, True), ("b", dialed, False))
+        )
+        b.receive(a.greeting())
+        with nullcontext() if connect else pytest.raises(PeerRejected, match="does not share"):
+            a.receive(b.greeting() + b.take())
+            assert (b.receive(a.take() + a.seal(b"hi")), a.receive(b.seal(b"ho"))) == ([b"hi"], [b"ho"])

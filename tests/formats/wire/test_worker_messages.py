@@ -39,6 +39,7 @@ REPORTED = (
 FROM_WORKER = (
     wire.Hello(INFO, "key", 5, 8, "main-1", (("7f/1", 9),), ephemeral=True),
     wire.Heartbeat(3),
+    wire.HostReport(2, (("disk", "full"),)),
     *(wire.Report(4, command) for command in REPORTED),
     wire.OutputPiece(1, b"text", 4),
     wire.UploadOutput(2, "7f/1", 9, 0, b"gzip", is_last=True),
@@ -49,6 +50,7 @@ FROM_VOTER = (
     wire.Expired(5),
     wire.Confirmed(3),
     wire.Waiting(),
+    wire.ClusterTime(2, 1_700_000_000_000),
     *(wire.Answer(4, verdict) for verdict in (Done(10), Refused(10, Refusal.STALE_TOKEN, "why"), None)),
     wire.Assigned(9, ((ASSIGNMENT, AttemptTerms(10, LostAfterRange(1, 20), 1_000, False)),), False, True),
     *(wire.Spec(AttemptSpec("7f/1", 9, 1, "job", 0, task, 1, 2, {"A": "b"}, payload=b"p"), "a@b") for task in TASKS),

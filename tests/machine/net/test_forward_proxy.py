@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.daemon.background.outgoing_session import open_session
+from peercron.daemon.background.outgoing_session import open_outside_session
 from peercron.errors import ConfigError
 from peercron.system.config.settings import load
 from peercron.system.net.forward_proxy import read_proxy
@@ -54,6 +54,6 @@ def test_an_invalid_proxy_is_refused_without_its_password(url):
 
 
 async def test_a_call_that_finds_no_server_names_the_variable_that_was_not_used():
-    async with open_session(read_proxy("", VARIABLES)) as session:
+    async with open_outside_session(read_proxy("", VARIABLES)) as session:
         with pytest.raises(OSError, match=r"Cannot connect.*; HTTPS_PROXY is set, but the node uses it only with"):
             await session.get(f"https://0x7f000001:{free_port()}/")  # the resolver reads this name as 127.0.0.1

@@ -88,6 +88,16 @@ def test_overlapping_secrets_are_masked_wherever_the_chunks_end():
         assert streamed(Mask(secrets), chunks).decode() == slowly_masked(secrets, text), seed
 
 
+def test_secrets_of_each_length_are_found_at_each_place_of_a_large_chunk():
+    rng = random.Random(3)
+    secrets = ["".join(rng.choices("GHJKLMNPQR", k=length)) for length in range(4, 20) for _ in range(3)]
+    mask, padding = Mask(secrets), "." * 4_096
+    for secret in secrets:
+        for shift in range(8):
+            assert mask.text(f"{padding[shift:]}{secret}").lstrip(".") == "***"
+            assert mask.text(f"{padding[:shift]}{secret}{padding}").strip(".") == "***"
+
+
 def test_a_secret_of_many_pieces_becomes_one_mask_even_byte_by_byte():
     secret = random.Random(2).randbytes(3 * PIECE_BYTES_MAX + 5).hex()
     assert streamed(Mask([secret]), [bytes([each]) for each in f"<{secret}>".encode()]) == b"<***>"

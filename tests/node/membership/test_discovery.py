@@ -191,7 +191,7 @@ async def test_a_waiting_node_answers_with_its_renewed_certificate(tmp_path: Pat
 
     finding = asyncio.ensure_future(find_cluster(settings, NodeDependencies(settings), certificates, resolve))
     await asked.wait()
-    certificates.current = renewed.current
+    certificates._current = renewed.current
     credentials = Credentials("other", "", secret_key(SECRET.encode()))
     answer = await ask_member(settings.self_address, credentials, {"type": "look"}, renewed)
     assert answer == {"type": "waiting", "expect": 3, "founders": (), "sees": ()}

@@ -242,7 +242,7 @@ async def test_a_new_node_learns_that_the_member_uses_tls(
     stage: Stage, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     member = await stage.member(YES, certificates=Authority(tmp_path).certificates("m", "127.0.0.1"))
-    assert "if it uses TLS, give --tls-cert" in await logged_reason(stage, member.address, caplog)
+    assert "if it uses TLS, give --tls auto or --tls-cert" in await logged_reason(stage, member.address, caplog)
 
 
 async def test_a_member_that_closes_the_connection_is_not_taken_for_one_with_tls(

@@ -122,7 +122,7 @@ def test_a_doomed_session_is_not_confirmed_although_it_is_still_open(single) -> 
     single.join("w")
     leading = single.leader.node.workers._leases
     leading._submit = lambda *_: single.leader.process.loop.create_future()  # the expiry is on its way for ever
-    single.run(LEASE_S + 4)
+    single.until(lambda: leading._sessions.is_doomed(("w.01", 1)), 2 * LEASE_S)
     line = single.join("w")
     single.beat([line], 4)
     assert is_open(single)

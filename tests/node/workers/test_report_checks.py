@@ -139,3 +139,13 @@ def test_the_result_of_a_call_may_be_any_json_but_nothing_else(single, monkeypat
     assert {outcome(each) for each in ("null", '"text"', "[1]", '{"a":1}')} == {SUCCEEDED}
     too_long = '"' + "x" * RESULT_BYTES_MAX + '"'
     assert {outcome(each) for each in ("NaN", "a=b", "[" * 9_000, too_long)} == {AttemptState.FAILED}
+
+
+@pytest.mark.parametrize(("keys", "most_ms"), [({"lost_after_ms": 7_000}, 7_000), ({}, 300_000)])
+def test_a_worker_gets_no_longer_lost_after_than_its_job_has(single, keys, most_ms) -> None:
+    line = single.join("w")
+    run_id, token = single.assign(line, job_of(**keys))
+    single.verdict(line, AttemptStarted(run_id, token, single.state.now_ms, 86_400_000))
+    assert single.state.runs[run_id].live_attempt.lost_after_ms == most_ms
+    entries = single.entries
+    assert (single.verdict(line, ExtendAttempt(run_id, token, 86_400_000)).value, single.entries) == (most_ms, entries)

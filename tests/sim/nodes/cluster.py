@@ -43,8 +43,8 @@ class Plan:
     ignores_term: bool = False
     #: The kind of work that the clients do: a key of `run.WORKS`.
     work: str = "plain"
-    #: Only for `--work modes`: names of the job families (`modes/jobs.py`) and client programs (`modes/workload.py`)
-    #: that run. Empty: the seed chooses them.
+    #: For `--work modes`: names of the job families (`modes/jobs.py`) and client programs (`modes/workload.py`)
+    #: that run. For `--work operator`: names of mistakes (`operator/mistakes.py`). Empty: the seed chooses them.
     families: tuple[str, ...] = ()
 
 
@@ -102,6 +102,10 @@ class Cluster:
         self.alive: dict[int, AttemptRecord] = {}
         #: Called with the state after each log entry, when the first member has applied it.
         self.on_commit: Callable[[ClusterState], None] = lambda _: None
+        #: The log index of the entry for which `on_commit` was called last.
+        self.commit_index = 0
+        #: Called with each attempt that starts.
+        self.on_begin: Callable[[AttemptRecord], None] = lambda _: None
         self.held: list[PreparedAttempt] = []
         #: Ids of runs with an attempt that a node received but did not start.
         self.unstarted: list[str] = []
@@ -159,8 +163,8 @@ class Cluster:
 
     # Nodes.
 
-    def make_node(self, process: Process) -> Node:
-        node = self.node_type(process.settings, SimDependencies(process))
+    def make_node(self, process: Process, dependencies: SimDependencies) -> Node:
+        node = self.node_type(process.settings, dependencies)
         node.process = process
         name = process.host.name
         self._watch(name, node.machine, node.driver.replica)
@@ -176,6 +180,7 @@ class Cluster:
             state = machine.state
             seen = (now_ms, hash_of(payloads), state.index, state.last_token)
             if index not in self._entries:
+                self.commit_index = index
                 self._check_alive(state)
                 self.on_commit(state)
             if self._entries.setdefault(index, seen) != seen:
@@ -237,6 +242,7 @@ class Cluster:
         if not ran.keep and not ran.is_slice:
             self.alive[ran.token] = ran
         self.note("attempt starts", ran.host, ran.run_id, ran.token)
+        self.on_begin(ran)
 
     def not_started(self, host: str, run_id: str, reason: str) -> None:
         self.unstarted.append(run_id)

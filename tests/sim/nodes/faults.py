@@ -99,10 +99,12 @@ class Faults:
         self.cluster.note("burst", "".join(chosen), round(pace_s, 1))
         while self.time.now_s < end_s:
             self.time.run(self.rng.uniform(0.2, 1.8) * pace_s)
-            letter = self.rng.choice(chosen)
-            self.count += 1
-            self._faults[letter]()
+            self.inject(self.rng.choice(chosen))
         self.end()
+
+    def inject(self, letter: str) -> None:
+        self.count += 1
+        self._faults[letter]()
 
     def clock_trouble(self) -> None:
         """Set one wall clock far off for a while, without any other fault."""

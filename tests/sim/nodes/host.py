@@ -19,7 +19,7 @@ from peercron.core.model.health_checks import CommandProbe, Probe
 from peercron.errors import DataDirError
 from peercron.execution.probes.schedule import ProberProtocol
 from peercron.execution.probes.single_probe import Result
-from peercron.formats.wire.frames import Credentials, secret_key
+from peercron.formats.wire.frames import Credentials, credentials_of
 from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node import Node, NodeApi
 from peercron.node.data_dir import DataDir, Identity
@@ -114,7 +114,7 @@ class SimDataDir(DataDir):
 
     def __init__(self, disk: Disk, rng: random.Random, host: Host) -> None:
         self.path, self._disk, self._rng = Path("/"), disk, rng
-        self._own_place, self._own_machine = host.place, host.name
+        self._own_place, self._own_machine = host.place, host.machine
 
     def close(self) -> None:
         """Do nothing, because no resource is open."""
@@ -180,12 +180,19 @@ class SimDependencies(NodeDependencies):
         return f"{self.rng.getrandbits(64):016x}"
 
     def network(self, identity: Identity, listener: Listener, admission: PeerAdmission) -> Transport:
-        credentials = Credentials(
-            identity.member, identity.cluster, secret_key(b""), identity.incarnation, session=identity.session
-        )
-        network = SimTransport(credentials, {}, listener, admission=admission, rng=self.rng)
+        network = SimTransport(self._credentials(identity), {}, listener, admission=admission, rng=self.rng)
         network.process = self._process
         return network
+
+    def _credentials(self, identity: Identity) -> Credentials:
+        return credentials_of(
+            self.settings.secrets,
+            identity.member,
+            identity.cluster,
+            address="",
+            incarnation=identity.incarnation,
+            session=identity.session,
+        )
 
     def executor(self, on_started: OnStarted, on_finished: OnFinished) -> SimSupervisor:
         self._process.supervisor = SimSupervisor(self._process, on_started, on_finished)
@@ -283,9 +290,12 @@ class Process:
             durations=cluster.plan.timers,
         )
 
+    def _dependencies(self) -> SimDependencies:
+        return SimDependencies(self)
+
     def _begin(self) -> None:
         try:
-            self.node = self.host.cluster.make_node(self)
+            self.node = self.host.cluster.make_node(self, self._dependencies())
         except (JournalDamaged, SnapshotDamaged, DataDirError, OSError) as error:
             self.host.would_not_start(error)
             return
@@ -368,6 +378,10 @@ class Host:
         self._origin_s = 0.0
         self.process: Process | None = None
         self.guardians: list[Guardian] = []
+        #: The guardians of deleted data directories. No node finds them.
+        self._orphans: list[Guardian] = []
+        #: Stands for the inode of the data directory.
+        self._directory = ""
         #: Each disk sync takes a random time up to this.
         self.slow_s = 0.0
         #: True: the next crash is a power failure.
@@ -410,16 +424,48 @@ class Host:
 
         It tells a node that its data directory was copied, or that the machine has restarted.
         """
-        return f"{self.name} {self._power_failures}"
+        return f"{self.machine} {self._power_failures}"
+
+    @property
+    def machine(self) -> str:
+        """A text that differs on another machine, and in another data directory."""
+        return f"{self.name}{self._directory}"
+
+    def empty_directory(self) -> None:
+        """Replace the data directory of the stopped node with an empty one."""
+        assert self.process is None
+        self.cluster.note("empty directory", self.name)
+        self.disk, self._directory = SimDisk(self.cluster.rng), f"/{self.boots}"
+        self._orphans, self.guardians = [*self._orphans, *self.guardians], []
+
+    def switch_off(self) -> None:
+        """Cut the power, also if the node is not running. The machine stays off until `switch_on`."""
+        self.retired = True
+        self.kill(power=True)
+        self.cluster.network.powered_off[self.name] = None
+        self._end_guardians()
+
+    def switch_on(self) -> None:
+        self.retired = False
+        self.start()
+
+    def _end_guardians(self) -> None:
+        for guardian in (*self.guardians, *self._orphans):
+            guardian.die()
+        self.guardians.clear()
+        self._orphans.clear()
 
     def start(self) -> None:
         if self.process is None and not self.retired:
             self.boots += 1
             self.cluster.note("start", self.name)
             self.cluster.network.powered_off.pop(self.name, None)
-            self.disk.before = lambda _: None
-            self.disk.full = self.disk.sync_fails = False
+            self.repair_disk()
             self.process = self.process_type(self)
+
+    def repair_disk(self) -> None:
+        self.disk.before = lambda _: None
+        self.disk.full = self.disk.sync_fails = False
 
     def kill(self, *, power: bool = False) -> None:
         """Kill the process. With `power` the whole machine fails, and may lose unsynced data."""
@@ -435,9 +481,7 @@ class Host:
         if power:
             self.disk.lose_power()
             self._power_failures += 1
-            for guardian in self.guardians:
-                guardian.die()
-            self.guardians.clear()
+            self._end_guardians()
         else:
             for guardian in self.guardians:
                 self.cluster.time.after(LINE_S, guardian.lose_node)

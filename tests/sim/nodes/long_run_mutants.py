@@ -61,7 +61,7 @@ MUTANTS: dict[str, Broken] = {
         disconnected_attempts, "_is_disconnected_from", lambda state, attempt, _: is_disconnected(state, attempt)
     ),
     # rule: a clone proves no death, and starts no attempt of its original
-    "believes a clone": instead(disconnected_attempts, "_is_same_host", lambda *_: True),
+    "believes a clone": instead(disconnected_attempts, "is_same_host", lambda *_: True),
     "believes the second session of a clone": instead(disconnected_attempts, "_is_of", lambda *_: True),
     "starts the attempts of other sessions": instead(
         assignments, "_held", lambda state, member_id, _: state.live_attempts.get(member_id, {})

@@ -30,6 +30,7 @@ from tests.sim.nodes.lock_clients import LockClients
 from tests.sim.nodes.long_runs import LongWork
 from tests.sim.nodes.modes import checker
 from tests.sim.nodes.modes.workload import ModesWork
+from tests.sim.nodes.operator.course import OperatorWork
 from tests.sim.nodes.progress import FlowsWork, ProgressWatch
 from tests.sim.nodes.trace import silence
 from tests.sim.nodes.workers import checker as workers_checker
@@ -98,6 +99,8 @@ MODES_MEMBERS = (2, 3, 3, 3, 5)
 ONLY_PLAIN = "jyv"
 #: `--work long` and `--work flows` leave out the faults that are about load and clients.
 NOT_LONG = "jv"
+#: `--work operator` also leaves out the faults that need a quiet cluster, and those that its operator causes.
+NOT_OPERATOR = ONLY_PLAIN + "zDXYEO"
 #: Value of `--work` -> what the clients do.
 WORKS: dict[str, type[Work]] = {
     "plain": Work,
@@ -105,6 +108,7 @@ WORKS: dict[str, type[Work]] = {
     "long": LongWork,
     "flows": FlowsWork,
     "workers": WorkersWork,
+    "operator": OperatorWork,
 }
 
 
@@ -122,12 +126,15 @@ def plan_of(
     if work == "workers":
         members = members or 3
         faults = "".join(letter for letter in faults if letter not in ONLY_PLAIN)
+    if work == "operator":
+        members = members or 3
+        faults = "".join(letter for letter in faults if letter not in NOT_OPERATOR)
     if work in ("long", "flows"):
         faults = "".join(letter for letter in faults if letter not in NOT_LONG)
     return Plan(
         seed=seed,
         members=members or rng.choice((3, 3, 3, 3, 5)),
-        timers=rng.choice(WORKERS_TIMERS if work == "workers" else TIMERS),
+        timers=rng.choice(WORKERS_TIMERS if work in ("workers", "operator") else TIMERS),
         journal_bytes_max=journal_bytes_max,
         tail_entries=tail_entries,
         latency_s=rng.choice(LATENCIES_S[:2] if narrow else LATENCIES_S),
@@ -176,6 +183,9 @@ class Simulation:
         self.faults.settle_hosts()
         for host in cluster.hosts.values():
             time.at(rng.uniform(0, 2), host.start)
+        if isinstance(self.work, OperatorWork):
+            self.work.play(self.faults)
+            return self._result()
         self.work.start()
         if "v" in self.plan.faults:
             self.lock_clients.start()

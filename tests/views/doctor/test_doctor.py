@@ -264,6 +264,13 @@ def test_a_healthy_cluster_has_no_findings() -> None:
     assert found(members.of_members(status(), state, NOW)) == {}
 
 
+def test_the_wait_for_workers_after_a_recovery_is_a_warning() -> None:
+    state = cluster("a", "b", "c")
+    state.awaited_grace_ms = 1
+    (finding,) = members.of_cluster(status(), state)
+    assert (finding.severity, finding.check) == (Severity.WARNING, "workers_awaited")
+
+
 def test_a_missing_leader_is_critical() -> None:
     node_status = status(
         leader=None, survives=0, notes=["no leader: this node reaches 1 of 3 voters"], note_codes=["no_leader"]

@@ -23,7 +23,7 @@ def alerted(kind: ProblemKind, subject: str = "default/job", **more):
 
 
 def test_each_kind_of_alert_has_a_check_unless_the_doctor_finds_it_by_itself() -> None:
-    assert set(ProblemKind) - CHECKS.keys() == {ProblemKind.NO_LEADER, ProblemKind.NO_SPARE}
+    assert set(ProblemKind) - CHECKS.keys() == {ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, ProblemKind.NO_SPARE}
 
 
 def test_a_job_that_fails_is_reported_with_its_error_line_until_it_succeeds() -> None:

@@ -15,9 +15,10 @@ from peercron.core.model.history_rows import Incident
 from peercron.core.model.policies import Backoff, Concurrency, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
+from peercron.views.doctor.problems import finding_of
 from peercron.views.problems.advice import advice_for, repair_of_alert
 from peercron.views.problems.problem import Standing, error_of, verdict_of
-from peercron.views.problems.problem_list import WAITING_MS_MIN
+from peercron.views.problems.problem_list import WAITING_MS_MIN, with_running_members
 from peercron.views.problems.repairs import ConfirmDown, Look, ReplayQueue, RetryFlow
 from tests.core.builders import (
     HOUR,
@@ -147,6 +148,9 @@ def test_a_lost_node_and_its_disconnected_attempts_are_two_problems() -> None:
     done(state, ExpireSession("id-b", 1))
     assert shown(state) == [("node_lost", "b", Look(node="b")), ("disconnected", "b", ConfirmDown("b", "member"))]
     assert ("peercron member remove b" in Look(node="b").command, verdict(state)) == (True, "degraded")
+    running = [with_running_members(each, {"b"}) for each in listed(state)]
+    assert [each.known_repair for each in running] == [Look(), ConfirmDown("b", "member")]
+    assert finding_of(state, running[0], 0, NOW).advice == "see the log of the node"
 
 
 @pytest.mark.parametrize(("has_leader", "expected"), [(False, "no_leader"), (True, "degraded")])

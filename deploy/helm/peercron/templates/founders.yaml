@@ -27,6 +27,7 @@ metadata:
   labels: {{- include "peercron.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    peercron/tls: {{ include "peercron.tls" . | quote }}
 immutable: true
 data:
   peers: {{ join "," $peers | quote }}

@@ -16,4 +16,10 @@ metadata:
 immutable: true
 data:
   secret: {{ $secret | quote }}
+{{- else if eq (include "peercron.tls" .) "auto" -}}
+{{- with dig "data" "secret" "" (lookup "v1" "Secret" .Release.Namespace .Values.existingSecret) -}}
+{{- if lt (len (trim (b64dec .))) 32 -}}
+{{- fail (printf "the secret in %s is too short for tls.auto: it must have at least 32 bytes; create a longer one (openssl rand -hex 32), or set tls.auto=false" $.Values.existingSecret) -}}
+{{- end -}}
+{{- end -}}
 {{- end }}

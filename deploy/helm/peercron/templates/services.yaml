@@ -1,3 +1,8 @@
+{{- /*
+Istio takes the protocol from appProtocol, and other meshes from the name of the port. The target is a number, so that
+the services also lead to pods whose port still has the other name.
+*/ -}}
+{{- $scheme := include "peercron.scheme" . -}}
 # For clients: it leads to the nodes that are ready.
 apiVersion: v1
 kind: Service
@@ -8,7 +13,7 @@ metadata:
 spec:
   selector: {{- include "peercron.selector" . | nindent 4 }}
   ports:
-    - {name: http, port: 8400, targetPort: http, appProtocol: {{ if .Values.tls.existingSecret }}https{{ else }}http{{ end }}}
+    - {name: {{ $scheme }}, port: 8400, targetPort: 8400, appProtocol: {{ $scheme }}}
 ---
 # For the nodes: it gives each pod a name in DNS.
 apiVersion: v1
@@ -23,5 +28,5 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "peercron.selector" . | nindent 4 }}
   ports:
-    - {name: peers, port: 7400, targetPort: peers}
-    - {name: http, port: 8400, targetPort: http}
+    - {name: peers, port: 7400, targetPort: peers, appProtocol: tcp}
+    - {name: {{ $scheme }}, port: 8400, targetPort: 8400, appProtocol: {{ $scheme }}}

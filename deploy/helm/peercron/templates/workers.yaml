@@ -1,12 +1,13 @@
 {{- $name := include "peercron.name" . -}}
-{{- $tls := .Values.tls.existingSecret -}}
-{{- if and .Values.workers (not $tls) (not .Values.insecure) -}}
-{{- fail "workers need TLS: set tls.existingSecret; or set insecure=true if the network is encrypted otherwise" -}}
+{{- $tls := include "peercron.tls" . -}}
+{{- $scheme := include "peercron.scheme" . -}}
+{{- if and .Values.workers (eq $tls "off") (not .Values.insecure) -}}
+{{- fail "workers need TLS: set tls.auto=true or tls.existingSecret; or set insecure=true if the network is encrypted otherwise" -}}
 {{- end -}}
 {{- /* Three voters always exist, and they name the others. So a change of `replicas` restarts no worker. */ -}}
 {{- $addresses := list -}}
 {{- range until 3 -}}
-{{- $addresses = append $addresses (printf "%s://%s-%d.%s:8400" (ternary "http" "https" (empty $tls)) $name . (include "peercron.domain" $)) -}}
+{{- $addresses = append $addresses (printf "%s://%s-%d.%s:8400" $scheme $name . (include "peercron.domain" $)) -}}
 {{- end -}}
 {{- range $group, $workers := .Values.workers }}
 {{- $isDaemonSet := eq ($workers.kind | default "Deployment") "DaemonSet" }}
@@ -60,9 +61,9 @@ spec:
             - {name: PEERCRON_TOKEN_FILE, value: /etc/peercron/token/token}
             - {name: PEERCRON_DATA_DIR, value: /data/worker}
             - {name: PEERCRON_STOP_WAIT, value: "{{ $stopWait }}s"}
-            {{- if $tls }}
+            {{- if eq $tls "secret" }}
             - {name: PEERCRON_CACERT, value: /etc/peercron/tls/ca.crt}
-            {{- else }}
+            {{- else if eq $tls "off" }}
             - {name: PEERCRON_INSECURE, value: "true"}
             {{- end }}
             {{- with $workers.extraEnv }}
@@ -74,7 +75,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: tmp, mountPath: /tmp}
             - {name: token, mountPath: /etc/peercron/token, readOnly: true}
-            {{- if $tls }}
+            {{- if eq $tls "secret" }}
             - {name: tls, mountPath: /etc/peercron/tls, readOnly: true}
             {{- end }}
             {{- with $workers.extraVolumeMounts }}
@@ -89,11 +90,11 @@ spec:
             defaultMode: 288  # 0440
             items:
               - {key: token, path: token}
-        {{- if $tls }}
+        {{- if eq $tls "secret" }}
         # Only the authority: the key of the voters must not reach a worker.
         - name: tls
           secret:
-            secretName: {{ $tls | quote }}
+            secretName: {{ $.Values.tls.existingSecret | quote }}
             defaultMode: 288  # 0440
             items:
               - {key: ca.crt, path: ca.crt}

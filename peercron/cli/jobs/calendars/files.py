@@ -80,7 +80,7 @@ def read_calendar(data: bytes, name: str, options: IcsOptions | None = None) -> 
     try:
         from peercron.cli.jobs.calendars.ics_files import read_ics
     except ModuleNotFoundError as error:
-        advice = "install the extra ics: pip install 'peercron[ics]'"
+        advice = "install the extra ics, in a checkout of peercron: pip install '.[ics]'"
         raise ConfigError([Problem(name, f"is an .ics file, which needs the module {error.name}; {advice}")]) from None
     return read_ics(text, name, options)
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from peercron.cli.errors import FAILED, OK
-from peercron.cli.options import common, options_of, yes_option
+from peercron.cli.options import PATH, common, options_of, yes_option
 from peercron.cli.output import print_line, print_message, print_record, print_rows
 from peercron.units import counted
 
@@ -47,7 +47,7 @@ def _checked_groups(_context: click.Context, _option: click.Parameter, groups: t
 def _file_options(command: Command) -> Command:
     """Add the argument FILE, and options for what a crontab does not say, such as its user, host and time zone."""
     for add in (
-        click.argument("file", metavar="FILE"),
+        click.argument("file", type=PATH, metavar="FILE"),
         click.option(
             "--system/--of-user",
             "system",

@@ -9,7 +9,7 @@ import click
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.named_row_commands import table_group
-from peercron.cli.options import common, options_of
+from peercron.cli.options import PATH, common, options_of
 from peercron.cli.output import Column, format_instant, print_message, print_record
 from peercron.core.model.alerts import ChannelKind
 
@@ -55,7 +55,9 @@ Examples:
 @named("name")
 @click.argument("kind", type=click.Choice([kind.value for kind in ChannelKind]))
 @click.argument("target", default="")
-@click.option("--file", default="", metavar="FILE", help="File with the secret URL or key. Each node needs this file.")
+@click.option(
+    "--file", default="", type=PATH, metavar="FILE", help="File with the secret URL or key. Each node needs this file."
+)
 @click.option(
     "--token-from",
     default="",

@@ -54,8 +54,8 @@ KEY_S = 0.1
 KEYS_MAX = 1_024
 #: Number of lines on the screen that do not show jobs.
 HEAD = 4
-#: Width of a printed screen if stdout is not a terminal and COLUMNS is not set.
-WIDTH = 120
+#: Width of a printed screen in a pipe or with -o wide, where no line is cut.
+WIDTH_UNFITTED = 100_000
 
 
 @click.command()
@@ -148,9 +148,11 @@ def _print_once(options: Options, address: str, overview: Overview, problems: Pr
     from peercron.cli.monitoring.top.screen import draw
 
     colors = uses_colors(options)
-    width = (terminal_width(options) or None) if sys.stdout.isatty() else int(os.environ.get("COLUMNS") or WIDTH)
-    console = Console(width=width, force_terminal=colors or None, no_color=not colors, highlight=False)
-    console.print(draw(address, overview, rows=ROWS_ONCE, width=terminal_width(options), problems=problems))
+    width = terminal_width(options)
+    console = Console(
+        width=width or WIDTH_UNFITTED, force_terminal=colors or None, no_color=not colors, highlight=False
+    )
+    console.print(draw(address, overview, rows=ROWS_ONCE, width=width, problems=problems))
 
 
 class _Poller(Thread):

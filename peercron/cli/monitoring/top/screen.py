@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypedDict
 
 from rich.console import Group, RenderableType
 from rich.table import Table
@@ -26,7 +26,7 @@ from peercron.units import counted, parse_instant_ms
 if TYPE_CHECKING:
     from peercron.formats.api.locks import LockView
     from peercron.formats.api.members import MemberView
-    from peercron.formats.api.overview import ComingSlot, JobSummary, LiveAttempt, Overview
+    from peercron.formats.api.overview import ComingSlot, JobSummary, Overview
     from peercron.formats.api.problems import Problems
     from peercron.formats.api.queues import QueueView
     from peercron.formats.api.streams import EventView
@@ -192,8 +192,9 @@ def draw(
         return _table(title, columns, shown[:rows], room, rows if is_live else None)
 
     at_ms, counts = parse_instant_ms(overview["at"]), overview["counts"]
+    runs, waiting = _run_rows(overview), counts.get("queued", counts["waiting"])
     tables = [
-        table(f"runs  {counts['runs']}, {counts['waiting']} of them waiting", _runs(at_ms), overview["runs"], left),
+        table(f"runs  {counts['runs']}, {waiting} of them waiting", _runs(at_ms, runs[:rows]), runs, left),
         table(f"next slots of {counted(counts['jobs'], 'job')}", _next_slots(at_ms), overview["coming"], right),
         table(f"queues  {counts['queues']}, {counted(counts['items'], 'item')}", _QUEUES, overview["queues"], left),
         table(f"locks  {counts['locks']}, {counts['waiters']} waiting", _locks(at_ms), overview["locks"], right),
@@ -331,14 +332,37 @@ def _side_by_side(left: RenderableType, right: RenderableType) -> Table:
     return grid
 
 
-def _runs(at_ms: int) -> Sequence[Column[LiveAttempt]]:
-    return (
+class _RunRow(TypedDict):
+    job: str
+    node: str
+    state: str
+    since: str
+    attempt: str
+    why: str
+
+
+def _run_rows(overview: Overview) -> list[_RunRow]:
+    """Return the live attempts, and then the runs that wait."""
+    rows = list[_RunRow]()
+    for row in overview["runs"]:
+        state, attempt = "disconnected" if row.get("disconnected") else row["state"], str(row["attempt"])
+        rows.append(_RunRow(job=row["job"], node=row["node"], state=state, since=row["since"], attempt=attempt, why=""))
+    for run in overview.get("queued", ()):
+        why = in_zone(run["reason"])
+        rows.append(_RunRow(job=run["job"], node="–", state="queued", since=run["since"], attempt="–", why=why))
+    return rows
+
+
+def _runs(at_ms: int, shown: Sequence[_RunRow]) -> Sequence[Column[_RunRow]]:
+    columns: tuple[Column[_RunRow], ...] = (
         Column("JOB", lambda row: short_name(row["job"])),
         Column("NODE", lambda row: row["node"], priority=1),
-        Column("STATE", lambda row: "disconnected" if row.get("disconnected") else row["state"]),
+        Column("STATE", lambda row: row["state"]),
         Column("FOR", lambda row: short_duration(max(0, at_ms - parse_instant_ms(row["since"]))), priority=2),
-        Column("TRY", lambda row: str(row["attempt"]), priority=3),
+        Column("TRY", lambda row: row["attempt"], priority=3),
+        Column("WHY", lambda row: row["why"], priority=2, min_width=16),
     )
+    return columns if any(row["why"] for row in shown) else columns[:-1]
 
 
 def _next_slots(at_ms: int) -> Sequence[Column[ComingSlot]]:

@@ -14,7 +14,7 @@ from peercron.core.apply.alerts.notices import (
 )
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Done, Refusal, Verdict, refuse
+from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.alerts import (
     BeginMessage,
     DeleteChannel,
@@ -22,20 +22,13 @@ from peercron.core.commands.alerts import (
     RouteAlerts,
     SetChannel,
 )
-from peercron.core.limits import (
-    CHANNEL_TARGET_LENGTH_MAX,
-    CHANNELS_MAX,
-    NAME_LENGTH_MAX,
-    NOTICE_AGE_MS_MAX,
-    REASON_LENGTH_MAX,
-)
+from peercron.core.limits import CHANNELS_MAX, NOTICE_AGE_MS_MAX, REASON_LENGTH_MAX
 from peercron.core.model.alerts import OUTCOMES_LEVEL, Channel
+from peercron.core.model.resources import DeclaredChannel
 from peercron.core.names import is_valid_name
-from peercron.core.portable_text import is_printable
 from peercron.core.preconditions import refusal_of_existence
 from peercron.core.reasons import coded, free_text
-from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
-from peercron.core.validation.references import flaw_of_reference
+from peercron.core.validation.resources import flaw_of_address, flaw_of_delivery
 
 
 @applies(SetChannel)
@@ -47,41 +40,42 @@ def set_channel(state: ClusterState, command: SetChannel) -> Verdict:
     exists = name in state.channels
     if refused := refusal_of_existence(state, "channel", name, if_exists=command.if_exists, exists=exists):
         return refused
-    if not (command.target or command.file):
-        return refuse(state.index, Refusal.INVALID, "channel_without_target")
-    if max(len(command.target), len(command.file)) > CHANNEL_TARGET_LENGTH_MAX:
-        return refuse(state.index, Refusal.INVALID, "chars_max", "target", CHANNEL_TARGET_LENGTH_MAX)
-    if len(command.timezone) > NAME_LENGTH_MAX:
-        return refuse(state.index, Refusal.INVALID, "chars_max", "timezone", NAME_LENGTH_MAX)
-    if not is_printable(command.file, state.level) or "://" in command.file:
-        return refuse(state.index, Refusal.INVALID, "invalid_secret_file")
+    settings = (command.target, command.file, command.digest, command.quiet, command.timezone, command.token)
+    wanted = DeclaredChannel(name, command.kind, *settings)
+    if problem := flaw_of_address(wanted, state.level):
+        return Refused(state.index, Refusal.INVALID, problem)
     if name not in state.channels and len(state.channels) >= CHANNELS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_channels", CHANNELS_MAX)
-    if command.digest and minute_of_day(command.digest) is None:
-        return refuse(state.index, Refusal.INVALID, "invalid_time_of_day", "digest", "07:00")
-    if command.quiet and quiet_minutes(command.quiet) is None:
-        return refuse(state.index, Refusal.INVALID, "invalid_time_of_day", "quiet", "22:00-07:00")
-    if flaw_of_reference("token", command.token, state.level):
-        return refuse(state.index, Refusal.INVALID, "invalid_reference", "token")
+    if problem := flaw_of_delivery(wanted, state.level):
+        return Refused(state.index, Refusal.INVALID, problem)
+    store_channel(state, wanted)
+    return Done(state.index, name)
+
+
+def store_channel(state: ClusterState, wanted: DeclaredChannel) -> None:
+    """Give a channel valid settings. It is created if it does not exist."""
+    name = wanted.name
     if name in state.channels and state.channels[name].dropped_ms:
         forget_rejections(state, name)
-    known = state.channels.get(name, Channel(command.kind, told=state.index))
+    known = state.channels.get(name, Channel(wanted.kind, told=state.index))
     # If the daily digest gets another time or time zone, skip any digest that is already due.
-    is_same = (known.digest, known.timezone) == (command.digest, command.timezone)
+    is_same = (known.digest, known.timezone) == (wanted.digest, wanted.timezone)
     state.channels[name] = replace(
         known,
         digest_ms=known.digest_ms if is_same else state.now_ms,
-        kind=command.kind,
-        target=command.target,
-        file=command.file,
-        digest=command.digest,
-        quiet=command.quiet,
-        timezone=command.timezone,
-        token=command.token,
+        kind=wanted.kind,
+        target=wanted.target,
+        file=wanted.file,
+        digest=wanted.digest,
+        quiet=wanted.quiet,
+        timezone=wanted.timezone,
+        token=wanted.token,
         dropped_ms=0,
         drop_reason="",
     )
-    return Done(state.index, name)
+    if wanted.cluster is not None and wanted.cluster != (name in state.cluster_alerts):
+        others = tuple([each for each in state.cluster_alerts if each != name])
+        state.cluster_alerts = (*others, name) if wanted.cluster else others
 
 
 @applies(DeleteChannel)

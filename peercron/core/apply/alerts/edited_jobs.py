@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from peercron.core.apply.alerts.problems import close_problems, forget_problems
@@ -17,25 +18,30 @@ from peercron.core.queries.packed_flows import flows_of
 from peercron.core.reasons import coded
 
 
-def move_alerts(state: ClusterState, job: Job, key: str) -> None:
-    """Give the problems of a job, their waiting notices, and the silence of its name the job's new `key`."""
+def move_alerts(state: ClusterState, jobs: Mapping[str, Job]) -> None:
+    """Move the problems of these jobs, their waiting notices, and the silences of their names. `jobs` is by new key."""
+    keys = {job.key: key for key, job in jobs.items()}
 
-    def moved(problem: Problem) -> Problem:
-        if problem.kind in OF_JOBS and problem.subject == job.key:
-            problem = replace(problem, subject=key, first_subject=problem.first_subject or job.key)
-        return replace(problem, step=key) if problem.step == job.key else problem
+    def moved(problem: Problem, at_ms: int | None = None) -> Problem:
+        def applies_to(old: str) -> bool:  # an older notice is of an earlier job with this key
+            return old in keys and (at_ms is None or at_ms >= jobs[keys[old]].created_ms)
+
+        if problem.kind in OF_JOBS and applies_to(old := problem.subject):
+            problem = replace(problem, subject=keys[old], first_subject=problem.first_subject or old)
+        return replace(problem, step=keys[problem.step]) if applies_to(problem.step) else problem
 
     problems = [moved(problem) for problem in state.problems.values()]
     state.problems = {problem_id(problem.kind, problem.subject): problem for problem in problems}
     for waiting in state.notices.values():
         for number, notice in waiting.items():
-            is_of_earlier_job = notice.kind is NoticeKind.GONE or notice.at_ms < job.created_ms
-            if not is_of_earlier_job and (problem := moved(notice.problem)) is not notice.problem:
+            problem = moved(notice.problem, notice.at_ms)
+            if notice.kind is not NoticeKind.GONE and problem is not notice.problem:
                 waiting[number] = replace(notice, problem=problem)
-    if own := _take_silences(state, job):
-        present = [state.silences[short_name(key)]] if short_name(key) in state.silences else []
-        if present or len(state.silences) < SILENCES_MAX:
-            state.silences[short_name(key)] = max([*present, *own], key=lambda silence: silence.until_ms)
+    for key, job in jobs.items():
+        if own := _take_silences(state, job):
+            present = [state.silences[short_name(key)]] if short_name(key) in state.silences else []
+            if present or len(state.silences) < SILENCES_MAX:
+                state.silences[short_name(key)] = max([*present, *own], key=lambda silence: silence.until_ms)
 
 
 def forget_alerts(state: ClusterState, job: Job) -> None:

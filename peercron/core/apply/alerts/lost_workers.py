@@ -22,7 +22,7 @@ EVENTS_UP_TO = 32
 def note_session_end(state: ClusterState, worker: Worker) -> None:
     """Record the end of a session. `worker` is the row after that end."""
     if worker.is_missed:
-        _add_one(state, worker.group)
+        _add_lost(state, worker.group)
     if not worker.ephemeral and (not worker.is_missed or _lost_in(state, worker.group) <= EVENTS_UP_TO):
         state.record_event("worker", "down", worker.info.name, group=worker.group, session=worker.session)
 
@@ -41,18 +41,24 @@ def stop_missing(state: ClusterState, worker: Worker, *, is_back: bool) -> None:
     if not worker.is_missed or (problem := state.problems.get(name)) is None:
         return
     if problem.count > 1:
-        state.problems[name] = _with_count(problem, problem.count - 1)
+        state.problems[name] = with_count(problem, problem.count - 1)
         return
     state.record_event("group", "complete", worker.group)
     close_problem(state, ProblemKind.WORKERS_LOST, worker.group, why="" if is_back else coded("over_worker_removed"))
 
 
-def _add_one(state: ClusterState, group: str) -> None:
+def _add_lost(state: ClusterState, group: str) -> None:
     known = state.problems.get(problem_id(ProblemKind.WORKERS_LOST, group))
     if known is None:
         known = Problem(ProblemKind.WORKERS_LOST, group, state.now_ms, state.now_ms, 0)
         state.record_event("group", "incomplete", group)
-    problem = replace(_with_count(known, known.count + 1), last_ms=state.now_ms)
+    add_one(state, known)
+
+
+def add_one(state: ClusterState, known: Problem) -> None:
+    """Count one more worker in the problem of a group, and tell the channels what is due."""
+    group = known.subject
+    problem = replace(with_count(known, known.count + 1), last_ms=state.now_ms)
     is_old_news = bool(problem.told) and state.now_ms - problem.told_ms >= BRIEF_MS
     if problem.count in REMINDED_AT and is_old_news and not is_silenced(state, group, state.now_ms):
         problem = replace(problem, told_ms=state.now_ms)
@@ -62,8 +68,11 @@ def _add_one(state: ClusterState, group: str) -> None:
     tell_what_is_due(state, problem)
 
 
-def _with_count(problem: Problem, count: int) -> Problem:
-    return replace(problem, count=count, reason=str(coded("workers_lost", count)))
+def with_count(problem: Problem, count: int) -> Problem:
+    is_lost = problem.kind is ProblemKind.WORKERS_LOST
+    return replace(
+        problem, count=count, reason=str(coded("workers_lost", count) if is_lost else coded("workers_faulty", count))
+    )
 
 
 def _lost_in(state: ClusterState, group: str) -> int:

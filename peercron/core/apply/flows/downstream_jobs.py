@@ -33,6 +33,7 @@ from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import awaited, first_job, is_reachable, is_step, remaining_steps, steps_behind
 from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled, job_of
 from peercron.core.queries.next_flow_steps import decide, new_ends, origin
+from peercron.core.queries.run_params import params_of_step
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded, coded_again
 
@@ -214,13 +215,13 @@ def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str], 
     new = Step(run_id, used, failed=decision.failed, needless=decision.needless, is_forced=is_forced)
     begin_step(state, flow.id, job.key, new)
     state.touch(job.uid)
-    why_not = decision.why_not or _obstacle(state, flow, job)
+    why_not, given = decision.why_not or _obstacle(state, flow, job), params_of_step(state, flow, job)
     if why_not:
         ledger.record_slot(state, job.uid, run_id, flow.slot_ms, RunState.SKIPPED, why_not, flow=flow.id)
     elif flow.beside or flow.id in state.repair_flows:
-        enqueue(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id, is_rerun=is_rerun or is_forced)
+        enqueue(state, job, run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun or is_forced)
     else:
-        admit(state, job, run_id, flow.slot_ms, params=flow.params, flow=flow.id, is_rerun=is_rerun)
+        admit(state, job, run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun)
 
 
 def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
@@ -232,7 +233,8 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
         return coded("replaced", newest) if is_replaced and state.level >= NIGHTS_LEVEL else coded("flow_cancelled")
     if job.paused or state.paused:
         return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
-    return params.flaw(params.merged(job.definition.params, flow.params), job.definition.task, state.level)
+    together = params.merged(job.definition.params, params_of_step(state, flow, job))
+    return params.flaw(together, job.definition.task, state.level)
 
 
 def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most: int) -> int:

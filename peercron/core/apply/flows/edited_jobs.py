@@ -5,7 +5,7 @@ Ended flows need no change: `queries.packed_flows` reads them with the current k
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
@@ -52,21 +52,24 @@ def note_steps_at_risk(state: ClusterState, leaving: Sequence[Job]) -> None:
                 return
 
 
-def move_in_nights(state: ClusterState, old: str, new: str) -> None:
-    """Give the ends and results of a moved job its new key, in the nights and the waiting ends of all joins."""
+def move_in_nights(state: ClusterState, moves: Mapping[str, str]) -> None:
+    """Give the ends and results of moved jobs their new keys, in the nights and the waiting ends of all joins."""
 
     def moved(end: UpstreamEnd) -> UpstreamEnd:
-        results = tuple([(new if key == old else key, result) for key, result in end.results])
-        return replace(end, job_key=new if end.job_key == old else end.job_key, results=results)
+        results = tuple([(moves.get(key, key), result) for key, result in end.results])
+        return replace(end, job_key=moves.get(end.job_key, end.job_key), results=results)
 
     def has_job(ends: Sequence[UpstreamEnd]) -> bool:
-        return any(end.job_key == old or any(key == old for key, _ in end.results) for end in ends)
+        return any(end.job_key in moves or any(key in moves for key, _ in end.results) for end in ends)
+
+    def is_affected(night: Night) -> bool:
+        return has_job(night.ends) or any(key in moves for key in night.awaited)
 
     def moved_night(night: Night) -> Night:
-        awaited = tuple([new if key == old else key for key in night.awaited])
+        awaited = tuple([moves.get(key, key) for key in night.awaited])
         return replace(night, ends=tuple(map(moved, night.ends)), awaited=awaited)
 
-    for uid in [uid for uid, nights in state.nights.items() if any(has_job(night.ends) for night in nights)]:
+    for uid in [uid for uid, nights in state.nights.items() if any(map(is_affected, nights))]:
         state.nights[uid] = tuple(map(moved_night, state.nights[uid]))
     for uid in [uid for uid, ends in state.upstream_ends.items() if has_job(ends)]:
         state.upstream_ends[uid] = tuple(map(moved, state.upstream_ends[uid]))

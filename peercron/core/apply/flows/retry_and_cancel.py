@@ -12,6 +12,7 @@ from peercron.core.apply.runs import cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import CancelFlow, RetryFlow
+from peercron.core.expressions.patterns import Matcher
 from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
@@ -19,6 +20,7 @@ from peercron.core.queries.admission import origin_of
 from peercron.core.queries.next_flow_steps import steps_to_retry, waits_for_repair
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
+from peercron.core.queries.run_params import flaw_of_step, params_of_step
 from peercron.core.reasons import coded, coded_again
 
 #: From this feature level on, a retry is refused if it would run a job without its queue item.
@@ -52,7 +54,7 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
             enqueue(
                 *(state, job, run_id, flow.slot_ms),
                 manual=True,
-                params=flow.params,
+                params=params_of_step(state, flow, job),
                 cause=coded("cause_again", flow.id),
                 flow=flow.id,
                 repair=repair if key == command.start else None,
@@ -86,6 +88,10 @@ def steps_of_retry(state: ClusterState, command: RetryFlow) -> list[str] | Refus
     live = next((key for key in again if key in known.steps and not known.steps[key].ended_ms), "")
     if live:
         return refuse(state.index, Refusal.CONFLICT, "flow_step_live", live, command.flow_id)
+    matcher = Matcher()
+    for key in again:
+        if problem := flaw_of_step(state, known.flow, state.jobs[state.job_uids[key]], matcher):
+            return refuse(state.index, Refusal.INVALID, "problem_of_job", problem, key)
     return again
 
 

@@ -11,7 +11,6 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.external_triggers import CallHook, EmitEvent
 from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.core.model import params
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item, Queue
 from peercron.core.model.params import Params
@@ -19,6 +18,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.queries.jobs_by_topic import event_topic, queue_topic
+from peercron.core.queries.run_params import flaw_in_command
 from peercron.core.queries.runs import find_entry
 from peercron.core.reasons import coded
 
@@ -52,7 +52,7 @@ def call_hook(state: ClusterState, command: CallHook) -> Verdict:
     job = state.jobs[uid]
     if not isinstance(job.definition.trigger, HookTrigger):
         return refuse(state.index, Refusal.CONFLICT, "no_webhook", job.key)
-    problem = params.flaw(command.params, job.definition.task, state.level)
+    problem = flaw_in_command(state, job, command.params)
     if problem:
         return Refused(state.index, Refusal.INVALID, problem)
     payload = take_payload(state, command)
@@ -72,7 +72,7 @@ def emit_event(state: ClusterState, command: EmitEvent) -> Verdict:
         return refuse(state.index, Refusal.INVALID, "invalid_event_name", NAME_LENGTH_MAX)
     listeners = tuple(state.listening.get(event_topic(command.namespace, command.name), ()))
     for uid in listeners:
-        problem = params.flaw(command.params, state.jobs[uid].definition.task, state.level)
+        problem = flaw_in_command(state, state.jobs[uid], command.params)
         if problem:
             return refuse(state.index, Refusal.INVALID, "problem_of_job", problem, state.jobs[uid].key)
     for uid in listeners:

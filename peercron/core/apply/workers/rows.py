@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Final
 
+from peercron.core.apply.alerts.faulty_workers import note_faults
 from peercron.core.apply.health_results import drop_results_about
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.workers import Worker
 from peercron.core.queries.workers import add_to_index, match_again, remove_from_index, worker_named
 
+#: From this feature level on, a worker gets back the name that a member has taken from it.
+NAME_RETURN_LEVEL: Final = 5
+
 
 def store(state: ClusterState, worker: Worker) -> None:
     """Store the row of a worker. Also call this after the worker was drained or undrained."""
     before = state.workers.get(worker.info.id)
     state.workers[worker.info.id] = worker
+    note_faults(state, before, worker)
     if state.worker_index is not None:
         if before is not None:
             remove_from_index(state.worker_index, before)
@@ -31,9 +37,29 @@ def rename_worker(state: ClusterState, name: str, why: str) -> None:
     if worker is None:
         return
     number = state.index
-    while worker_named(state, free := name[: NAME_LENGTH_MAX - len(f"-{why}-{number}")] + f"-{why}-{number}"):
+    while worker_named(state, free := _with_suffix(name, why, str(number))):
         number += 1
     store(state, replace(worker, info=replace(worker.info, name=free)))
+
+
+def return_name(state: ClusterState, name: str) -> None:
+    """Give a name that a member has given up back to the worker from which it was taken."""
+    if state.level < NAME_RETURN_LEVEL or worker_named(state, name) is not None:
+        return
+    if worker := next((each for each in state.workers.values() if has_lost_name(each, name)), None):
+        store(state, replace(worker, info=replace(worker.info, name=name)))
+
+
+def has_lost_name(worker: Worker, name: str) -> bool:
+    """Return whether a member has taken this name from the worker. Its id begins with its first name."""
+    info = worker.info
+    is_renamed = info.name == _with_suffix(name, "worker", info.name.rpartition("-")[2])
+    return is_renamed and not worker.removed and info.id.rpartition(".")[0] == name
+
+
+def _with_suffix(name: str, why: str, number: str) -> str:
+    suffix = f"-{why}-{number}"
+    return name[: NAME_LENGTH_MAX - len(suffix)] + suffix
 
 
 def forget_if_gone(state: ClusterState, worker_id: str) -> None:

@@ -9,11 +9,12 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.disconnected_attempts import adopt, lose_or_disconnect
 from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
 from peercron.core.apply.placement_history import note_ended, note_opened
-from peercron.core.apply.workers.rows import forget_if_gone, rename_worker, store
+from peercron.core.apply.workers.rows import NAME_RETURN_LEVEL, forget_if_gone, has_lost_name, rename_worker, store
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker
+from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker, SetFaults
 from peercron.core.limits import (
+    REASON_LENGTH_MAX,
     REMOVED_WORKERS_KEPT,
     WORKER_LEASE_MS_MAX,
     WORKER_LEASE_MS_MIN,
@@ -88,6 +89,20 @@ def end_session(state: ClusterState, worker: Worker) -> None:
     state.lacking.pop(info.id, None)
     lose_or_disconnect(state, worker, coded("session_expired", worker.session, info.name), successor=None)
     forget_if_gone(state, info.id)
+
+
+@applies(SetFaults)
+def set_faults(state: ClusterState, command: SetFaults) -> Verdict:
+    """Store the faults of an open session."""
+    worker, faults = state.workers.get(command.worker), command.faults
+    if worker is None:
+        return refuse(state.index, Refusal.NOT_FOUND, "no_worker", command.worker)
+    if worker.session != command.session or not worker.open:
+        return refuse(state.index, Refusal.STALE_SESSION, "session_not_open", command.session, worker.info.name)
+    if any(len(each.cause) > REASON_LENGTH_MAX for each in faults):
+        return refuse(state.index, Refusal.INVALID, "chars_max", "cause", REASON_LENGTH_MAX)
+    store(state, replace(worker, faults=tuple({each.kind: each for each in faults}.values())))
+    return Done(state.index, command.session)
 
 
 @applies(RemoveWorker)
@@ -202,7 +217,11 @@ def _no_place(state: ClusterState, command: OpenWorkerSession, group: str) -> Re
     of_members = [member.info.name for member in state.members.values()]
     of_members += [seat.name for seat in state.seats.values()] + [each.name for each in state.invitations.values()]
     if name in of_members:
-        return refuse(state.index, Refusal.CONFLICT, "name_of_member", name)
+        # A conflict ends the worker for good. But if it had the name first, the member is the one to be corrected.
+        known = state.workers.get(command.info.id)
+        had_name = known is not None and (known.info.name == name or has_lost_name(known, name))
+        waits = had_name and state.level >= NAME_RETURN_LEVEL
+        return refuse(state.index, Refusal.NOT_READY if waits else Refusal.CONFLICT, "name_of_member", name)
     other = worker_named(state, name)
     if other is not None and other.info.id != command.info.id and not other.removed:
         if other.group != group:

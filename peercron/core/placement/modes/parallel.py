@@ -9,10 +9,11 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ATTACHED_PROCESSES_MAX, SHARDS_MAX, WORKERS_COMPARED
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
+from peercron.core.model.one_off_jobs import ONCE_PER_NODE_LEVEL, is_one_off
 from peercron.core.model.policies import Losers, Mode, RetryOn
 from peercron.core.model.runs import AttemptState, Run, Shard
 from peercron.core.model.workers import Worker
-from peercron.core.placement.eligibility import exclusion, is_candidate
+from peercron.core.placement.eligibility import exclusion, is_candidate, is_meant_for
 from peercron.core.placement.missing_job_classes import untried_members
 from peercron.core.placement.modes.single import hash_weight, live_attempts_on
 from peercron.core.placement.workers import ring, takes_any_worker
@@ -65,7 +66,8 @@ def _chosen(state: ClusterState, definition: Definition, run: Run, candidates: S
         by_name = {member.info.name: member for member in candidates}
         return [by_name[name] for name in definition.order if name in by_name]
     if not definition.count:
-        return _per_process(candidates)
+        is_once = state.level >= ONCE_PER_NODE_LEVEL and is_one_off(definition)
+        return list(candidates) if is_once else _per_process(candidates)
     return _per_process(_by_load(state, definition, run, candidates))[: definition.count]
 
 
@@ -95,7 +97,7 @@ def absent_nodes(state: ClusterState, definition: Definition, present: Sequence[
     for member in nodes_for(state, definition):
         if (
             member.info.id not in ids
-            and is_candidate(state, definition, member)
+            and is_meant_for(state, definition, member)
             and (not named or member.info.name in named)
         ):
             why = exclusion(state, definition, member) or health_problem(state, definition, member)

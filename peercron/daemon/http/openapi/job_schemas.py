@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import combinations
-from typing import Any, Final
+from typing import Final
 
-from peercron.formats.api.field_types import DURATION, IN_NAMESPACE, JOB_NAME, NAME
+from peercron.formats.api.field_types import DURATION
 from peercron.formats.api.jobs import VIEW_FIELDS
-from peercron.formats.jobspec.keys import Form, Key
+from peercron.formats.api.key_rules import PARAM_VALUE, Schema, rules_of
+from peercron.formats.jobspec.keys import Key
+from peercron.formats.jobspec.resources import RESOURCE_TABLES
 from peercron.formats.jobspec.schema import (
     TASK_KEYS,
     TRIGGER_KEYS,
@@ -19,40 +21,6 @@ from peercron.formats.jobspec.schema import (
     fields_of,
     table_types,
 )
-
-Schema = dict[str, Any]
-
-_DOTTED: Final = "[A-Za-z_][A-Za-z0-9_]*(\\.[A-Za-z_][A-Za-z0-9_]*)*"
-_REFERENCE: Final[Schema] = {
-    "type": "object",
-    "description": "where the node reads the value: from a file, an environment variable or a systemd credential",
-    "properties": {key: {"type": "string", "minLength": 1} for key in ("file", "env", "credential")},
-    "minProperties": 1,
-    "maxProperties": 1,
-    "additionalProperties": False,
-}
-
-
-def _reference_with(**options: str) -> Schema:
-    """Return the schema of a reference that may have further keys. Each argument is the type of such a key."""
-    properties = _REFERENCE["properties"] | {key: {"type": kind} for key, kind in options.items()}
-    one_source = [{"required": [source]} for source in _REFERENCE["properties"]]
-    return _REFERENCE | {"properties": properties, "maxProperties": 1 + len(options), "oneOf": one_source}
-
-
-_TEXT_OR_REFERENCE: Final[Schema] = {"anyOf": [{"type": "string"}, _reference_with(prefix="string", mask="boolean")]}
-_FORMS: Final[Mapping[Form, Schema]] = {
-    "name": {"pattern": f"^{NAME}$"},
-    "job_name": {"pattern": f"^{JOB_NAME}$"},
-    "name_in_namespace": {"pattern": f"^{IN_NAMESPACE}$"},
-    "class_name": {"pattern": f"^{_DOTTED}:{_DOTTED}$"},
-    "reference": {keyword: value for keyword, value in _REFERENCE.items() if keyword != "description"},
-    "params": {"additionalProperties": {"type": ["string", "number", "boolean"]}},
-    "environment": {"additionalProperties": {"anyOf": [{"type": "string"}, _reference_with(mask="boolean")]}},
-    "env_file": {"anyOf": [{"type": "string"}, _reference_with(mask="boolean")]},
-    "headers": {"additionalProperties": _TEXT_OR_REFERENCE},
-    "text_or_reference": _TEXT_OR_REFERENCE,
-}
 
 
 def complete_job_view(schemas: Mapping[str, Schema]) -> None:
@@ -66,10 +34,11 @@ def show_references_apart(schemas: Mapping[str, Schema]) -> None:
     """Narrow the refined schemas of responses to text; see `formats.jobspec.references.with_references_apart`."""
     view = schemas["JobView"]
     view["properties"]["ping"] = view["properties"]["ping"] | {"anyOf": [{"type": "string"}, {"type": "null"}]}
+    view["properties"]["params"] = view["properties"]["params"] | {"additionalProperties": PARAM_VALUE}
     texts = {"url": {"type": "string"}, "headers": {"type": "object", "additionalProperties": {"type": "string"}}}
     http = schemas["HttpTable"] | {"title": "HttpView", "properties": schemas["HttpTable"]["properties"] | texts}
     view["properties"]["http"] = view["properties"]["http"] | {"anyOf": [http, {"type": "null"}]}
-    shown = schemas["JobTable"]["properties"] | {key: view["properties"][key] for key in ("http", "ping")}
+    shown = schemas["JobTable"]["properties"] | {key: view["properties"][key] for key in ("http", "ping", "params")}
     exported = schemas["ExportedJobs"]["properties"]
     exported["jobs"] = exported["jobs"] | {"items": schemas["JobTable"] | {"title": "ExportedJob", "properties": shown}}
 
@@ -83,7 +52,7 @@ def _add_keys(schema: Schema, table: type[Table]) -> None:
 
 def _with_key(prop: Schema, key: Key) -> Schema:
     """Return the schema of a property with the description and the limits of its key. Limits do not apply to null."""
-    rule = ({"pattern": DURATION} if key.duration else {}) | (_FORMS[key.form] if key.form else {}) | dict(key.limits)
+    rule = ({"pattern": DURATION} if key.duration else {}) | rules_of(key)
     rule = {keyword: value for keyword, value in rule.items() if value is not None}
     if "anyOf" in prop:
         prop, rule = (
@@ -136,7 +105,8 @@ def _is_table(reference: str) -> bool:
 
 
 def _refinements() -> Iterator[tuple[str, Callable[[Schema], None]]]:
-    yield from ((table.__name__, partial(_add_keys, table=table)) for table in table_types())
+    for table in (*table_types(), *RESOURCE_TABLES.values()):
+        yield table.__name__, partial(_add_keys, table=table)
     yield from ((name, _of_job) for name in ("JobTable", "JobPut", "JobView"))
     yield from ((name, _as_patch) for name in ("JobPatch", "JobMove"))
     yield "ExpectResponseTable", _always_with_status

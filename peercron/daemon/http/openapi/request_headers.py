@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX
 from peercron.formats.api.parameters import text
+from peercron.formats.api.queues import CALLEE, UNIX_MS
 
 Schema = dict[str, Any]
 
@@ -42,6 +43,10 @@ HEADERS: Final[Mapping[str, Schema]] = MappingProxyType(
             "webhook_secret needs this header or another one that proves the sender, such as X-Gitlab-Token",
             pattern="^sha256=[0-9a-f]{64}$",
         ),
+        "Peercron-Call": text("any value: the item gets a 16-digit id that a cluster founded anew does not repeat"),
+        "Peercron-Callee": text("module:name of the only function that may get the item, URL-encoded", pattern=CALLEE),
+        "Peercron-One-Run": text("any value: the item is not delivered again after a run for it has failed"),
+        "Peercron-At": text("instead of delay: the Unix time in ms from which the item is ready", pattern=UNIX_MS),
         "X-Gitlab-Token": text("the webhook_secret itself, as GitLab sends it"),
         "Stripe-Signature": text("a signature as Stripe makes it", pattern="^t=[0-9]+,"),
         "webhook-signature": text("a signature as in Standard Webhooks, with webhook-id and webhook-timestamp"),

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections.abc import Iterable
-from dataclasses import dataclass
 from importlib import resources
 from typing import Final
 
 from aiohttp import web
 
+from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.response import cacheable_response, content_etag
@@ -29,7 +29,7 @@ SECURITY_POLICY: Final = "; ".join(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@as_struct
 class DashboardFile:
     content_type: str
     body: bytes

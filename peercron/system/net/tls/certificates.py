@@ -1,33 +1,36 @@
-"""The certificate of this node: loads it, checks that other members accept it, and loads it again when it changes."""
+"""The certificate of this node: loads it from its source, and again when it changes or is due for renewal."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import ssl
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final, Protocol
 
-from peercron.errors import ConfigError, Problem
+from peercron.clock import SystemClock
+from peercron.errors import ConfigError
 from peercron.system.net.address import is_loopback, split_address
-from peercron.system.net.tls.handshake_errors import HandshakeObject, reason_of
-from peercron.system.net.tls.x509 import Certificate, first_to_expire, read_certificates
+from peercron.system.net.tls.certificate_files import CertificateFiles
+from peercron.system.net.tls.contexts import MS_PER_DAY, Loaded
 
 log = logging.getLogger(__name__)
 
 #: The files of --tls-cert, --tls-key and --tls-ca are checked for changes this often.
 CHECK_S: Final = 10.0
-#: Maximum number of `do_handshake` calls per side when this node tests its certificate in a handshake with itself. A
-#: normal handshake finishes in fewer calls.
-HANDSHAKE_ROUNDS: Final = 10
-MS_PER_DAY: Final = 86_400_000
 
 
 class TlsSettings(Protocol):
     """The settings that this module uses."""
 
+    @property
+    def tls(self) -> str: ...
+    @property
+    def tls_names(self) -> tuple[str, ...]: ...
+    @property
+    def secrets(self) -> tuple[bytes, ...]: ...
+    @property
+    def cluster(self) -> str: ...
     @property
     def tls_cert(self) -> Path | None: ...
     @property
@@ -40,54 +43,76 @@ class TlsSettings(Protocol):
     def http_advertised(self) -> str: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Loaded:
-    """The certificates and TLS contexts from the last successful reading of the files."""
+class Source(Protocol):
+    """The origin of a node's certificate: files, or the node itself."""
 
-    #: For connections between members. Both ends show a certificate.
-    peer_server: ssl.SSLContext
-    peer_client: ssl.SSLContext
-    #: For HTTP. Only the server shows a certificate.
-    http_server: ssl.SSLContext
-    http_client: ssl.SSLContext
-    #: The certificate that expires first: the node's own, or that of an issuer.
-    expires_first: Certificate
-    #: The node's own certificate. Its lifetime decides how early `peercron doctor` warns about the expiry.
-    own: Certificate
-    #: Why other members refuse the certificate. Empty: they accept it.
-    refusal: str
+    #: Follows the words "the certificate" in messages.
+    name: str
+    #: The pin of the authority that the node has derived, and all derived authorities as PEM. Empty: there is none.
+    pin: str
+    authorities: str
+
+    def version(self) -> object:
+        """Return a value that changes when somebody replaces the certificate, or None if nobody can. May block."""
+
+    def add_hosts(self, hosts: Iterable[str]) -> None:
+        """Name these hosts in the certificate too, if this node issues it."""
+
+    def is_due(self) -> bool:
+        """Return whether `load` must renew the certificate now."""
+
+    def load(self, *, is_first: bool) -> Loaded:
+        """Return the certificate. Raises ConfigError if it cannot be used."""
 
 
 class NodeCertificates:
     """The certificate of a node and its TLS contexts. New connections use the certificate that was loaded last.
 
-    Args:
-        cert, key, ca: the files of --tls-cert, --tls-key and --tls-ca. Without `ca`, the roots of the host are trusted.
-        hosts: the names or IP addresses at which other members reach this node.
-
     Raises:
-        ConfigError: a file cannot be used.
+        ConfigError: the certificate cannot be used.
     """
 
-    def __init__(self, cert: Path, key: Path, ca: Path | None, hosts: tuple[str, ...]) -> None:
-        self.cert = cert
-        self._key, self._ca, self._hosts = key, ca, hosts
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self.name, self.pin, self.authorities = source.name, source.pin, source.authorities
         self._reload = asyncio.Event()
-        self._versions = self._file_versions()
-        self.current = self._load()
+        self._version = source.version()
+        self._current = source.load(is_first=True)
         #: Why the changed files cannot be used, or "". While there is a problem, the node keeps the old certificate.
         self.problem = ""
         self._log_refusal()
 
     @classmethod
-    def of(cls, settings: TlsSettings) -> NodeCertificates | None:
-        """Load the certificate that a node's settings name. Return None if the node uses no TLS."""
-        if settings.tls_cert is None or settings.tls_key is None:
+    def of(cls, settings: TlsSettings, wall_ms: Callable[[], int] | None = None) -> NodeCertificates | None:
+        """Load or issue the certificate that a node's settings ask for. Return None if the node uses no TLS."""
+        if settings.tls != "auto" and settings.tls_cert is None:
             return None
         host, http_host = split_address(settings.self_address)[0], split_address(settings.http_advertised)[0]
+        if settings.tls_cert is None or settings.tls_key is None:
+            from peercron.system.net.tls.issued_certificate import IssuedCertificate  # loads `cryptography`
+
+            names = (host, http_host, *settings.tls_names)
+            return cls(IssuedCertificate(settings.secrets, settings.cluster, names, wall_ms or SystemClock().wall_ms))
         # If `http_host` is a loopback address, other members do not connect to it, so the certificate need not name it.
         hosts = (host,) if http_host == host or is_loopback(http_host) else (host, http_host)
-        return cls(settings.tls_cert, settings.tls_key, settings.tls_ca, hosts)
+        return cls(CertificateFiles(settings.tls_cert, settings.tls_key, settings.tls_ca, hosts))
+
+    @property
+    def current(self) -> Loaded:
+        """The certificate for a new connection. One that is due is renewed here, so no jump of the clock outruns it."""
+        if self._source.is_due():
+            try:
+                self._current = self._source.load(is_first=False)
+            except OSError as error:  # no file descriptor is left, for example; the next connection tries again
+                self._keep_old(f"cannot issue a certificate: {error.strerror or error}")
+            else:
+                self.problem = ""
+                log.debug("certificate_issued")
+        return self._current
+
+    def add_hosts(self, hosts: Iterable[str]) -> None:
+        """Note IP addresses at which the node listens. Commands on its host find it there."""
+        self._source.add_hosts(hosts)
 
     def days_left(self, now_ms: int) -> float:
         """Return the days until the certificate or one of its issuers expires. Negative: one of them has expired."""
@@ -98,126 +123,35 @@ class NodeCertificates:
         self._reload.set()
 
     async def watch(self) -> None:
-        """Read the files again when they change, and every CHECK_S seconds while they cannot be used. Runs for ever."""
-        while True:
+        """Read the files again when they change, and every CHECK_S seconds while they cannot be used."""
+        while self._version is not None:
             try:
                 async with asyncio.timeout(CHECK_S):
                     await self._reload.wait()
             except TimeoutError:
                 pass
-            versions = await asyncio.to_thread(self._file_versions)
-            if self._reload.is_set() or versions != self._versions or self.problem:
+            version = await asyncio.to_thread(self._source.version)
+            if self._reload.is_set() or version != self._version or self.problem:
                 self._reload.clear()
-                self._versions = versions
+                self._version = version
                 await self._load_again()
 
     async def _load_again(self) -> None:
         try:
-            self.current = await asyncio.to_thread(self._load, _refuse_passphrase)
+            self._current = await asyncio.to_thread(self._source.load, is_first=False)
         except ConfigError as error:
             # Perhaps only one of the files has been replaced so far, or this node has no permission to read them yet.
-            before, self.problem = self.problem, "; ".join(problem.message for problem in error.problems)
-            if self.problem != before:
-                reason = f"{self.problem}; the old certificate stays in use"
-                log.warning("certificate_not_loaded", extra={"reason": reason})
+            self._keep_old("; ".join(problem.message for problem in error.problems))
             return
         self.problem = ""
-        log.info("certificate_loaded", extra={"file": str(self.cert)})
+        log.info("certificate_loaded", extra={"file": self.name})
         self._log_refusal()
 
+    def _keep_old(self, problem: str) -> None:
+        before, self.problem = self.problem, problem
+        if problem != before:
+            log.warning("certificate_not_loaded", extra={"reason": f"{problem}; the old certificate stays in use"})
+
     def _log_refusal(self) -> None:
-        if self.current.refusal:
-            log.error("certificate_refused", extra={"file": str(self.cert), "reason": self.current.refusal})
-
-    def _file_versions(self) -> list[tuple[int, int, int] | None]:
-        return [_version(path) for path in (self.cert, self._key, self._ca) if path is not None]
-
-    def _load(self, passphrase: Callable[[], str] | None = None) -> Loaded:
-        own = _certificates("--tls-cert", self.cert)
-        trusted = _certificates("--tls-ca", self._ca) if self._ca is not None else []
-        peer_server, http_server = (self._context(ssl.Purpose.CLIENT_AUTH) for _ in range(2))
-        peer_client, http_client = (self._context(ssl.Purpose.SERVER_AUTH) for _ in range(2))
-        try:
-            for context in (peer_server, peer_client, http_server):
-                context.load_cert_chain(self.cert, self._key, passphrase)
-        except (ssl.SSLError, OSError, ValueError) as error:
-            reason = "the key does not belong to the certificate" if "MISMATCH" in str(error) else str(error)
-            message = f"cannot use {self.cert} with the key {self._key}: {reason}"
-            raise ConfigError([Problem("--tls-cert", message)]) from error
-        peer_server.verify_mode = ssl.CERT_REQUIRED
-        refusals = (_refusal(peer_server, peer_client, host) for host in self._hosts)
-        return Loaded(
-            peer_server=peer_server,
-            peer_client=peer_client,
-            http_server=http_server,
-            http_client=http_client,
-            expires_first=first_to_expire(own, trusted),
-            own=own[0],
-            refusal=next(filter(None, refusals), ""),
-        )
-
-    def _context(self, purpose: ssl.Purpose) -> ssl.SSLContext:
-        """Return a context that trusts the roots of --tls-ca, or else those of the host."""
-        try:
-            context = ssl.create_default_context(purpose, cafile=self._ca)
-        except (ssl.SSLError, OSError) as error:
-            raise ConfigError([Problem("--tls-ca", f"cannot use {self._ca}: {error}")]) from error
-        if self._ca is None:
-            context.load_default_certs(purpose)
-        context.sslobject_class = HandshakeObject
-        return context
-
-
-def _certificates(option: str, path: Path) -> list[Certificate]:
-    try:
-        found = read_certificates(path.read_text(encoding="ascii", errors="replace"))
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError([Problem(option, f"cannot read the certificate {path}: {reason}")]) from error
-    if not found:
-        raise ConfigError([Problem(option, f"{path} contains no certificate in PEM format")])
-    return found
-
-
-def _refusal(server: ssl.SSLContext, client: ssl.SSLContext, host: str) -> str:
-    """Return why members with the same settings would refuse the certificate, or "" if they would accept it.
-
-    The node connects to itself within this process, so that OpenSSL judges the certificate as in a real connection.
-    """
-    to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
-    ends = {
-        "as a server": client.wrap_bio(to_client, to_server, server_hostname=host),
-        "as a client": server.wrap_bio(to_server, to_client, server_side=True),
-    }
-    for _ in range(HANDSHAKE_ROUNDS):
-        for role, end in ends.items():
-            try:
-                end.do_handshake()
-            except ssl.SSLWantReadError:
-                continue
-            except ssl.SSLError as error:
-                return f"other members refuse it {role}: {_verdict(error)}"
-    return ""
-
-
-def _verdict(error: ssl.SSLError) -> str:
-    if not isinstance(error, ssl.SSLCertVerificationError):
-        return reason_of(error)
-    advice = (
-        "; its extended key usage must allow serverAuth and clientAuth" if "purpose" in error.verify_message else ""
-    )
-    return error.verify_message.rstrip(".") + advice
-
-
-def _version(path: Path) -> tuple[int, int, int] | None:
-    """Return (inode, size, mtime) to detect that the file was written or replaced, or None if `stat` fails."""
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    return found.st_ino, found.st_size, found.st_mtime_ns
-
-
-def _refuse_passphrase() -> str:
-    """Refuse a renewed key that has a passphrase, because the node has no terminal to ask for the passphrase."""
-    raise ValueError("the key has a passphrase, and a running node cannot ask for it")
+        if self._current.refusal:
+            log.error("certificate_refused", extra={"file": self.name, "reason": self._current.refusal})

@@ -12,17 +12,28 @@ from contextlib import contextmanager
 from contextvars import ContextVar, Token
 from typing import Final
 
+_SAME: Final = "with --tls auto, all nodes need the same secret and the same --cluster"
+_CLOCKS: Final = "compare the clocks of both hosts"
+_ALL: Final = "give all nodes the same --tls, or all a certificate"
+#: OpenSSL's code for a refused certificate -> the remedy. 9: not yet valid; 10: expired; 19, 20: unknown issuer.
+_REMEDIES: Final = {9: _CLOCKS, 10: _CLOCKS, 19: _SAME, 20: _SAME}
 #: OpenSSL's name of an alert or an error -> a text for users that explains it.
 _REASONS: Final = {
-    "TLSV1_ALERT_UNKNOWN_CA": "the peer (see its --tls-ca) does not trust the issuer of this node's certificate",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the peer says that this node's certificate or its issuer has expired",
+    "TLSV1_ALERT_UNKNOWN_CA": (
+        f"the peer (see its --tls-ca) does not trust the issuer of this node's certificate; {_SAME}"
+    ),
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": (
+        f"the peer says that this node's certificate or its issuer has expired; {_CLOCKS}"
+    ),
     "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE": "the peer says that this node's certificate is not valid for this use",
-    "SSLV3_ALERT_BAD_CERTIFICATE": "the peer refuses this node's certificate; is it valid for this node's address?",
+    "SSLV3_ALERT_BAD_CERTIFICATE": (
+        f"the peer refuses this node's certificate; is it valid for this node's address? If so, {_CLOCKS}"
+    ),
     "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "the peer refuses this node's certificate",
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer requires a certificate",
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the peer showed no certificate",
-    "WRONG_VERSION_NUMBER": "the peer does not use TLS",
-    "HTTP_REQUEST": "the peer does not use TLS",
+    "WRONG_VERSION_NUMBER": f"the peer does not use TLS; {_ALL}",
+    "HTTP_REQUEST": f"the peer does not use TLS; {_ALL}",
 }
 #: Errors that show that the peer does not use TLS. Such a peer gets no alert.
 _WITHOUT_ALERT: Final = frozenset({"WRONG_VERSION_NUMBER", "HTTP_REQUEST"})
@@ -83,7 +94,8 @@ def tls_errors() -> Iterator[None]:
 def reason_of(error: Exception) -> str:
     """Return a text for users that says why a TLS connection could not be made."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"the peer's certificate is refused: {error.verify_message.rstrip('.')}"
+        reason = f"the peer's certificate is refused: {error.verify_message.rstrip('.')}"
+        return f"{reason}; {_REMEDIES[error.verify_code]}" if error.verify_code in _REMEDIES else reason
     if isinstance(error, ssl.SSLError) and error.reason:
         return _REASONS.get(error.reason, error.reason.lower().replace("_", " "))
     return str(error)

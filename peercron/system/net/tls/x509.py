@@ -2,6 +2,7 @@
 
 The module `ssl` gives these facts only for a peer's certificate that it accepts. A node also needs them for its own
 certificate, above all when no peer accepts that certificate any more. The format is that of RFC 5280, section 4.1.
+`cryptography` is no substitute here, because it refuses some certificates that OpenSSL accepts.
 """
 
 from __future__ import annotations

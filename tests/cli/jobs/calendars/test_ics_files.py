@@ -131,7 +131,7 @@ def test_a_missing_library_names_the_extra(monkeypatch):
         monkeypatch.delitem(sys.modules, f"peercron.cli.jobs.calendars.{name}")
         monkeypatch.delattr(f"peercron.cli.jobs.calendars.{name}")
     monkeypatch.setitem(sys.modules, "icalendar", None)
-    with pytest.raises(ConfigError, match=r"peercron\[ics\]"):
+    with pytest.raises(ConfigError, match=r"pip install '\.\[ics\]'"):
         read(ics("DTSTART:20261225"))
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import trustme
 
+from peercron.system.net.tls.certificate_files import CertificateFiles
 from peercron.system.net.tls.certificates import NodeCertificates
 
 
@@ -46,4 +47,4 @@ class Authority:
 
     def certificates(self, name: str, *hosts: str, **more: Any) -> NodeCertificates:
         """Return the certificates of a node with these host names."""
-        return NodeCertificates(*self.issue(name, *hosts, **more), self.ca_file, hosts)
+        return NodeCertificates(CertificateFiles(*self.issue(name, *hosts, **more), self.ca_file, hosts))

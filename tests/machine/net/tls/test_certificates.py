@@ -9,7 +9,9 @@ import pytest
 
 from peercron.errors import ConfigError
 from peercron.system.config.settings import load
+from peercron.system.net.tls import certificate_files
 from peercron.system.net.tls import certificates as module
+from peercron.system.net.tls.certificate_files import CertificateFiles
 from peercron.system.net.tls.certificates import NodeCertificates
 from tests.machine.net.tls.certificate_authority import Authority
 from tests.polling import until
@@ -27,17 +29,19 @@ def test_a_good_certificate_is_accepted_by_other_members(authority: Authority) -
 def test_the_reason_says_why_other_members_refuse_a_certificate(authority: Authority) -> None:
     assert "has expired" in authority.certificates("a", "a", days=-1).current.refusal
     files = authority.issue("a", "a")
-    assert "not valid for 'b'" in NodeCertificates(*files, authority.ca_file, ("a", "b")).current.refusal
+    assert (
+        "not valid for 'b'" in NodeCertificates(CertificateFiles(*files, authority.ca_file, ("a", "b"))).current.refusal
+    )
     (authority.folder / "other").mkdir()
     other = Authority(authority.folder / "other")
-    assert "issuer" in NodeCertificates(*files, other.ca_file, ("a",)).current.refusal
+    assert "issuer" in NodeCertificates(CertificateFiles(*files, other.ca_file, ("a",))).current.refusal
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize(("usage", "role"), [("serverAuth", "as a client"), ("clientAuth", "as a server")])
 def test_a_certificate_must_suit_both_purposes(authority: Authority, usage: str, role: str) -> None:
     files = authority.issue_for(usage, "a", "a")
-    refusal = NodeCertificates(*files, authority.ca_file, ("a",)).current.refusal
+    refusal = NodeCertificates(CertificateFiles(*files, authority.ca_file, ("a",))).current.refusal
     assert role in refusal
     assert "must allow serverAuth and clientAuth" in refusal
 
@@ -52,18 +56,18 @@ def test_an_unusable_file_is_named_with_its_cause(authority: Authority) -> None:
         ((cert.with_name("none"), key, None), "No such file"),
     ):
         with pytest.raises(ConfigError) as caught:
-            NodeCertificates(*files, ("a",))
+            NodeCertificates(CertificateFiles(*files, ("a",)))
         assert reason in str(caught.value)
 
 
 async def test_a_renewed_certificate_is_loaded_and_a_damaged_one_is_not(
-    authority: Authority, monkeypatch: pytest.MonkeyPatch
+    authority: Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "CHECK_S", 0.001)
     certificates = authority.certificates("a", "a", days=5)
     first = certificates.current
     watching = asyncio.create_task(certificates.watch())
-    certificates.cert.write_text("half of a cert")
+    (tmp_path / "a.pem").write_text("half of a cert")
     await until(lambda: certificates.problem)
     assert certificates.current is first
     authority.issue("a", "a", days=50)
@@ -78,19 +82,19 @@ async def test_files_that_become_readable_are_loaded(
     """A script may write the files first, and change their owner later. Their size and time then stay the same."""
     monkeypatch.setattr(module, "CHECK_S", 0.01)
     certificates = authority.certificates("a", "a")
-    before, read, reads = certificates.current, module.read_certificates, list[str]()
+    before, read, reads = certificates.current, certificate_files.read_certificates, list[str]()
 
     def refuse(pem: str) -> None:
         reads.append(pem)
         raise PermissionError(13, "Permission denied")
 
-    monkeypatch.setattr(module, "read_certificates", refuse)
+    monkeypatch.setattr(certificate_files, "read_certificates", refuse)
     watching = asyncio.create_task(certificates.watch())
     authority.issue("a", "a")
     await until(lambda: len(reads) > 2)
     assert certificates.current is before
     assert [record.message for record in caplog.records] == ["certificate_not_loaded"]
-    monkeypatch.setattr(module, "read_certificates", read)
+    monkeypatch.setattr(certificate_files, "read_certificates", read)
     await until(lambda: certificates.current is not before)
     assert certificates.problem == ""
     watching.cancel()

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from peercron.system.net.tls.certificate_files import CertificateFiles
 from peercron.system.net.tls.certificates import NodeCertificates
 from tests.style.docs_pages import code_blocks
 
@@ -18,6 +19,6 @@ def test_the_documented_commands_make_certificates_that_members_accept(tmp_path:
     subprocess.run(["bash", "-euc", script], cwd=tmp_path, check=True, capture_output=True)
     for node in "abc":
         cert, key, ca = (tmp_path / name for name in (f"{node}.pem", f"{node}.key", "ca.pem"))
-        assert NodeCertificates(cert, key, ca, (node,)).current.refusal == ""
+        assert NodeCertificates(CertificateFiles(cert, key, ca, (node,))).current.refusal == ""
         # Python 3.13 and newer check certificates as strictly as this.
         subprocess.run(["openssl", "verify", "-x509_strict", "-CAfile", ca, cert], check=True, capture_output=True)

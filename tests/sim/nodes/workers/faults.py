@@ -35,6 +35,7 @@ class WorkerFaults:
         self._work, self._fleet, self._cluster = work, fleet, fleet.cluster
         self._rng, self._time, self._network = work.rng, fleet.cluster.time, fleet.cluster.network
         self._is_over = False
+        self._cuts: set[tuple[str, str]] = set()
         faults: dict[str, Callable[[WorkerHost], object]] = {
             "K": self._kill,
             "T": lambda host: host.signal(self._duration_s()),
@@ -59,16 +60,31 @@ class WorkerFaults:
         while not self._is_over:
             self._fill_groups()
             await asyncio.sleep(self._rng.uniform(0.2, 1.8) * pace_s)
-            up = [host for host in self._fleet.active if host.process is not None and host.process.started]
-            if up and self._faults and not self._is_over:
-                self._work.tally["faults_of_workers"] += 1
-                self._rng.choice(self._faults)(self._rng.choice(up))
+            if not self._is_over:
+                self.inject_one()
+
+    def inject_one(self) -> None:
+        up = [host for host in self._fleet.active if host.process is not None and host.process.started]
+        if up and self._faults:
+            self._work.tally["faults_of_workers"] += 1
+            self._rng.choice(self._faults)(self._rng.choice(up))
 
     def end(self) -> None:
         self._is_over = True
         self._network.lasting.clear()
         self._network.heal()
         self._fill_groups()
+        self._resume()
+
+    def repair(self) -> None:
+        """End the faults so far, but keep the cuts that others have made."""
+        for way in self._cuts:
+            self._network.lasting.discard(way)
+        self._cuts.clear()
+        self._network.heal()
+        self._resume()
+
+    def _resume(self) -> None:
         for host in self._fleet.active:
             host.start()
             host.process.loop.go_on()
@@ -95,6 +111,7 @@ class WorkerFaults:
         for way in ways:
             self._network.block(*way)
             self._network.lasting.add(way)
+            self._cuts.add(way)
 
         def heal() -> None:
             self._cluster.note("heal", *map(">".join, ways))

@@ -38,6 +38,9 @@ class SimWorkerDependencies(WorkerDependencies):
     def data_dir(self) -> SimDataDir:
         return SimDataDir(BootDisk(self._process), self.rng, self._process.host)
 
+    def disk_fault(self, data_dir: Path, *, tries_writing: bool) -> str:
+        return ""
+
     def random_hex(self, size: int) -> str:
         return self.rng.randbytes(size).hex()
 
@@ -70,7 +73,7 @@ class WorkerProcess(Process):
     def _settings(self) -> WorkerSettings:
         host = self.host
         return WorkerSettings(
-            addresses=tuple(f"http://{name}:{HTTP_PORT}" for name in host.cluster.hosts),
+            addresses=tuple(f"http://{name}:{HTTP_PORT}" for name in host.voters or host.cluster.hosts),
             name=host.node_name,
             data_dir=Path("/"),
             token=TOKENS[host.group],
@@ -116,6 +119,8 @@ class WorkerHost(Host):
         self.fleet, self.group, self.is_ephemeral = fleet, group, group == APP
         #: True: an operator has tried to remove the worker of this host.
         self.may_be_removed = False
+        #: The hosts that --addr names. Empty: those of the cluster at each start.
+        self.voters: tuple[str, ...] = ()
 
     def kill(self, *, power: bool = False) -> None:
         self.retired |= self.is_ephemeral and self.up

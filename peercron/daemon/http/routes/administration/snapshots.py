@@ -26,6 +26,7 @@ from peercron.node.port import NodePort
 from peercron.node.snapshot_restore import receive_snapshot, restore_snapshot
 from peercron.units import counted
 from peercron.version import __version__
+from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
 
 #: How many snapshots a node may save, and how many it may restore, at the same time. Both need much memory: a save
 #: keeps a copy of the state's tables, and a restore keeps the whole file.
@@ -111,8 +112,8 @@ async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored
     with _limited(request, "restore"):
         upload = await receive_snapshot(_uploaded_pieces(request))
         done = await restore_snapshot(node_of(request), upload, force=query.force, by=caller_of(request))
-    header = upload.header
-    return {
+    header, state = upload.header, node_of(request).state
+    restored: api.Restored = {
         "restored": {"cluster": header.cluster, "index": header.index, "generation": header.generation},
         "index": done.index,
         "generation": int(done.value or 0),
@@ -121,6 +122,9 @@ async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored
         "ledger": header.ledger,
         "keys": header.keys,
     }
+    if notes := [*member_notes(state), *[WORKERS_AWAITED] * bool(state.awaited_grace_ms)]:
+        restored["notes"] = notes
+    return restored
 
 
 async def _uploaded_pieces(request: web.Request) -> AsyncIterator[bytes]:

@@ -11,11 +11,11 @@ from peercron.core.model.tokens import Token
 from peercron.daemon.http.auth import bearer_token, is_root
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
-from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.interfaces import CERTIFICATES, CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import tokens as api
-from peercron.formats.api.credentials import digest_of, fresh_token, is_token
+from peercron.formats.api.credentials import digest_of, fresh_token, is_token, with_pin
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
 from peercron.views import json_rows as views
@@ -56,6 +56,8 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
     if row is None:  # a retry: the first try created a token, but its response was lost
         detail = f"token {command.name} was created by an earlier try, whose response was lost; revoke it and try again"
         raise Refused("conflict", detail)
+    if (certificates := request.app[CERTIFICATES]) is not None:
+        token = with_pin(token, certificates.pin)
     return {**_token_view(request, row), "token": token} if token else cast("api.TokenMade", _token_view(request, row))
 
 

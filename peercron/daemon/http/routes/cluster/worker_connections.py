@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import struct
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 from aiohttp import WSMsgType, web
 
@@ -53,6 +54,44 @@ async def connect_worker(request: web.Request, _: NoQuery) -> web.StreamResponse
     return socket
 
 
+class _Cork:
+    """Joins frames that follow each other on one connection, such as a list of assignments and its spec.
+
+    They then need one TLS record and one system call, and wake the worker once. The frames leave as soon as another
+    connection gets one, or else in the next turn. So the sender's own time slice pays for them.
+    """
+
+    def __init__(self) -> None:
+        self._transport: asyncio.Transport | None = None
+        self._frames: list[bytes] = []
+        self._size = 0
+        self._is_scheduled = False
+
+    def write(self, transport: asyncio.Transport, frame: bytes) -> None:
+        if transport is not self._transport:
+            self.flush()
+        self._transport, self._size = transport, self._size + len(frame)
+        self._frames.append(frame)
+        if self._size >= READ_BYTES:
+            self.flush()
+        elif not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._flush_last)
+
+    def _flush_last(self) -> None:
+        self._is_scheduled = False
+        self.flush()
+
+    def flush(self) -> None:
+        transport, frames = self._transport, self._frames
+        self._transport, self._frames, self._size = None, [], 0
+        if transport is not None and not transport.is_closing():
+            transport.write(b"".join(frames))
+
+
+_CORKS: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, _Cork]] = WeakKeyDictionary()
+
+
 class WorkerSocket:
     """A `WorkerConnection` on a WebSocket.
 
@@ -62,6 +101,7 @@ class WorkerSocket:
 
     def __init__(self, socket: web.WebSocketResponse, transport: asyncio.Transport) -> None:
         self._socket, self._transport = socket, transport
+        self._cork = _CORKS.setdefault(asyncio.get_running_loop(), _Cork())
         self._is_closed = False
         #: Set when the last ping has its pong. A worker answers a ping after it has read all messages before it.
         self._received = asyncio.Event()
@@ -96,6 +136,7 @@ class WorkerSocket:
         if self._is_closed:
             return
         self._write(WSMsgType.CLOSE, NORMAL_CLOSURE)
+        self._cork.flush()  # aiohttp may write a frame of its own next
         self._is_closed = True
         self._received.set()
         # The worker's answer to the frame ends a waiting `receive`. So does the abort, if the worker is gone.
@@ -114,7 +155,7 @@ class WorkerSocket:
             header = struct.pack("!BBH", first, LENGTH_IN_2_BYTES, size)
         else:
             header = struct.pack("!BBQ", first, LENGTH_IN_8_BYTES, size)
-        self._transport.write(header + payload)
+        self._cork.write(self._transport, header + payload)
 
 
 def _shrink_read_buffer(transport: asyncio.Transport) -> None:

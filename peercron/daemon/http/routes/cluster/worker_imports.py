@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from aiohttp import web
 
+from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
@@ -17,7 +18,7 @@ from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import workers as api
 from peercron.formats.jobspec.parse import read_document
-from peercron.node.jobs_from_modules import import_command, skipped_jobs
+from peercron.node.jobs_from_modules import handover_command, import_command, module_of, skipped_jobs
 
 
 @serves(api.IMPORT)
@@ -25,25 +26,35 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     """Make the Python jobs of one module those of the body. They run on the group of the request's worker token.
 
     The token must have a namespace. Jobs that an earlier request has defined for the module, and that are missing now,
-    are deleted. Jobs of other owners are never changed.
+    are deleted, except those in `kept`. Jobs of other owners are never changed, except those in `moved`.
     """
     sender: WorkerRun | None = request.get(WORKER_RUN)
     if sender is None or not sender.group:
         advice = "peercron token create NAME --scope worker --group GROUP --namespace default"
         raise Refused("invalid", f"this request needs a worker token with a namespace; create one: {advice}")
-    owner = f"import:{body.module}@{sender.namespace}/{sender.group}"
+    group = f"{sender.namespace}/{sender.group}"
+    owner = f"import:{body.module}@{group}"
     tables = [{**table, "workers": [sender.group]} for table in body.jobs]
     document = await asyncio.to_thread(read_document, {"version": 1, "owner": owner, "jobs": tables})
-    problems = [Problem(spec.key, text) for spec in document.specs for text in _beyond(spec.definition, sender)]
+    state = await fresh_state(request)
+    problems = [Problem(spec.key, text) for spec in document.specs for text in _beyond(state, spec.definition, sender)]
     if problems:
         raise ConfigError(problems)
-    state = await fresh_state(request)
-    skipped, command = skipped_jobs(state, document), import_command(state, document)
+    asked = set(body.moved)
+    if moved := [spec.key for spec in document.specs if spec.key in asked and module_of(state, spec.key, group)]:
+        await commit(request, handover_command(state, moved, owner))
+        state = await fresh_state(request)
+    skipped, command = skipped_jobs(state, document), import_command(state, document, body.kept)
     changed = int((await commit(request, command)).value or 0) if command is not None else 0
-    return {"changed": changed, "skipped": [{"job": key, "reason": reason} for key, reason in skipped.items()]}
+    return {
+        "changed": changed,
+        "skipped": [
+            {"job": key, "reason": why, "module": module_of(state, key, group)} for key, why in skipped.items()
+        ],
+    }
 
 
-def _beyond(definition: Definition, sender: WorkerRun) -> Iterator[str]:
+def _beyond(state: ClusterState, definition: Definition, sender: WorkerRun) -> Iterator[str]:
     """Yield the ways in which a job would reach beyond the sender's group and namespace."""
     trigger = definition.trigger
     names = [definition.key, *definition.after, definition.lock, definition.queue]
@@ -52,6 +63,11 @@ def _beyond(definition: Definition, sender: WorkerRun) -> Iterator[str]:
     for name in map(with_namespace, filter(None, names)):
         if name.partition("/")[0] != sender.namespace:
             yield f"{name} is outside the token's namespace, {sender.namespace}"
+    if not _may_use_pool(state, definition, sender.namespace):
+        yield (
+            f"pool {definition.pool} is outside the token's namespace; ask an administrator for a pool such as "
+            f"{sender.namespace}.db, or define this job in a jobs.toml with `class` and `workers`"
+        )
     if not isinstance(definition.task, ClassTask):
         yield "must be a Python job"
     has_secret = isinstance(trigger, HookTrigger) and trigger.secret is not None
@@ -65,3 +81,10 @@ def _beyond(definition: Definition, sender: WorkerRun) -> Iterator[str]:
             "a worker token cannot set when, a probe, webhook_secret or ping, because the members carry them out; "
             "define this job in a jobs.toml with `class` and `workers`"
         )
+
+
+def _may_use_pool(state: ClusterState, definition: Definition, namespace: str) -> bool:
+    """Return whether the pool is named after the namespace, or the job has it already. Pools have no namespaces."""
+    pool, present = definition.pool, state.jobs.get(state.job_uids.get(definition.key, ""))
+    is_own = namespace in (pool, pool.rpartition(".")[0])
+    return not pool or is_own or (present is not None and present.definition.pool == pool)

@@ -59,7 +59,7 @@ async def list_workers(request: web.Request, query: api.WorkersQuery) -> api.Wor
 
 def _is_chosen(state: ClusterState, worker: Worker, query: api.WorkersQuery) -> bool:
     key, has_value, value = query.tag.partition("=")
-    states = {state_of(worker), "drained" * (worker.info.id in state.drained), None}
+    states = {state_of(worker), "drained" * (worker.info.id in state.drained), "faulty" * worker.is_faulty, None}
     if not worker.removed:
         states.add("online" if worker.open else "offline")
     return (

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 from itertools import islice
+from urllib.parse import unquote
 
 import msgspec
 from aiohttp import web
@@ -13,6 +16,7 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.message_queues import (
     AckItems,
+    CancelItem,
     DeleteQueue,
     ExtendDelivery,
     NackItems,
@@ -21,15 +25,18 @@ from peercron.core.commands.message_queues import (
     PutQueue,
     ReceiveItems,
     ReplayItems,
+    RescheduleItem,
 )
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.message_queues import Item, Queue, oldest_ms
 from peercron.core.preconditions import QUEUE_DELETION_LEVEL
+from peercron.core.queries.calls import CALL_IDS_LEVEL
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.endpoints import Reply, serves
+from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
 from peercron.daemon.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
@@ -140,6 +147,10 @@ async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPu
     of 201, and the id of the earlier item.
     """
     payload, is_binary = _payload(body)
+    is_call, level = "Peercron-Call" in request.headers, node_of(request).state.level
+    at_ms, callee = _at_ms(request), unquote(_header(request, "Peercron-Callee", api.CALLEE))
+    if is_call and level < CALL_IDS_LEVEL:  # a node of a new cluster may not have seen its level yet
+        level = (await fresh_state(request)).level
     command = PutItem(
         *_namespace_and_name(request),
         payload,
@@ -148,11 +159,43 @@ async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPu
         priority=body.priority,
         group=body.group or "",
         delay_ms=millis(body.delay),
+        marks_duplicate=level >= CALL_IDS_LEVEL,
+        has_lasting_id=is_call and level >= CALL_IDS_LEVEL,
     )
+    if level >= CALL_IDS_LEVEL:
+        command = replace(command, at_ms=at_ms, callee=callee, has_one_run="Peercron-One-Run" in request.headers)
     done = await commit(request, command)
     id_ = int(done.value or 0)
     is_new = id_ >= done.index
-    return Reply({"queue": path_key(request), "id": id_}, status=201 if is_new else 200)
+    return Reply({"queue": path_key(request), "id": abs(id_), "added": is_new}, status=201 if is_new else 200)
+
+
+@serves(api.CANCEL_ITEM)
+async def cancel_item(request: web.Request, body: api.WaitingItemBody) -> api.ItemChanged:
+    """Delete an item that waits, by its `id` or `key`. Its key is free again."""
+    done = await commit(request, CancelItem(*_namespace_and_name(request), body.id, body.key or ""))
+    return {"queue": path_key(request), "id": int(done.value or 0) or None}
+
+
+@serves(api.RESCHEDULE_ITEM)
+async def reschedule_item(request: web.Request, body: api.RescheduleBody) -> api.ItemChanged:
+    """Give an item that waits a new `delay`, by its `id` or `key`."""
+    command = RescheduleItem(
+        *_namespace_and_name(request), body.id, body.key or "", millis(body.delay), _at_ms(request)
+    )
+    return {"queue": path_key(request), "id": int((await commit(request, command)).value or 0) or None}
+
+
+def _at_ms(request: web.Request) -> int | None:
+    return int(text) if (text := _header(request, "Peercron-At", api.UNIX_MS)) else None
+
+
+def _header(request: web.Request, name: str, pattern: str) -> str:
+    """Return an option of a call, or "". It is a header, because older nodes refuse a body with an unknown field."""
+    text = request.headers.get(name, "")
+    if not re.fullmatch(pattern, text):
+        raise BadRequest(f"header.{name}", f"must match {pattern}")
+    return text
 
 
 def _payload(body: api.ItemBody) -> tuple[bytes, bool]:

@@ -59,14 +59,14 @@ async def put_calendar(request: web.Request, body: api.CalendarBody) -> api.Save
     refused = refusal_of_calendar(state, command)
     if body.dry_run and refused is not None:
         raise Refused(refused.code.value, words(refused.detail), state.index)
-    notes = await _notes(state, command, request.app[CLOCK].wall_ms()) if refused is None else []
+    notes = await notes_on_calendar(state, command, request.app[CLOCK].wall_ms()) if refused is None else []
     if not body.dry_run:
         await commit(request, command)
     view: api.SavedCalendar = {"name": name, "days": list(command.rules)}
     return view | {"notes": notes} if notes else view
 
 
-async def _notes(state: ClusterState, command: SetCalendar, now_ms: int) -> list[str]:
+async def notes_on_calendar(state: ClusterState, command: SetCalendar, now_ms: int) -> list[str]:
     """Return the notes on the slots of the calendar's jobs. Those on missed and late slots come first."""
     if state.calendars.get(command.name, command.rules) == command.rules:
         return []

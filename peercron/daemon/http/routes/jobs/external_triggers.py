@@ -38,8 +38,8 @@ from peercron.daemon.http.webhook_bodies import (
     EVENT_HEADERS,
     FORM,
     all_params,
-    fitting_params,
     json_in_form,
+    params_of_call,
     read_event,
     read_form,
 )
@@ -103,7 +103,7 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     if node_of(request).state.level < PAYLOAD_LEVEL:
         done = await commit(request, CallHook(key, all_params(call.fields)))
     else:
-        params, left_out = fitting_params(call.fields, job.definition.task, of_service=bool(event.name))
+        params, left_out = params_of_call(call.fields, job.definition, of_service=bool(event.name))
         upload, rest = await _upload(request, call.payload)
         payload = Payload((rest,) if rest else (), call.content_type, event.name, event.id, left_out)
         done = await commit(request, CallHook(key, params, payload if payload != Payload() else None, upload))

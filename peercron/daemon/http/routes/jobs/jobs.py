@@ -34,7 +34,7 @@ from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.job_bodies import json_or_toml, only_job
+from peercron.daemon.http.job_bodies import json_or_toml, only_job, status_for_level
 from peercron.daemon.http.preconditions import expected_revision, revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,
@@ -50,7 +50,7 @@ from peercron.formats.api import jobs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.parameters import instant_ms
 from peercron.formats.api.runs import RunList, StartedRun
-from peercron.formats.jobspec.params import read_params
+from peercron.formats.jobspec.params import as_patch, read_params, with_declarations_apart
 from peercron.formats.jobspec.parse import JobSpec, read_job
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_job
@@ -185,7 +185,12 @@ async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     patch = await json_body(request)
     job = find_job(await fresh_state(request), job_key(request))
     revision = expected_revision(request)
-    spec = _read_spec(request, _merge(render_job(job.definition), patch))
+    present = render_job(job.definition)
+    if isinstance(patch, dict) and "declared_params" in patch:
+        present = with_declarations_apart(present)
+    elif isinstance(patch, dict) and isinstance(patch.get("params"), dict):
+        patch = patch | {"params": as_patch(present.get("params", {}), patch["params"])}
+    spec = _read_spec(request, _merge(present, patch))
     return await _put_job(request, spec, revision=job.revision if revision in (None, ANY_REVISION) else revision)
 
 
@@ -202,8 +207,9 @@ async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
         command = MoveJob(key, named.namespace, named.name, revision)
     else:
         spec = only_job(body) if request.content_type == api.TOML else read_job(_without_view_fields(body))
+        spec = status_for_level(node_of(request).state, spec, key, request.app[CLOCK].wall_ms())
         wanted = spec.definition
-        command = MoveJob(key, wanted.namespace, wanted.name, revision, wanted, spec.paused)
+        command = MoveJob(key, wanted.namespace, wanted.name, revision, wanted, spec.paused, spec.status)
     await commit(request, command)
     return _saved_job(request, f"{command.namespace}/{command.name}", new=False, status=200, located=True)
 
@@ -243,7 +249,8 @@ async def _put_job(
     state, now_ms = node_of(request).state, request.app[CLOCK].wall_ms()
     uid = state.job_uids.get(spec.key, "")
     notes = notes_on_edit(state, uid, spec.definition, now_ms)
-    await commit(request, PutJob(spec.definition, revision, spec.paused))
+    spec = status_for_level(state, spec, spec.key, now_ms)
+    await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status))
     reply = _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
     if notes:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]

@@ -5,20 +5,38 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Any
 
 from aiohttp import web
 
+from peercron.core.apply.job_moves import due_moves
 from peercron.core.apply.jobs import checks_of_file, find, refusal_of_put
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.jobs import PutJob, StageJobs
+from peercron.core.commands.jobs import ApplyJobs, PutJob, StageJobs
 from peercron.core.commands.older_levels import ZONES_LEVEL, definition_for_level
 from peercron.core.feature_level import SINCE, objection
+from peercron.core.limits import NAME_LENGTH_MAX, PRUNED_OWNERS_MAX
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Job
+from peercron.core.model.one_off_jobs import is_one_off
+from peercron.core.model.resources import Resource
+from peercron.core.model.task_kinds import ApplicationTask
+from peercron.core.model.triggers import AtTrigger
+from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.job_statuses import is_done, pause_after, pause_of
+from peercron.core.queries.resources import all_resources
 from peercron.core.queries.revisions import waiting_on_own_revision
 from peercron.core.reasons import words
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.job_bodies import json_or_toml, only_job
+from peercron.daemon.http.job_bodies import json_or_toml, only_job, status_for_level
+from peercron.daemon.http.job_file_resources import (
+    PlannedResources,
+    authorize_resources,
+    needed_resources,
+    resource_changes,
+    used_resources,
+)
 from peercron.daemon.http.jobs_toml_commit import commit_job_file
 from peercron.daemon.http.request_parameters import (
     fresh_state,
@@ -28,6 +46,7 @@ from peercron.daemon.http.response import encoded_list, json_response
 from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job
 from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_details
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
+from peercron.daemon.overview.rename_preview import probable_renames
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.api.jobs_toml import TOML
@@ -36,7 +55,9 @@ from peercron.formats.jobspec.jobs_toml import to_toml
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, document_steps
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_head, render_job
-from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
+from peercron.formats.jobspec.resources import by_section, render_resource
+from peercron.formats.jobspec.statuses import render_status
+from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 from peercron.units import counted
 
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
@@ -53,7 +74,8 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
         return {"changes": [await _plan_draft(request, query)]}
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
-    state, command = await fresh_state(request), apply_command(document, prune)
+    state = await fresh_state(request)
+    document, command = await _for_cluster(request, state, document, prune)
     owned = await _owned_jobs(state, document, prune)
     await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
@@ -66,7 +88,10 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     if detail := objection(state, command):
         raise Refused("unsupported", words(detail))
     await asyncio.sleep(0)
-    return {"changes": await _changes(request, state, document, owned)}
+    answer: api.Plan = {"changes": await _changes(request, state, document, owned, prune)}
+    if document.resources:
+        answer["resource_changes"] = await resource_changes(request, state, document.resources)
+    return answer
 
 
 async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
@@ -80,8 +105,8 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
         raise Refused(refused.code.value, words(refused.detail))
     if detail := objection(state, command):
         raise Refused("unsupported", words(detail))
-    change = _difference(job, spec) if job is not None else api.Change(job=spec.key, action="create")
     now_ms, uid = request.app[CLOCK].wall_ms(), job.uid if job is not None else ""
+    change = _difference(job, spec, now_ms) if job is not None else api.Change(job=spec.key, action="create")
     previewed: api.Preview = change
     previewed.update(preview(state, spec.definition, now_ms, uid, new=job is None, runs=DRAFT_RUNS_SHOWN))
     detailed: api.Draft = change
@@ -92,38 +117,63 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
 
 @serves(api.APPLY)
 async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
-    """Create or update the jobs of a file atomically. ?prune=1 also deletes the other jobs of the file's owner."""
+    """Create or update the jobs of a file atomically. ?prune=1 also deletes the other jobs of the file's owner.
+
+    The calendars, pools and channels of the file change in the same step, and are never deleted. A new or changed
+    channel needs the scope admin.
+    """
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
     state = await fresh_state(request)
-    changes = await _changes(request, state, document, await _owned_jobs(state, document, prune))
-    done = await commit_job_file(request, apply_command(document, prune))
-    return {"changed": int(done.value or 0), "changes": changes}
+    document, command = await _for_cluster(request, state, document, prune)
+    await authorize_resources(request, command.resources)
+    changes = await _changes(request, state, document, await _owned_jobs(state, document, prune), prune)
+    of_resources = await resource_changes(request, state, document.resources)
+    done = await commit_job_file(request, command)
+    answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
+    return answer | {"resource_changes": of_resources} if of_resources else answer
 
 
 @serves_response(api.EXPORT)
 async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     """Export all jobs as one file. If this file is applied again, nothing changes.
 
-    ?name= selects one job. ?namespace=, ?owner= and ?tag= select among the jobs. ?format=toml returns TOML instead of
-    JSON.
+    The file also has the calendars, pools and channels. ?namespace=, ?owner= and ?tag= select jobs, with those that
+    they use. ?name= selects one job alone. ?format=toml returns TOML instead of JSON.
     """
     state = await fresh_state(request)
     if query.name is not None:
-        jobs = [find_job(state, with_namespace(query.name))]
+        jobs, resources = [find_job(state, with_namespace(query.name))], list[Resource]()
     else:
-        jobs = await chosen_jobs(state, query.namespace, query.owner, query.tag)
+        resources = all_resources(state)
+        chosen = await chosen_jobs(state, query.namespace, query.owner, query.tag)
+        jobs = [job async for job in iterate_cooperatively(chosen) if not is_one_off(job.definition)]
+        if (query.namespace, query.owner, query.tag) != (None, None, None):
+            resources = await used_resources(resources, jobs)
     head = render_head(await list_cooperatively(job.definition for job in jobs))
-    tables = (render_job(job.definition, paused=job.paused, owner=head.get("owner", "")) for job in jobs)
+    is_subset = query.name is None and "owner" in head and (query.namespace, query.tag) != (None, None)
+    if is_subset and len(await chosen_jobs(state, None, head["owner"], None)) > len(jobs):
+        del head["owner"]  # with it, --prune would delete the owner's other jobs
+    sections = {key: map(render_resource, entries) for key, entries in by_section(resources).items()}
+    tables = (_exported(state, job, head.get("owner", "")) for job in jobs)
     if query.format == "toml" or ("format" not in request.query and TOML in request.headers.get("Accept", "")):
-        texts = await list_cooperatively(to_toml({"jobs": [table]}) for table in tables)
+        entries = ({key: [table]} for key, each in {**sections, "jobs": tables}.items() for table in each)
+        texts = await list_cooperatively(map(to_toml, entries))
         return web.Response(text="".join([to_toml(head), *texts]), content_type=TOML, charset="utf-8")
-    return json_response(head | {"jobs": await encoded_list(map(with_references_apart, tables))})
+    lists = {**sections, "jobs": map(with_references_apart, tables)}
+    return json_response(head | {key: await encoded_list(each) for key, each in lists.items()})
+
+
+def _exported(state: ClusterState, job: Job, owner: str) -> dict[str, Any]:
+    status = JobStatus(pause_of(job), is_done(state, job))
+    return render_job(job.definition, paused=job.paused, owner=owner) | render_status(status)
 
 
 async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
     """Return the job file in the body."""
-    document = await _read_cooperatively(await json_or_toml(request))
+    body = await json_or_toml(request)
+    more_owners = _read_owners(body.get("more_owners", [])) if isinstance(body, dict) else ()
+    document = replace(await _read_cooperatively(body), more_owners=more_owners)
     if prune and not document.owner:
         # Without an owner, pruning would delete jobs that other people created by hand.
         raise ConfigError(
@@ -135,6 +185,38 @@ async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
     return document
 
 
+def _read_owners(owners: object) -> tuple[str, ...]:
+    if isinstance(owners, list) and len(owners) >= PRUNED_OWNERS_MAX:
+        raise ConfigError([Problem("prune", f"the files of one change must have at most {PRUNED_OWNERS_MAX:,} owners")])
+    if not isinstance(owners, list) or not all(isinstance(x, str) and 0 < len(x) <= NAME_LENGTH_MAX for x in owners):
+        raise ConfigError([Problem("more_owners", f"must be a list of texts of 1 to {NAME_LENGTH_MAX} characters")])
+    return tuple(owners)
+
+
+async def _for_cluster(
+    request: web.Request, state: ClusterState, document: JobsDocument, prune: bool
+) -> tuple[JobsDocument, ApplyJobs]:
+    """Return the document as far as it applies to the present jobs, and its command."""
+    now_ms = request.app[CLOCK].wall_ms()
+    specs = (status_for_level(state, _with_own_task(state, spec), spec.key, now_ms) for spec in document.specs)
+    document = replace(document, specs=tuple(await list_cooperatively(specs)))
+    needed = needed_resources(request, state, document.resources)
+    return document, apply_command(replace(document, resources=needed), prune)
+
+
+def _with_own_task(state: ClusterState, spec: JobSpec) -> JobSpec:
+    """Keep the task of an application's job, so that an older export does not undo what it has declared."""
+    job = find(state, spec.key) if isinstance(spec.definition.task, ApplicationTask) else None
+    if job is None or not is_application_job(job):
+        return spec
+    if job.definition.description.strip() == spec.definition.description:  # a file cannot have the blanks around it
+        spec = replace(spec, definition=replace(spec.definition, description=job.definition.description))
+    if job.definition.task == spec.definition.task:
+        return spec
+    note = "application: the job keeps what its application has declared; delete it first to take that of the file"
+    return replace(spec, definition=replace(spec.definition, task=job.definition.task), notes=(*spec.notes, note))
+
+
 def _for_level(spec: JobSpec, level: int) -> JobSpec:
     return replace(spec, definition=definition_for_level(spec.definition, level))
 
@@ -144,7 +226,7 @@ async def _read_cooperatively(body: object) -> JobsDocument:
     found = list[JobsDocument]()
 
     def steps() -> Iterator[None]:
-        found.append((yield from document_steps(body)))
+        found.append((yield from document_steps(body, more_keys=("more_owners",))))
 
     async for _ in iterate_cooperatively(steps()):
         pass
@@ -153,24 +235,62 @@ async def _read_cooperatively(body: object) -> JobsDocument:
 
 async def _owned_jobs(state: ClusterState, document: JobsDocument, prune: bool) -> list[Job]:
     """Return the jobs that are deleted unless the file has them."""
-    return await chosen_jobs(state, None, document.owner, None) if prune else []
+    owners = _pruned_owners(document, prune)
+    return await filter_cooperatively(lambda job: job.definition.owner in owners, state.jobs.values()) if prune else []
+
+
+def _pruned_owners(document: JobsDocument, prune: bool) -> set[str]:
+    return {document.owner, *document.more_owners} if prune else set()
+
+
+async def _notes_on_renames(
+    state: ClusterState, document: JobsDocument, changes: list[api.Change], prune: bool
+) -> dict[str, str]:
+    """Return a note for each new job that is probably a renamed one. Raises ConfigError if the file predates a move."""
+    created = {change["job"] for change in changes if change["action"] == "create"}
+    new = {spec.key: spec.definition for spec in document.specs if spec.key in created}
+    kept = {key for spec in document.specs for key in (spec.key, *spec.moved_from)}
+    steps = probable_renames(state, new, kept, _pruned_owners(document, prune))
+    renames = [each async for each in iterate_cooperatively(steps) if each is not None]
+    if outdated := {each.key: each.text for each in renames if each.is_outdated}:
+        keys = enumerate(spec.key for spec in document.specs)
+        raise ConfigError([Problem(f"jobs[{n}].name", outdated[key]) for n, key in keys if key in outdated])
+    return {each.key: each.text for each in renames}
 
 
 async def _changes(
-    request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job]
+    request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job], prune: bool
 ) -> list[api.Change]:
     """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs also get a schedule preview."""
     specs, now_ms = {spec.key: spec for spec in document.specs}, request.app[CLOCK].wall_ms()
-    changes = await list_cooperatively(_differences(state, specs, owned))
+    former_keys = {new: old for old, new in due_moves(state, document.moves, specs).items()}
+    changes = await list_cooperatively(_differences(state, specs, former_keys, owned, now_ms))
+    renames = await _notes_on_renames(state, document, changes, prune)
     changed = [change for change in changes if change["action"] in ("create", "update")]
     planned = {key: spec.definition for key, spec in specs.items()}
+    resources = PlannedResources(document.resources)
     async for change in iterate_cooperatively(changed[:PREVIEWS_MAX]):
-        uid = state.job_uids.get(change["job"], "")
+        uid = state.job_uids.get(change.get("moved_from", change["job"]), "")
         previewed: api.Preview = change
-        previewed.update(preview(state, planned[change["job"]], now_ms, uid, new=not uid, planned=planned))
+        new = not uid and _may_run_late(specs[change["job"]])
+        previewed.update(
+            preview(resources.added_to(state), planned[change["job"]], now_ms, uid, new=new, planned=planned)
+        )
     async for change in iterate_cooperatively(changed):
         _note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
+    async for change in iterate_cooperatively(changes):
+        if (spec := specs.get(change["job"])) is not None and spec.notes:
+            change["notes"] = [*change.get("notes", ()), *spec.notes]
+        if change["job"] in renames:
+            change["notes"] = [*change.get("notes", ()), renames[change["job"]]]
     return changes
+
+
+def _may_run_late(spec: JobSpec) -> bool:
+    """Return False if the status of a new job says that its only slot is done, or lies in a pause."""
+    status, trigger = spec.status or JobStatus(), spec.definition.trigger
+    is_paused = status.pause is not None and isinstance(trigger, AtTrigger) and trigger.at_ms <= status.pause.end_ms
+    return not (status.is_done or is_paused)
 
 
 def _note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, change: api.Change) -> None:
@@ -182,23 +302,33 @@ def _note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, chan
     change["waiting_runs"], change["notes"] = count, [*change.get("notes", ()), note]
 
 
-def _differences(state: ClusterState, specs: dict[str, JobSpec], owned: list[Job]) -> Iterator[api.Change]:
-    """Yield the change of each job in `specs`, and delete the other jobs in `owned`."""
+def _differences(
+    state: ClusterState, specs: dict[str, JobSpec], former_keys: dict[str, str], owned: list[Job], now_ms: int
+) -> Iterator[api.Change]:
+    """Yield the change of each job in `specs`, and delete the other jobs in `owned`. `former_keys` is by new key."""
     for key, spec in specs.items():
-        uid = state.job_uids.get(key)
-        yield _difference(state.jobs[uid], spec) if uid is not None else {"job": key, "action": "create"}
+        job = find(state, former_keys.get(key, key))
+        change: api.Change = _difference(job, spec, now_ms) if job is not None else {"job": key, "action": "create"}
+        if job is not None and job.key != key:
+            change["moved_from"] = job.key
+        yield change
+    moved = set(former_keys.values())
     for job in owned:
-        if job.key not in specs:
+        if job.key not in specs and job.key not in moved:
             yield {"job": job.key, "action": "delete"}
 
 
-def _difference(job: Job, spec: JobSpec) -> api.Change:
+def _difference(job: Job, spec: JobSpec, now_ms: int) -> api.Change:
     """Return how `spec` changes an existing job: the action, and the old and new value of each changed key.
 
     A value is None if the key is missing.
     """
-    paused = job.paused if spec.paused is None else spec.paused
+    given = spec.status.pause if spec.status is not None else None
+    pause = pause_after(job, given, now_ms) if given is not None else None
+    paused = job.paused if spec.paused is None or (given is not None and pause is None) else spec.paused
     before, after = render_job(job.definition, paused=job.paused), render_job(spec.definition, paused=paused)
+    if pause is not None:
+        before, after = before | render_status(JobStatus(pause_of(job))), after | render_status(JobStatus(pause))
     keys = sorted(key for key in before | after if before.get(key) != after.get(key))
     fields = {key: (before.get(key), after.get(key)) for key in keys}
     return (

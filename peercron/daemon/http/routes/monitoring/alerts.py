@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Container, Iterator
-from typing import Final
+from collections.abc import Container
 
 from aiohttp import web
 
 from peercron import errors
 from peercron.alerts.failures import NotSent
-from peercron.alerts.mail import invalid_address
 from peercron.alerts.message import example
 from peercron.alerts.senders import send
 from peercron.core.cluster_state import ClusterState
@@ -18,7 +15,6 @@ from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, ProblemKind
 from peercron.core.model.alerts import Problem as Alert
 from peercron.core.reasons import words
-from peercron.core.schedule.zones import similar_zone, zone_named
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import BACKGROUND, CLOCK, node_of
@@ -29,22 +25,13 @@ from peercron.daemon.http.response import encoded_list
 from peercron.formats.api import alerts as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
-from peercron.formats.jobspec.references import parse_reference, render_reference
+from peercron.formats.jobspec.references import render_reference
+from peercron.formats.jobspec.resources import ChannelEntry, read_channel
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
-from peercron.system.text.credentials import shown_address
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.problem import Problem, error_of
 from peercron.views.problems.repairs import repair_view
-
-#: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
-SECRET_KINDS: Final = frozenset({ChannelKind.SLACK, ChannelKind.TEAMS, ChannelKind.DISCORD})
-#: Kinds of channels that need a target in the request. Other kinds read their target from a file or use a default.
-TARGET_KINDS: Final = frozenset({ChannelKind.MAIL, ChannelKind.WEBHOOK, ChannelKind.COMMAND})
-
-#: The beginning of a URL with a password.
-_PASSWORD: Final = re.compile(r"https?://[^/@]*:[^/@]*@", re.IGNORECASE)
-_URL: Final = re.compile(r"https?://[^/\s]+\S*$", re.IGNORECASE)
 
 
 @serves(api.LIST_ALERTS)
@@ -118,9 +105,9 @@ async def put_channel(request: web.Request, body: api.ChannelBody) -> api.Channe
     Do not send a secret URL or key: put it into a file on each node, and send the path of this file as `file`.
     """
     name, kind = request.match_info["name"], body.kind or ChannelKind.MAIL
-    flaws, token = [errors.Problem(field, flaw) for field, flaw in _flaws_of_channel(kind, body)], None
-    if body.token is not None:
-        token = parse_reference("token", body.token, lambda key, flaw: flaws.append(errors.Problem(key, flaw)), ())
+    texts = {key: getattr(body, key) for key in ("target", "file", "digest", "quiet", "timezone", "token")}
+    entry, flaws = ChannelEntry(name=name, kind=kind, **texts), list[errors.Problem]()
+    token = read_channel(entry, lambda key, message: flaws.append(errors.Problem(key, message))).token
     if flaws:
         raise errors.ConfigError(flaws)
     settings = (body.target, body.file, body.digest, body.quiet, body.timezone, token)
@@ -149,43 +136,6 @@ async def send_test_message(request: web.Request, _: NoQuery) -> api.ChannelTest
     except NotSent as error:
         answer, sent = str(error), False
     return {"channel": name, "node": node.name, "sent": sent, "answer": answer}
-
-
-def _flaws_of_channel(kind: ChannelKind, body: api.ChannelBody) -> Iterator[tuple[str, str]]:
-    """Yield each wrong field of a channel's settings, and what is wrong with it."""
-    target, file, timezone = body.target, body.file, body.timezone
-    if kind in SECRET_KINDS and target:
-        yield (
-            "target",
-            f"must be empty with {kind}: the URL is a secret; put it into a file on each node, and set `file` (--file)",
-        )
-    elif kind in TARGET_KINDS and not target:
-        yield "target", "required: mail addresses, a URL or a command"
-    elif target and (flaw := _flaw_of_target(kind, target)):
-        yield "target", flaw
-    if kind is ChannelKind.PAGERDUTY and not file:
-        yield "file", "required: the path of a file with the integration key"
-    elif file and not file.startswith("/"):
-        yield "file", f"{file!r:.80}: must be an absolute path, because each node reads the file"
-    if body.token is not None and kind is not ChannelKind.NTFY:
-        yield "token", "is only for ntfy; other channels have their secret in `file` (--file)"
-    if timezone and zone_named(timezone) is None:
-        similar = similar_zone(timezone)
-        hint = f"; did you mean {similar}?" if similar else ""
-        yield "timezone", f"there is no time zone {timezone!r:.80}{hint}"
-
-
-def _flaw_of_target(kind: ChannelKind, target: str) -> str:
-    """Return what is wrong with a channel's target (mail addresses or a URL), or "" if the target is valid."""
-    if kind is ChannelKind.MAIL:
-        wrong = invalid_address(target)
-        return f"{wrong!r:.80} is not an address like ops@example.org" if wrong is not None else ""
-    if kind is not ChannelKind.COMMAND:
-        if not _URL.match(target):
-            return f"must be a URL that begins with http:// or https://, not {shown_address(target)!r:.80}"
-        if _PASSWORD.match(target):
-            return "must not have a password, because everyone with read access can see it"
-    return ""
 
 
 def _alert_view(

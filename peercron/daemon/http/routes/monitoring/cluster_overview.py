@@ -11,8 +11,10 @@ from aiohttp import web
 
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.reasons import words
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms, start_ms
@@ -31,6 +33,7 @@ from peercron.formats.api import overview as api
 from peercron.formats.api import problems as problems_api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
+from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.views import json_rows as views
 
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
@@ -61,18 +64,20 @@ NEXT_SLOTS: web.AppKey[NextSlots] = web.AppKey("next_slots", NextSlots)
 
 @serves(api.OVERVIEW)
 async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overview:
-    """Show what happens now: members, live attempts, next slots, queues, locks and recent events.
+    """Show what happens now: members, live attempts, waiting runs, next slots, queues, locks and recent events.
 
     `limit` is the number of rows in each table: the longest queues, the locks with the most waiters, and so on.
     """
     limit = query.limit
     state = await fresh_state(request)
     slots = await request.app[NEXT_SLOTS].soonest(state, request.app[CLOCK])
+    queued = await filter_cooperatively(lambda run: run.state is RunState.QUEUED, state.runs.values())
     return {
         "at": views.instant(request.app[CLOCK].wall_ms()),
         "status": status_with_workers(node_of(request)),
-        "counts": _counts(state),
+        "counts": _counts(state, len(queued)),
         "runs": _live_attempts(state, limit),
+        "queued": [_queued_view(run) for run in queued[:limit]],
         "coming": [{"job": key, "at": views.instant(at_ms)} for at_ms, key in slots[:limit]],
         "queues": [queue_view(state, state.queues[key]) for key in _longest_queues(state, limit)],
         "locks": [{**lock_view(state, key), "line": []} for key in _busiest_locks(state, limit)],
@@ -121,11 +126,12 @@ async def activity(request: web.Request, query: problems_api.ActivityQuery) -> w
     return polled_response(request, found)
 
 
-def _counts(state: ClusterState) -> api.Counts:
+def _counts(state: ClusterState, queued: int) -> api.Counts:
     return {
         "jobs": len(state.jobs),
         "runs": len(state.runs),
         "waiting": len(state.unplaced),
+        "queued": queued,
         "queues": len(state.queues),
         "items": state.item_count,
         "locks": len(state.locks),
@@ -154,6 +160,10 @@ def _attempt_view(state: ClusterState, run_id: str) -> api.LiveAttempt:
     if is_disconnected(state, attempt):
         view["disconnected"] = True
     return view
+
+
+def _queued_view(run: Run) -> api.QueuedRun:
+    return {"id": run.id, "job": run.job_key, "since": views.instant(run.created_ms), "reason": words(run.reason)}
 
 
 def _longest_queues(state: ClusterState, limit: int) -> list[str]:

@@ -10,8 +10,8 @@ from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.daemon.http.auth import caller_of, scopes_of
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves, serves_response
-from peercron.daemon.http.interfaces import node_of
-from peercron.errors import ConfigError, Problem
+from peercron.daemon.http.interfaces import CERTIFICATES, node_of
+from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import cluster as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.field_types import DurationOrSeconds, millis
@@ -74,6 +74,17 @@ async def digest(request: web.Request, _: NoQuery) -> api.Digest:
     async for piece in iterate_cooperatively(content(freeze(state))):
         state_digest.update(piece)
     return {"index": index, "digest": state_digest.hexdigest()}
+
+
+@serves_response(api.AUTHORITY)
+async def authority(request: web.Request, _: NoQuery) -> web.Response:
+    """Read the certificate (PEM) of the authority of `--tls auto`. Compare its pin before you trust it.
+
+    While the secret is being changed, the certificate of the second authority follows.
+    """
+    if (certificates := request.app[CERTIFICATES]) is None or not certificates.authorities:
+        raise Refused("not_found", "this node has no authority of its own, because it runs without --tls auto")
+    return web.Response(text=certificates.authorities)
 
 
 @serves_response(api.LIVE)

@@ -7,6 +7,7 @@ import copy
 import logging
 import random
 from collections.abc import AsyncIterator, Iterator
+from unittest.mock import ANY
 
 import aiohttp
 import pytest
@@ -127,12 +128,15 @@ async def test_a_snapshot_is_restored_into_an_empty_cluster(site: Site, caplog: 
         "runs": 5,
         "ledger": 6,
         "keys": 7,
+        "notes": [ANY],
     }
+    (holder,) = [OLD.members[node_id].info.name for node_id in OLD.live_attempts if node_id in OLD.members]
+    assert f"peercron member confirm-down {holder}" in answer.json["notes"][0]
     state = site.node.state
     assert restored(state)
     assert [record.__dict__["what"] for record in caplog.records if record.message == "changed"] == ["adopt_snapshot"]
     assert repr(state.keys) == repr(OLD.keys)
-    assert [member.info.name for member in state.members.values()] == ["n1"]
+    assert [member.info.name for member in state.members.values() if member.open] == ["n1"]
     assert (await site.get("/v1/jobs")).json["total"] == len(OLD.jobs)
 
 

@@ -128,3 +128,15 @@ async def test_a_tls_connection_keeps_only_a_small_read_buffer_and_still_reads_a
         writer.close()
         sender.close()
         await asyncio.gather(writer.wait_closed(), sender.wait_closed())
+
+
+async def test_messages_that_follow_each_other_share_one_write(voter: Voter, monkeypatch) -> None:
+    async with voter.connect() as one, voter.connect() as other:
+        first, second = [(await voter.opened.get())[0] for _ in range(2)]
+        writes, write = [], type(first._transport).write
+        monkeypatch.setattr(type(first._transport), "write", lambda to, data: (writes.append(data), write(to, data)))
+        for connection, message in ((first, b"a"), (first, b"b"), (second, b"c"), (first, b"d")):
+            connection.send(message)
+        assert [await one.receive_bytes() for _ in range(3)] == [b"a", b"b", b"d"]
+        assert await other.receive_bytes() == b"c"
+        assert [len(data) for data in writes] == [6, 3, 3]

@@ -41,3 +41,27 @@ async def test_an_unknown_id_a_bad_wait_and_an_old_cluster_are_refused(site):
     assert (await site.ask("GET", f"{MAIL}/items/{id_}/result?wait=soon")).status == 400
     site.node.state.level = 3
     assert (await site.ask("GET", f"{MAIL}/items/{id_}/result")).json["code"] == "unsupported"
+
+
+async def test_a_call_has_a_lasting_id_and_is_moved_and_cancelled(site):
+    body, headers = {"payload": 1, "key": "k"}, {"Peercron-Call": "1"}
+    first, second = [await site.ask("POST", f"{MAIL}/items", body, headers=headers) for _ in range(2)]
+    id_ = first.json["id"]
+    assert NOW_MS * 1_000 <= id_ == second.json["id"] < 2**53
+    assert [(each.status, each.json["added"]) for each in (first, second)] == [(201, True), (200, False)]
+    assert (await site.ask("POST", f"{MAIL}:reschedule", {"id": id_, "delay": "1h"})).json["id"] == id_
+    assert (await site.ask("GET", MAIL)).json["delayed"] == 1
+    assert [(await site.ask("POST", f"{MAIL}:cancel", {"key": "k"})).json["id"] for _ in range(2)] == [id_, None]
+    assert (await site.ask("GET", f"{MAIL}/items/{id_}/result")).json["status"] == "cancelled"
+
+
+async def test_headers_give_a_call_its_function_its_one_run_and_its_instant(site):
+    headers = {"Peercron-Call": "1", "Peercron-Callee": "shop:%C3%A4", "Peercron-One-Run": "1"}
+    at = {"Peercron-At": str(NOW_MS + 7_000)}
+    id_ = (await site.ask("POST", f"{MAIL}/items", {"payload": 1, "delay": "1h"}, headers=headers | at)).json["id"]
+    item = site.node.state.items["default/mail"][id_]
+    assert (item.callee, item.has_one_run, item.not_before_ms) == ("shop:ä", True, NOW_MS + 7_000)
+    await site.ask("POST", f"{MAIL}:reschedule", {"id": id_}, headers={"Peercron-At": str(NOW_MS + 9_000)})
+    assert site.node.state.items["default/mail"][id_].not_before_ms == NOW_MS + 9_000
+    for bad in ({"Peercron-At": "noon"}, {"Peercron-Callee": "a b"}):
+        assert (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=bad)).status == 400

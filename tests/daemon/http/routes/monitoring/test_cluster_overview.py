@@ -30,7 +30,7 @@ async def test_the_overview_shows_what_happens_now(site: Site) -> None:
     await site.ask("POST", "/v1/locks/default/db:acquire", {"owner": "me", "ttl": "30s", "wait": "0s"})
     seen = (await site.get("/v1/overview")).json
     assert seen["status"]["leader"] == "n1"
-    counts = {"jobs": 1, "runs": 1, "waiting": 0, "queues": 1, "items": 1, "locks": 1, "waiters": 0}
+    counts = {"jobs": 1, "runs": 1, "waiting": 0, "queued": 0, "queues": 1, "items": 1, "locks": 1, "waiters": 0}
     assert seen["counts"] == counts
     (row,) = seen["runs"]
     row_of_run = {"id": run["id"], "job": "default/a", "node": "n1", "attempt": 1, "state": "started"}

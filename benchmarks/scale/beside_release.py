@@ -1,0 +1,140 @@
+"""Measures this checkout beside another one in one run, and prints the ratios.
+
+    git worktree add ../release d806c43c    # release 0.4.0
+    python -m benchmarks.scale.beside_release ../release
+    python -m benchmarks.scale.beside_release ../release --only idle
+
+idle       The processor time of three voters without workers. Both clusters run at the same time.
+failover   The write gap of `benchmarks/failover.py`. The trials alternate between both clusters.
+start      A run on all workers of `benchmarks.scale.workers`. Each checkout runs its own voters and workers, one
+           checkout after the other. The last run has a long script, and gives the size of a snapshot.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import os
+import secrets
+import sys
+import time
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from statistics import mean, median
+
+from benchmarks import failover
+from benchmarks.scale.worker_fleet import REAL_WORKERS, cluster_and_fleet
+from benchmarks.support.cluster import (
+    THIS_CHECKOUT,
+    Peercron,
+    start_nodes,
+    stop_nodes,
+    temporary_folder,
+    wait_until_ready,
+)
+from benchmarks.support.process_usage import core_percents, cpu_s
+from benchmarks.support.report import markdown_table
+
+PARTS = ("idle", "failover", "start")
+SETTLE_S = 3.0
+IDLE_S = 20.0
+PACE_S = 0.002
+SCRIPT_BYTES = 30_000
+
+#: Title of a row -> its samples. The table shows their median.
+Samples = defaultdict[str, list[float]]
+
+
+@asynccontextmanager
+async def plain_clusters(folder: Path, checkouts: list[Path]) -> AsyncIterator[list[Peercron]]:
+    async with AsyncExitStack() as stack:
+        clusters = []
+        for checkout in checkouts:
+            (own := folder / f"plain-{len(clusters)}").mkdir()
+            clusters.append(Peercron(own, checkout=checkout))
+            stack.push_async_callback(stop_nodes, clusters[-1])
+            await start_nodes(clusters[-1])
+        yield clusters
+
+
+async def measure_idle(cluster: Peercron, samples: Samples) -> None:
+    await asyncio.sleep(SETTLE_S)
+    leader = cluster.nodes.index(await wait_until_ready(cluster))
+    percents = await core_percents([node.process.pid for node in cluster.nodes if node.process], IDLE_S)
+    samples["idle leader, % of a core"].append(percents.pop(leader))
+    samples["idle follower, % of a core"].append(mean(percents))
+
+
+async def measure_failover(clusters: list[Peercron], columns: list[Samples], trials: int) -> None:
+    for name in ("KILL", "STOP") * trials:
+        for cluster, samples in zip(clusters, columns, strict=True):
+            trial = await failover.trial(cluster, name, PACE_S, None)
+            samples[f"write gap after {name}, ms"].append(trial.gap_ms)
+            await wait_until_ready(cluster)  # a node that starts would slow the other cluster down
+
+
+async def measure_start(folder: Path, checkout: Path, samples: Samples, *, size: int, runs: int) -> None:
+    async with cluster_and_fleet(folder, size, checkout) as (cluster, fleet):
+        await fleet.start()
+        await fleet.add_job("long", "exec sleep 3600")
+        await fleet.add_job("large", f"exec sleep 3600 # {secrets.token_hex(SCRIPT_BYTES // 2)}")
+        await fleet.spread_evenly()
+        for _ in range(runs):
+            await asyncio.sleep(SETTLE_S)
+            began_s, before_s = time.monotonic(), sum(map(cpu_s, cluster.pids()))
+            run_id, started_s = await fleet.start_everywhere("long")
+            samples[f"a run has started on {size:,} workers, s"].append(started_s)
+            samples["the state has all starts, s"].append(time.monotonic() - began_s)
+            samples["the same, CPU s of the voters"].append(sum(map(cpu_s, cluster.pids())) - before_s)
+            await fleet.cancel(run_id)
+        await fleet.start_everywhere("large")
+        snapshot = await cluster.get(await wait_until_ready(cluster), "/v1/snapshot")
+        samples[f"snapshot file with {size:,} live parts of a 30 KB script, MB"].append(len(snapshot) / 1e6)
+
+
+async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
+    checkouts, parts = [options.checkout.resolve(), THIS_CHECKOUT], options.only or PARTS
+    columns = [Samples(list) for _ in checkouts]
+    if "idle" in parts or "failover" in parts:
+        async with plain_clusters(folder, checkouts) as clusters:
+            if "idle" in parts:
+                await asyncio.gather(*map(measure_idle, clusters, columns))
+            if "failover" in parts:
+                await measure_failover(clusters, columns, options.trials)
+    if "start" in parts:
+        for at, (checkout, samples) in enumerate(zip(checkouts, columns, strict=True)):
+            await measure_start(folder / f"fleet-{at}", checkout, samples, size=options.workers, runs=options.runs)
+    return columns
+
+
+def _cell(values: list[float]) -> str:
+    return f"{median(values):,.2f}" + (f" ({min(values):,.2f} to {max(values):,.2f})" if len(values) > 1 else "")
+
+
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("checkout", type=Path, help="the folder with the other checkout, release 0.4.0 or later")
+    parser.add_argument("--only", choices=PARTS, action="append", help="repeatable (all)")
+    parser.add_argument("--workers", type=int, default=2_000, metavar="N", help="number of workers (2,000)")
+    parser.add_argument("--runs", type=int, default=3, metavar="N", help="number of timed runs on all workers (3)")
+    parser.add_argument("--trials", type=int, default=10, metavar="N", help="number of failovers for each signal (10)")
+    options, load = parser.parse_args(arguments), os.getloadavg()[0]
+    if not (options.checkout / "peercron" / "__main__.py").is_file():  # Python would take the installed code instead
+        parser.error(f"{options.checkout} is no checkout of peercron")
+    if options.workers < REAL_WORKERS:
+        parser.error(f"--workers must be at least {REAL_WORKERS}")
+    with temporary_folder() as folder:
+        other, this = asyncio.run(measure(folder, options))
+    rows = [
+        [title, _cell(values), _cell(this[title]), f"{median(this[title]) / median(values):.2f}"]
+        for title, values in other.items()
+    ]
+    print(markdown_table([["median (range)", options.checkout.name, "this checkout", "ratio"], *rows]))
+    print(f"\nLoad average before the run: {load:.1f}, on {os.cpu_count()} cores.")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

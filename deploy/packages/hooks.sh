@@ -1,0 +1,82 @@
+#!/bin/sh
+# The steps that the deb and the rpm share. It is installed as /usr/lib/peercron/hooks.
+#
+# dpkg and rpm replace and delete their files at an upgrade, while guardians and shepherds still import from them. So
+# nothing runs from their folder `package`. Each build runs from a folder of its own, which has hard links to these files.
+set -eu
+home=/usr/lib/peercron
+# shellcheck disable=SC2154 # build.py fills it in
+build=${prefix}
+
+has_systemd() {
+  [ -d /run/systemd/system ]
+}
+
+# Succeeds if a unit names a path in the folder $1. Units for another installation of peercron are left alone.
+is_in_units() {
+  grep -rqsF "$1/" /etc/systemd/system --include='peercron*.service' --include='peercron*.socket'
+}
+
+is_used() {
+  is_in_units "$1" || grep -rqsF "$1/" /etc/systemd/system/peercron*.d ||
+    printf '%s\n' /proc/[0-9]*/exe | xargs readlink | grep -qF "$1/"
+}
+
+# Deletes the old builds that nothing uses. Fails if one is left.
+prune() {
+  status=0
+  for folder in "$home"/[0-9]*; do
+    if [ ! -d "$folder" ] || [ "$folder" = "$build" ] || [ "$folder" = "$(readlink "$home/current")" ]; then
+      continue
+    elif is_used "$folder"; then
+      status=1
+    else
+      # Without its interpreter, a half deleted folder counts as absent.
+      rm -f "$folder/bin/python3"
+      rm -rf "$folder"
+    fi
+  done
+  return $status
+}
+
+stop_pruning() {
+  if has_systemd && systemctl is-active --quiet peercron-prune.service; then
+    systemctl daemon-reload
+    systemctl stop peercron-prune.service
+  fi
+}
+
+activate() {
+  # The script of the last build would take the new folder for an old one.
+  stop_pruning
+  # A reinstallation finds the folder of this build, and processes may use it.
+  if [ ! -e "$build/bin/python3" ]; then
+    rm -rf "$build" "$home/new"
+    cp -al "$home/package" "$home/new"
+    mv -T "$home/new" "$build"
+  fi
+  ln -sfn "$build" "$home/next"
+  mv -T "$home/next" "$home/current"
+  if is_in_units "$home"; then
+    "$build/bin/peercron" service upgrade
+  fi
+  if ! prune && has_systemd; then
+    systemctl daemon-reload
+    systemctl start peercron-prune.service
+  fi
+}
+
+deactivate() {
+  if is_in_units "$home"; then
+    "$home/package/bin/python3" -I -m peercron service uninstall
+  fi
+  stop_pruning
+  rm -rf "$home"/[0-9]* "$home/current" "$home/new" "$home/next"
+}
+
+case ${1-} in
+  activate) activate ;;
+  deactivate) deactivate ;;
+  prune) until prune; do sleep 30; done ;;
+  *) echo "usage: $0 activate|deactivate|prune" >&2 && exit 2 ;;
+esac

@@ -1,0 +1,55 @@
+"""The calendars, pools and channels of a job file. They change in the same command as its jobs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from peercron.core.apply.alerts.channels import store_channel
+from peercron.core.apply.calendars import store_calendars
+from peercron.core.apply.pools import store_pool
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Refusal, Refused, refuse
+from peercron.core.limits import CALENDARS_MAX, CHANNELS_MAX, NAME_LENGTH_MAX, POOLS_MAX
+from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
+from peercron.core.queries.resources import present_resource
+from peercron.core.validation.resources import flaw_of_resource
+
+
+def refusal_of_resource(state: ClusterState, resource: Resource) -> Refused | None:
+    """Return why the resource is invalid, or None."""
+    if not (problem := flaw_of_resource(resource, state.level)):
+        return None
+    label = f"{NOUNS[type(resource)]} {resource.name[:NAME_LENGTH_MAX]}"
+    return refuse(state.index, Refusal.INVALID, "labelled", label, problem)
+
+
+def refusal_of_count(state: ClusterState, resources: Sequence[Resource]) -> Refused | None:
+    """Return a refusal if a name is repeated, or if the cluster would have too many resources of a kind."""
+    for kind, present, most in (
+        (DeclaredCalendar, state.calendars, CALENDARS_MAX),
+        (DeclaredPool, state.pools, POOLS_MAX),
+        (DeclaredChannel, state.channels, CHANNELS_MAX),
+    ):
+        names = Counter(each.name for each in resources if isinstance(each, kind))
+        if repeated := [name for name, count in names.items() if count > 1]:
+            return refuse(state.index, Refusal.INVALID, "repeated_resource", NOUNS[kind], repeated[0])
+        if (total := len(present.keys() | names.keys())) > most:
+            return refuse(state.index, Refusal.LIMIT, "too_many_resources", NOUNS[kind], total, most)
+    return None
+
+
+def store_resources(state: ClusterState, resources: Sequence[Resource], *, only_new: bool) -> None:
+    """Create or replace the resources, and leave equal ones alone. `only_new`: replace none."""
+    calendars = {}
+    for resource in resources:
+        present = present_resource(state, resource)
+        if present == resource or (only_new and present is not None):
+            continue
+        if isinstance(resource, DeclaredCalendar):
+            calendars[resource.name] = resource.rules
+        elif isinstance(resource, DeclaredPool):
+            store_pool(state, resource.name, resource.size)
+        else:
+            store_channel(state, resource)
+    store_calendars(state, calendars)

@@ -1,0 +1,49 @@
+"""Calendars, pools and channels as a job file declares them. Together they are called resources."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.task_kinds import Reference
+from peercron.core.stored_format import tagged
+from peercron.core.struct_rows import as_struct
+
+#: From this feature level on, a job file can declare resources, and the status of a job.
+RESOURCES_LEVEL: Final = 5
+
+
+@tagged("declared_calendar", since=RESOURCES_LEVEL)
+@as_struct
+class DeclaredCalendar:
+    name: str
+    rules: tuple[str, ...]
+
+
+@tagged("declared_pool", since=RESOURCES_LEVEL)
+@as_struct
+class DeclaredPool:
+    name: str
+    size: int
+
+
+@tagged("declared_channel", since=RESOURCES_LEVEL)
+@as_struct
+class DeclaredChannel:
+    """The settings of a channel; see `model.alerts.Channel`."""
+
+    name: str
+    kind: ChannelKind
+    target: str = ""
+    file: str = ""
+    digest: str = ""
+    quiet: str = ""
+    timezone: str = ""
+    token: Reference | None = None
+    #: Whether the channel gets the notices about the cluster itself. None: that stays as it is.
+    cluster: bool | None = None
+
+
+Resource = DeclaredCalendar | DeclaredPool | DeclaredChannel
+#: Type of a resource -> its name in messages.
+NOUNS: Final[dict[type, str]] = {DeclaredCalendar: "calendar", DeclaredPool: "pool", DeclaredChannel: "channel"}

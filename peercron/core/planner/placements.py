@@ -1,0 +1,50 @@
+"""Makes PlaceRun commands. Many shards of a run share one, because each command costs every member time."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.runs import PlaceRun
+from peercron.core.limits import SHARDS_PER_PLACEMENT_MAX
+from peercron.core.placement.shard_actions import shard_id
+
+#: From this feature level on, one PlaceRun can place several shards.
+MORE_SHARDS_LEVEL: Final = 5
+
+
+class Placements:
+    """The PlaceRun commands of one plan.
+
+    Only shards of a run that counts them share a command. The planner examines those again whatever the result is, so
+    it needs no result for each.
+    """
+
+    def __init__(self, state: ClusterState) -> None:
+        self._state = state
+        #: For each command: its `run_id`, and its `more_shards`.
+        self._commands: list[tuple[str, list[int]]] = []
+
+    def add(self, run_id: str) -> bool:
+        """Place a live run after those so far. Return whether it has joined the command before it."""
+        state, run = self._state, self._state.runs[run_id]
+        if self._commands and state.level >= MORE_SHARDS_LEVEL and run.parent in state.shard_counts:
+            first, more = self._commands[-1]
+            if state.runs[first].parent == run.parent and len(more) + 1 < SHARDS_PER_PLACEMENT_MAX:
+                more.append(run.shard)
+                return True
+        self._commands.append((run_id, []))
+        return False
+
+    def commands(self) -> list[PlaceRun]:
+        return [PlaceRun(run_id, tuple(more)) for run_id, more in self._commands]
+
+
+def placed_by(command: PlaceRun) -> list[str]:
+    """Return the ids of the runs that the command places.
+
+    >>> placed_by(PlaceRun("7/m9#0", (1, 2)))
+    ['7/m9#0', '7/m9#1', '7/m9#2']
+    """
+    parent_id = command.run_id.partition("#")[0]
+    return [command.run_id, *(shard_id(parent_id, n) for n in command.more_shards)]

@@ -1,0 +1,129 @@
+"""The calendars, pools and channels of a job file: how they differ from the cluster's, and who may change them."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from aiohttp import web
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.calendars import SetCalendar
+from peercron.core.model.alerts import Channel
+from peercron.core.model.jobs import Job
+from peercron.core.model.resources import (
+    NOUNS,
+    RESOURCES_LEVEL,
+    DeclaredCalendar,
+    DeclaredChannel,
+    DeclaredPool,
+    Resource,
+)
+from peercron.core.model.tokens import Scope
+from peercron.core.queries.resources import present_resource
+from peercron.core.struct_rows import replace
+from peercron.daemon.http.auth import authorize, scopes_of
+from peercron.daemon.http.interfaces import CLOCK
+from peercron.daemon.http.routes.jobs.calendars import notes_on_calendar
+from peercron.errors import Refused
+from peercron.formats.api.alerts import PUT_CHANNEL
+from peercron.formats.api.jobs_toml import ResourceChange
+from peercron.formats.api.pools_and_calendars import PUT_CALENDAR, PUT_POOL
+from peercron.formats.jobspec.resources import render_resource
+from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
+from peercron.system.text.credentials import without_passwords
+
+#: Type of a resource -> the scope of its own route.
+_SCOPES: Final[dict[type, Scope]] = {
+    kind: endpoint.scope or Scope.ADMIN
+    for kind, endpoint in ((DeclaredCalendar, PUT_CALENDAR), (DeclaredPool, PUT_POOL), (DeclaredChannel, PUT_CHANNEL))
+}
+#: The slots are examined for this many changed calendars of a file. Each one takes a pass over all jobs.
+CALENDAR_PREVIEWS_MAX: Final = 20
+
+
+def needed_resources(request: web.Request, state: ClusterState, resources: Sequence[Resource]) -> tuple[Resource, ...]:
+    """Return the resources without the unchanged ones that the sender or the cluster's feature level cannot set.
+
+    The others stay even if they are unchanged, so that a request that is sent again has the same parts.
+    """
+    scopes = scopes_of(request) if resources and state.level >= RESOURCES_LEVEL else []
+    return tuple(each for each in resources if _SCOPES[type(each)] in scopes or present_resource(state, each) != each)
+
+
+async def authorize_resources(request: web.Request, resources: Sequence[Resource]) -> None:
+    """Raise Refused unless the sender may set all these resources on their own routes."""
+    for kind, scope in _SCOPES.items():
+        if (first := next((each for each in resources if type(each) is kind), None)) is not None:
+            try:
+                await authorize(request, scope)
+            except Refused as refused:
+                raise Refused(refused.code, f"{NOUNS[kind]} {first.name} would change: {refused.message}") from None
+
+
+async def resource_changes(
+    request: web.Request, state: ClusterState, resources: Sequence[Resource]
+) -> list[ResourceChange]:
+    """Return how a file changes each of its resources."""
+    changes = await list_cooperatively(_difference(present_resource(state, each), each) for each in resources)
+    scopes, previews = scopes_of(request) if resources else [], 0
+    async for resource, change in iterate_cooperatively(zip(resources, changes, strict=True)):
+        notes: list[str] = []
+        if change["action"] == "update" and isinstance(resource, DeclaredCalendar):
+            previews += 1
+            command, now_ms = SetCalendar(resource.name, resource.rules), request.app[CLOCK].wall_ms()
+            is_examined = previews <= CALENDAR_PREVIEWS_MAX
+            notes += await notes_on_calendar(state, command, now_ms) if is_examined else ["its slots were not examined"]
+        scope = _SCOPES[type(resource)]
+        if change["action"] != "unchanged" and Scope.JOBS in scopes and scope not in scopes:
+            notes.append(f"only a token with scope {scope} can apply this")
+        if notes:
+            change["notes"] = notes
+    return changes
+
+
+def _difference(present: Resource | None, wanted: Resource) -> ResourceChange:
+    change = ResourceChange(kind=NOUNS[type(wanted)], name=wanted.name, action="unchanged")
+    if present is None:
+        change["action"] = "create"
+    elif present != wanted:
+        before, after = render_resource(present), render_resource(wanted)
+        keys = sorted(key for key in before | after if before.get(key) != after.get(key))
+        change["action"] = "update"
+        change["fields"] = {key: (_shown(before.get(key)), _shown(after.get(key))) for key in keys}
+    return change
+
+
+def _shown(value: Any) -> Any:
+    """Hide passwords, which the command of a channel may have."""
+    return without_passwords(value) if isinstance(value, str) else value
+
+
+class PlannedResources:
+    """The resources of a file, for the previews of its jobs."""
+
+    def __init__(self, resources: Sequence[Resource]) -> None:
+        self._calendars = {each.name: each.rules for each in resources if isinstance(each, DeclaredCalendar)}
+        self._pools = {each.name: each.size for each in resources if isinstance(each, DeclaredPool)}
+        self._channels = {each.name: Channel(each.kind) for each in resources if isinstance(each, DeclaredChannel)}
+
+    def added_to(self, state: ClusterState) -> ClusterState:
+        """Return a state that has them. It shares all other tables with `state`, so use it before that changes."""
+        if not (self._calendars or self._pools or self._channels):
+            return state
+        planned = copy.copy(state)
+        planned.calendars, planned.pools = state.calendars | self._calendars, state.pools | self._pools
+        planned.channels = self._channels | state.channels
+        return planned
+
+
+async def used_resources(resources: Sequence[Resource], jobs: Iterable[Job]) -> list[Resource]:
+    """Return the resources that these jobs name. The alerts about the cluster belong to no job, and are left out."""
+    used: dict[type, set[str]] = {kind: set() for kind in NOUNS}
+    async for job in iterate_cooperatively(jobs):
+        used[DeclaredCalendar].update(job.definition.include, job.definition.exclude)
+        used[DeclaredPool].add(job.definition.pool)
+        used[DeclaredChannel].update(job.definition.notify.to)
+    found = [each for each in resources if each.name in used[type(each)]]
+    return [replace(each, cluster=None) if isinstance(each, DeclaredChannel) else each for each in found]

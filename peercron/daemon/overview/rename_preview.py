@@ -1,0 +1,58 @@
+"""Finds the new jobs of a file that are probably present jobs under another name."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.names import short_name
+
+
+class Rename(NamedTuple):
+    """A remark on a job that a file would create."""
+
+    key: str
+    text: str
+    #: True: the file is from before a `job move`. It would double the job or lose its history, so it is refused.
+    is_outdated: bool = False
+
+
+def probable_renames(
+    state: ClusterState, new: Mapping[str, Definition], kept: Collection[str], pruned: Collection[str]
+) -> Iterator[Rename | None]:
+    """Yield a remark for each probable rename, and None after each step. The state may change between two steps.
+
+    `new`: the jobs that the file creates. `kept`: the keys of the jobs that it has or moves.
+    `pruned`: the owners whose other jobs it deletes.
+    """
+    owners = {definition.owner for definition in new.values()}.union(pruned) - {""}
+    formerly, alike = dict[str, Job](), dict[Definition, list[Job]]()
+    for job in list(state.jobs.values()) if new else ():
+        yield None
+        if job.key not in kept:
+            formerly |= {each.definition.key: job for each in state.revisions.get(job.uid, ())}
+            if job.definition.owner in owners:
+                alike.setdefault(_without_names(job.definition), []).append(job)
+    for key, definition in new.items():
+        equal = alike.get(_without_names(definition), ()) if alike else ()
+        if (found := formerly.get(key, equal[0] if len(equal) == 1 else None)) is None:
+            yield None
+            continue
+        name, old = short_name(found.key), found.definition
+        line = f'moved_from = "{found.key.removeprefix(definition.namespace + "/")}"'
+        fate = "is deleted with its history" if old.owner in pruned else "stays, and both run"
+        if key not in formerly:
+            yield Rename(key, f"equals job {name}, which {fate}; to rename that job instead, add {line}")
+        elif (old.owner, old.task) == (definition.owner, definition.task):
+            cure = f"write that name here, or add {line} to move it back; for two jobs, list both"
+            yield Rename(key, f"this job was moved to {name}; {cure}", is_outdated=True)
+        else:
+            yield Rename(key, f"job {name} had this name before, and {fate}; to move it back instead, add {line}")
+
+
+def _without_names(definition: Definition) -> Definition:
+    """Return a definition without what changes in a rename. The jobs in `after` may be renamed at the same time."""
+    return replace(definition, name="", namespace="", owner="", description="", after=("",) * len(definition.after))

@@ -1,0 +1,128 @@
+"""The files of an output: segments of one MiB, and beside each the times of its lines.
+
+    NAME.log        bytes 0 to 1 MiB; it always stays
+    NAME.log.times
+    NAME.log.37     bytes 37 MiB to 38 MiB; the oldest such segment is removed when the output is over its limit
+    NAME.log.37.times
+
+So the name of a file gives the offset of each of its bytes. A reader needs no lock and no index, and any segment but
+the first and the newest may be removed at any time. Releases before 0.5 wrote only NAME.log, with at most 1 MiB.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import struct
+from typing import Final
+
+from peercron.core.limits import OUTPUT_SEGMENT_BYTES
+
+TIMES_SUFFIX: Final = ".times"
+#: A file of times is a series of these numbers. The high bits are an offset in the segment, and the low TIME_BITS are
+#: the Unix time in ms at which the bytes from there on were written. The first one has offset 0.
+TIME_RECORD: Final = struct.Struct("<Q")
+TIME_BITS: Final = 44
+
+_FILE_NAME: Final = re.compile(r"(.*\.log)(?:\.([1-9][0-9]{0,12}))?(\.times)?")
+
+assert (OUTPUT_SEGMENT_BYTES - 1).bit_length() + TIME_BITS <= 8 * TIME_RECORD.size
+
+
+def segment_path(path: str, number: int) -> str:
+    """Return the path of a segment. `path` is that of the first one."""
+    return f"{path}.{number}" if number else path
+
+
+def parse_name(name: str) -> tuple[str, int, bool] | None:
+    """Return the name of the output to which a file belongs, the number of its segment, and whether it has times.
+
+    >>> parse_name("7-a.log"), parse_name("7-a.log.37.times"), parse_name("7-a.json")
+    (('7-a.log', 0, False), ('7-a.log', 37, True), None)
+    """
+    found = _FILE_NAME.fullmatch(name)
+    return (found[1], int(found[2] or 0), bool(found[3])) if found else None
+
+
+def later_segments(path: str) -> list[int]:
+    """Return the numbers of the segments after the first, in order. This lists the folder."""
+    folder, prefix = os.path.split(f"{path}.")
+    endings = (name[len(prefix) :] for name in os.listdir(folder or ".") if name.startswith(prefix))
+    return sorted(int(ending) for ending in endings if ending.isascii() and ending.isdecimal())
+
+
+def remove_segment(path: str, number: int) -> None:
+    for suffix in ("", TIMES_SUFFIX):
+        with contextlib.suppress(OSError):  # it is gone; or on Windows, a reader has it open
+            os.unlink(segment_path(path, number) + suffix)
+
+
+class SegmentWriter:
+    """Appends to the files of an output. It keeps the first segment, and the newest ones up to `bytes_max` in all.
+
+    A segment that is being filled does not count, so that the newest bytes are always kept in full.
+    """
+
+    def __init__(self, path: str, bytes_max: int) -> None:
+        self._path = path
+        self._newest_max = max(1, -(-bytes_max // OUTPUT_SEGMENT_BYTES) - 1)
+        self._size = 0
+        self._data: int | None = None
+        self._times: int | None = None
+        self._last_ms = -1
+        self._is_at_line_start = True
+
+    def write(self, chunk: bytes, now_ms: int) -> None:
+        """Append bytes that were written at this time. Raises OSError."""
+        while chunk:
+            number, inside = divmod(self._size, OUTPUT_SEGMENT_BYTES)
+            if not inside:
+                self._begin_segment(number)
+            part, chunk = chunk[: OUTPUT_SEGMENT_BYTES - inside], chunk[OUTPUT_SEGMENT_BYTES - inside :]
+            begins_line = self._is_at_line_start or part.find(b"\n", 0, -1) >= 0
+            if not inside or (begins_line and now_ms != self._last_ms):  # first, so that a reader finds each time
+                _write_all(self._times, TIME_RECORD.pack(inside << TIME_BITS | now_ms % (1 << TIME_BITS)))
+                self._last_ms = now_ms
+            _write_all(self._data, part)
+            self._size += len(part)
+            self._is_at_line_start = part.endswith(b"\n")
+
+    def overwrite_end(self, note: bytes) -> None:
+        """Put a note over the last bytes of the newest segment, because the disk may be too full to append it."""
+        with contextlib.suppress(OSError):
+            # Leave an empty output empty: users then see the tail from the replicated state instead of the file.
+            if self._data is not None and (self._size or os.fstat(self._data).st_size):
+                os.lseek(self._data, max(0, os.fstat(self._data).st_size - len(note)), os.SEEK_SET)
+                os.write(self._data, note)
+
+    def close(self) -> None:
+        for file in (self._data, self._times):
+            if file is not None:
+                os.close(file)
+        self._data = self._times = None
+
+    def _begin_segment(self, number: int) -> None:
+        """If this fails, the last segment stays open, for `overwrite_end`."""
+        path = segment_path(self._path, number)
+        times = _create(path + TIMES_SUFFIX)
+        try:
+            data = _create(path)
+        except OSError:
+            os.close(times)
+            raise
+        self.close()
+        self._data, self._times = data, times
+        if number - self._newest_max > 1:
+            remove_segment(self._path, number - self._newest_max - 1)
+
+
+def _create(path: str) -> int:
+    flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
+    return os.open(path, flags, 0o600)  # output may contain secrets
+
+
+def _write_all(file: int | None, data: bytes) -> None:
+    assert file is not None
+    while data:
+        data = data[os.write(file, data) :]

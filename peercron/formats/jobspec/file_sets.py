@@ -1,0 +1,225 @@
+"""Reads several job files and directories into one document, and remembers where each of its parts came from.
+
+A single file needs neither the schema nor msgspec, so this module imports them only for several.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+from unicodedata import normalize
+
+from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.directories import toml_files
+from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, JobsFile, open_jobs_file
+from peercron.formats.jobspec.problem_locations import EQUAL_SHOWN, Locator, summarized
+
+#: Maximum number of files in one change. Together they may be as large as one file.
+FILES_MAX: Final = 20_000
+#: The keys that apply only to their own file. Each other key is a section, such as `jobs`, which the files share.
+_HEAD_KEYS: Final = ("version", "owner", "defaults")
+_END_OF_KEY = re.compile(r"[.\[]|$")
+
+
+class Origin(NamedTuple):
+    """A file, and a key path within it, such as `jobs[2].name`."""
+
+    file: JobsFile
+    path: str
+
+
+@dataclass(slots=True)
+class FileSet:
+    """Job files as one document.
+
+    The document of a single file is that file's. That of several has no [defaults]: each job has got those of its file,
+    and the file's owner.
+    """
+
+    files: list[JobsFile]
+    document: dict[str, Any]
+    #: A message for each thing in a directory that was left out, although it might have had jobs.
+    skipped: list[str] = field(default_factory=list)
+    #: The key path of each entry of a section of `document`, such as `jobs[7]` -> its origin. Empty for a single file.
+    origins: dict[str, Origin] = field(default_factory=dict)
+    _locators: dict[str, Locator] = field(default_factory=dict)
+
+    def document_to_prune(self) -> dict[str, Any]:
+        """Return the document for a request with `prune`, which names the owners of all files.
+
+        Raises ConfigError for a file that has jobs but no owner. A node checks a single file.
+        """
+        if len(self.files) == 1:
+            return self.document
+        problem = Problem("owner", "required with prune, which deletes the jobs of this owner that are in no file")
+        if unowned := [file for file in self.files if file.document.get("jobs") and not file.document.get("owner")]:
+            raise ConfigError([self.locator(file).located(problem) for file in unowned[:EQUAL_SHOWN]])
+        owners = list(dict.fromkeys([file.document["owner"] for file in self.files if file.document.get("owner")]))
+        head = ({"owner": owners[0]} if owners else {}) | ({"more_owners": owners[1:]} if owners[1:] else {})
+        return self.document | head
+
+    def with_file_names(self, error: ConfigError) -> ConfigError:
+        """Return an error about `document` for programs: with several files, each key path begins with its file."""
+
+        def named(problem: Problem) -> Problem:
+            origin = self.origin(problem.path) if len(self.files) > 1 else None
+            return Problem(f"{origin.file.name}: {origin.path}", problem.message) if origin else problem
+
+        return ConfigError(map(named, error.problems))
+
+    def origin(self, path: str) -> Origin | None:
+        """Return where a key path of `document` came from. Returns None if it belongs to no single file."""
+        if len(self.files) == 1:
+            return Origin(self.files[0], path)
+        for end in reversed([match.start() for match in _END_OF_KEY.finditer(path)]):
+            if (found := self.origins.get(path[:end])) is not None:
+                return Origin(found.file, found.path + path[end:])
+        return None
+
+    def located(self, error: ConfigError) -> ConfigError:
+        """Return an error about `document` with files, lines and job names instead of key paths."""
+        return summarized(error.problems, self._located)
+
+    def locator(self, file: JobsFile) -> Locator:
+        if file.name not in self._locators:
+            self._locators[file.name] = Locator(file, is_only_file=len(self.files) == 1)
+        return self._locators[file.name]
+
+    def _located(self, problem: Problem) -> Problem:
+        origin = self.origin(problem.path)
+        return self.locator(origin.file).located(Problem(origin.path, problem.message)) if origin else problem
+
+
+def open_file_set(paths: Sequence[str]) -> FileSet:
+    """Read files and directories; "-" is standard input. A file that is reached twice counts once.
+
+    Raises ConfigError, with files and lines, if a file cannot be read, if a directory has no job file, or if the files
+    do not fit together. The jobs themselves are not checked: `read_document` or a node does that.
+    """
+    skipped = list[str]()
+    files = _open_all(paths, skipped.append)
+    if len(files) == 1:
+        return FileSet(files, files[0].document, skipped)
+    merged = FileSet(files, {}, skipped)
+    _Merger(merged).merge()
+    return merged
+
+
+def _open_all(paths: Sequence[str], skip: Callable[[str], None]) -> list[JobsFile]:
+    files, problems, length = dict[str, JobsFile](), list[Problem](), 0
+    for path in dict.fromkeys(paths):
+        for real_path, file in _open_path(path, skip, problems):
+            length += 0 if real_path in files else len(file.text)
+            files.setdefault(real_path, file)
+            if len(files) > FILES_MAX or length > FILE_BYTES_MAX:
+                limit = f"{FILES_MAX:,} job files" if len(files) > FILES_MAX else f"{FILE_BYTES_MAX} bytes of job files"
+                raise ConfigError([Problem(path, f"one change must have at most {limit}")])
+    if problems:
+        raise summarized(problems, lambda problem: problem)
+    return list(files.values())
+
+
+def _open_path(path: str, skip: Callable[[str], None], problems: list[Problem]) -> Iterator[tuple[str, JobsFile]]:
+    """Yield a file, or the job files of a directory, each with its path without links."""
+    is_directory, is_empty = path != "-" and os.path.isdir(path), True
+    for each in toml_files(path, skip) if is_directory else [path]:
+        try:
+            if is_directory and os.path.exists(each) and not os.path.isfile(each):  # reading a pipe would never end
+                raise ConfigError([Problem(each, "must be a regular file")])
+            file = open_jobs_file(each)
+        except ConfigError as error:
+            problems += error.problems
+        else:
+            if is_directory and not _is_job_file(file.document):
+                skip(f"{each}: has no key of a job file")
+                continue
+            yield (each if each == "-" else os.path.realpath(each)), file
+        is_empty = False
+    if is_empty:
+        problems.append(Problem(path, "has no job file; a directory must have a *.toml with jobs, in it or below it"))
+
+
+def _is_job_file(document: Mapping[str, Any]) -> bool:
+    """Return False for the file of another program, such as pyproject.toml.
+
+    The owner alone makes a job file. So a mistyped [[job]] is an error, and does not get the file's jobs pruned.
+    """
+    from peercron.formats.jobspec.schema import DOCUMENT_KEYS
+
+    return any(key in document for key in DOCUMENT_KEYS if key != "version")
+
+
+class _Merger:
+    """Fills the document and the origins of a FileSet from its files."""
+
+    def __init__(self, merged: FileSet) -> None:
+        self._merged = merged
+        #: (section, name) -> the first entry with this name.
+        self._named: dict[tuple[str, str], Origin] = {}
+        self._problems: list[Problem] = []
+        self._defaults_length = 0
+
+    def merge(self) -> None:
+        from peercron.formats.jobspec.parse import VERSION
+
+        files, document = self._merged.files, self._merged.document
+        owners = [file.document.get("owner", "") for file in files]
+        shared = owners[0] if all(owner == owners[0] for owner in owners) else ""
+        document |= {"version": VERSION} | ({"owner": shared} if shared else {}) | {"jobs": []}
+        for file in files:
+            self._add_file(file, with_owner=not shared)
+        if self._problems:
+            raise summarized(self._problems, lambda problem: problem)
+
+    def _add_file(self, file: JobsFile, *, with_owner: bool) -> None:
+        from peercron.formats.jobspec.parse import completed_jobs
+
+        try:
+            jobs = completed_jobs(file.document)
+        except ConfigError as error:
+            self._problems += map(self._merged.locator(file).located, error.problems)
+            return
+        self._defaults_length += len(jobs) * len(str(file.document.get("defaults", "")))
+        if self._defaults_length > FILE_BYTES_MAX:
+            limit = f"counted once for each job, the [defaults] of all files must have at most {FILE_BYTES_MAX} bytes"
+            raise ConfigError([Problem(file.name, limit)])
+        if with_owner and (owner := file.document.get("owner")):
+            jobs = [
+                job | {"owner": owner} if isinstance(job, dict) and job.get("owner") is None else job for job in jobs
+            ]
+        for section, entries in (file.document | {"jobs": jobs}).items():
+            if section not in _HEAD_KEYS:
+                self._add_section(file, section, entries)
+
+    def _add_section(self, file: JobsFile, section: str, entries: object) -> None:
+        """Add a list of tables that have a `name`, or a table whose keys are the names."""
+        whole = self._merged.document.setdefault(section, {} if isinstance(entries, dict) else [])
+        if isinstance(entries, list) and isinstance(whole, list):
+            for number, entry in enumerate(entries):
+                origin = self._merged.origins[f"{section}[{len(whole)}]"] = Origin(file, f"{section}[{number}]")
+                self._claim(section, _name_of(entry), Origin(file, f"{origin.path}.name"))
+                whole.append(entry)
+        elif isinstance(entries, dict) and isinstance(whole, dict):
+            for name, entry in entries.items():
+                origin = self._merged.origins[f"{section}.{name}"] = Origin(file, f"{section}.{name}")
+                self._claim(section, name, origin)
+                whole[name] = entry
+        else:
+            form = f"tables like [{section}.NAME]" if isinstance(whole, dict) else f"tables like [[{section}]]"
+            self._problems.append(self._merged.locator(file).located(Problem(section, f"must be {form} in all files")))
+
+    def _claim(self, section: str, name: str | None, origin: Origin) -> None:
+        if name is not None and (first := self._named.setdefault((section, name), origin)) is not origin:
+            other = self._merged.locator(first.file).place(first.path)
+            problem = Problem(origin.path, f"must be unique; {other} has {name} too")
+            self._problems.append(self._merged.locator(origin.file).located(problem))
+
+
+def _name_of(entry: object) -> str | None:
+    """Return the name of an entry, with its namespace unless that is the default. None: it has no name."""
+    if not isinstance(entry, dict) or not isinstance(name := entry.get("name"), str):
+        return None
+    return f"{entry.get('namespace') or 'default'}/{normalize('NFC', name.strip())}".removeprefix("default/")

@@ -1,0 +1,204 @@
+"""The calendars, pools and channels of a job file: their keys, and how they are read and rendered."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Generator, Iterable, Iterator, Mapping
+from typing import Annotated, Any, Final
+
+from peercron.core import limits
+from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
+from peercron.core.reasons import words
+from peercron.core.schedule.zones import similar_zone, zone_named
+from peercron.core.validation.resources import flaw_of_resource
+from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.keys import Key
+from peercron.formats.jobspec.problems import AddProblem
+from peercron.formats.jobspec.references import parse_reference, render_reference
+from peercron.formats.jobspec.schema import Table, convert, join_path
+from peercron.system.text.credentials import shown_address
+from peercron.system.text.mail_addresses import invalid_address
+
+#: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.
+SECRET_KINDS: Final = frozenset({ChannelKind.SLACK, ChannelKind.TEAMS, ChannelKind.DISCORD})
+#: Kinds of channels that need a target. Other kinds read their target from a file or use a default.
+TARGET_KINDS: Final = frozenset({ChannelKind.MAIL, ChannelKind.WEBHOOK, ChannelKind.COMMAND})
+#: The beginning of a URL with a password.
+_PASSWORD: Final = re.compile(r"https?://[^/@]*:[^/@]*@", re.IGNORECASE)
+_URL: Final = re.compile(r"https?://[^/\s]+\S*$", re.IGNORECASE)
+_CHANNEL_TEXTS: Final = ("target", "file", "digest", "quiet", "timezone")
+
+
+class CalendarEntry(Table):
+    """A named set of days, which jobs include or exclude."""
+
+    name: Annotated[str, Key("the name that jobs give in `calendar`", form="name")]
+    days: Annotated[
+        tuple[str, ...],
+        Key(
+            "days such as 2026-12-25, 2026-12-24..2027-01-01 (a range), 12-25 (every year) or sat (every week)",
+            limits={"minItems": 1, "maxItems": limits.CALENDAR_RULES_MAX},
+        ),
+    ]
+
+
+class PoolEntry(Table):
+    """A limit on the attempts of several jobs."""
+
+    name: Annotated[str, Key("the name that jobs give in `pool`", form="name")]
+    size: Annotated[
+        int,
+        Key("how many attempts may run at a time; 0: none", limits={"minimum": 0, "maximum": limits.POOL_SIZE_MAX}),
+    ]
+
+
+class ChannelEntry(Table):
+    """A way to send alerts. Its secrets stay on the nodes."""
+
+    name: Annotated[str, Key("the name that jobs give in `notify`", form="name")]
+    kind: Annotated[ChannelKind, Key("how the channel reaches people")]
+    target: Annotated[str, Key("mail addresses separated by commas, a URL or a shell command")] = ""
+    file: Annotated[str, Key("absolute path of the file on each node that has the secret URL or key")] = ""
+    token: Annotated[
+        dict[str, object] | None, Key("for ntfy: where each node reads the access token", form="reference")
+    ] = None
+    digest: Annotated[str, Key("time of day, like 07:00, at which a summary of the last day is sent")] = ""
+    quiet: Annotated[str, Key("hours like 22:00-07:00, in which messages are held back")] = ""
+    timezone: Annotated[str, Key("time zone of messages, `digest` and `quiet`; default: UTC")] = ""
+    cluster: Annotated[
+        bool | None, Key("whether the channel hears of nodes, disks, clocks and certificates; missing: no change")
+    ] = None
+
+
+#: Key of a document -> the type of its entries.
+RESOURCE_TABLES: Final[dict[str, type[Table]]] = {
+    "calendars": CalendarEntry,
+    "pools": PoolEntry,
+    "channels": ChannelEntry,
+}
+_MOST: Final = {"calendars": limits.CALENDARS_MAX, "pools": limits.POOLS_MAX, "channels": limits.CHANNELS_MAX}
+
+
+def resource_steps(
+    document: Mapping[str, object], add_problem: AddProblem
+) -> Generator[None, None, tuple[Resource, ...]]:
+    """Return the resources of a document, and report all their problems. Yields before each resource."""
+    found: dict[tuple[str, str], Resource] = {}
+    for section, kind in RESOURCE_TABLES.items():
+        for path, table in _entries(section, document.get(section, []), add_problem):
+            yield
+            try:
+                resource = _read_resource(table, kind, path)
+            except ConfigError as error:
+                for problem in error.problems:
+                    add_problem(problem.path, problem.message)
+                continue
+            if found.setdefault((section, resource.name), resource) is not resource:
+                add_problem(f"{path}.name", f"must be unique; there are two {section} {resource.name}")
+    return tuple(found.values())
+
+
+def _entries(section: str, given: object, add_problem: AddProblem) -> list[tuple[str, object]]:
+    """Return the path and the table of each entry. Entries are written like [[pools]], or like [pools.NAME]."""
+    if not isinstance(given, list | tuple | dict) or (isinstance(given, dict) and isinstance(given.get("name"), str)):
+        add_problem(section, f"must be a list of tables, each starting with [[{section}]]")
+    elif len(given) > _MOST[section]:
+        add_problem(section, f"must be at most {_MOST[section]}; got {len(given)}")
+    elif isinstance(given, dict):
+        return [
+            (f"{section}.{name}", {"name": name} | table if isinstance(table, dict) else table)
+            for name, table in given.items()
+        ]
+    else:
+        return [(f"{section}[{number}]", table) for number, table in enumerate(given)]
+    return []
+
+
+def _read_resource(table: object, kind: type[Table], path: str) -> Resource:
+    if not isinstance(table, dict):
+        raise ConfigError([Problem(path, "must be a table")])
+    entry, problems = convert(table, kind, path)
+
+    def add_problem(key: str, message: str) -> None:
+        problems.append(Problem(join_path(path, key), message))
+
+    resource: Resource
+    if isinstance(entry, CalendarEntry):
+        resource = DeclaredCalendar(entry.name, entry.days)
+    elif isinstance(entry, PoolEntry):
+        resource = DeclaredPool(entry.name, entry.size)
+    elif isinstance(entry, ChannelEntry):
+        resource = read_channel(entry, add_problem)
+    if not problems and (problem := words(flaw_of_resource(resource))):
+        key, _, message = problem.partition(": ")
+        add_problem(key, message)
+    if problems:
+        raise ConfigError(problems)
+    return resource
+
+
+def read_channel(entry: ChannelEntry, add_problem: AddProblem) -> DeclaredChannel:
+    """Return a channel, and report the problems that `core.validation` does not find. No message quotes a secret."""
+    for key, flaw in _flaws_of_channel(entry):
+        add_problem(key, flaw)
+    token = parse_reference("token", entry.token, add_problem, ()) if entry.token is not None else None
+    texts = {key: getattr(entry, key) for key in _CHANNEL_TEXTS}
+    return DeclaredChannel(entry.name, entry.kind, **texts, token=token, cluster=entry.cluster)
+
+
+def _flaws_of_channel(entry: ChannelEntry) -> Iterator[tuple[str, str]]:
+    """Yield each wrong key of a channel, and what is wrong with it."""
+    kind, target, file, timezone = entry.kind, entry.target, entry.file, entry.timezone
+    if kind in SECRET_KINDS and target:
+        yield (
+            "target",
+            f"must be empty with {kind}: the URL is a secret; put it into a file on each node, and set `file` (--file)",
+        )
+    elif kind in TARGET_KINDS and not target:
+        yield "target", "required: mail addresses, a URL or a command"
+    elif target and (flaw := _flaw_of_target(kind, target)):
+        yield "target", flaw
+    if kind is ChannelKind.PAGERDUTY and not file:
+        yield "file", "required: the path of a file with the integration key"
+    elif file and not file.startswith("/"):  # it may be the secret itself
+        yield "file", "must be an absolute path, because each node reads the file"
+    if entry.token is not None and kind is not ChannelKind.NTFY:
+        yield "token", "is only for ntfy; other channels have their secret in `file` (--file)"
+    if timezone and zone_named(timezone) is None:
+        similar = similar_zone(timezone)
+        hint = f"; did you mean {similar}?" if similar else ""
+        yield "timezone", f"there is no time zone {timezone!r:.80}{hint}"
+
+
+def _flaw_of_target(kind: ChannelKind, target: str) -> str:
+    """Return what is wrong with a channel's target (mail addresses or a URL), or "" if the target is valid."""
+    if kind is ChannelKind.MAIL:
+        wrong = invalid_address(target)
+        return f"{wrong!r:.80} is not an address like ops@example.org" if wrong is not None else ""
+    if kind is not ChannelKind.COMMAND:
+        if not _URL.match(target):
+            return f"must be a URL that begins with http:// or https://, not {shown_address(target)!r:.80}"
+        if _PASSWORD.match(target):
+            return "must not have a password, because everyone with read access can see it"
+    return ""
+
+
+def render_resource(resource: Resource) -> dict[str, Any]:
+    """Return a resource as a table. Keys with their default value are left out."""
+    if isinstance(resource, DeclaredCalendar):
+        return {"name": resource.name, "days": list(resource.rules)}
+    if isinstance(resource, DeclaredPool):
+        return {"name": resource.name, "size": resource.size}
+    table: dict[str, Any] = {"name": resource.name, "kind": str(resource.kind)}
+    table |= {key: text for key in _CHANNEL_TEXTS if (text := getattr(resource, key))}
+    table |= {"token": render_reference(resource.token)} if resource.token is not None else {}
+    return table | ({} if resource.cluster is None else {"cluster": resource.cluster})
+
+
+def by_section(resources: Iterable[Resource]) -> dict[str, list[Resource]]:
+    """Return the resources under their keys in a document. A key without any is left out."""
+    sections: dict[str, list[Resource]] = {}
+    for resource in resources:
+        sections.setdefault(f"{NOUNS[type(resource)]}s", []).append(resource)
+    return sections

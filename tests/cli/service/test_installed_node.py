@@ -1,0 +1,57 @@
+"""A command without an address uses the node that is installed on its host."""
+
+from __future__ import annotations
+
+import pytest
+from click.testing import CliRunner
+
+from peercron.cli import options
+from peercron.cli.options import Options
+from peercron.cli.root import cli
+from peercron.cli.service.installed_node import advice_on_this_host
+from peercron.clock import SystemClock
+from peercron.formats.api.credentials import is_root_credential, split_pin
+from peercron.system.net.tls.authority import Authority
+
+SECRET = b"s" * 32
+TOKEN = "pcr_" + "1" * 40
+
+
+@pytest.fixture(autouse=True)
+def no_variables(host, monkeypatch, tmp_path):
+    monkeypatch.setattr(options, "INSTALLED_UNIT", str(host.path(options.INSTALLED_UNIT)))
+    monkeypatch.chdir(tmp_path)
+    for name in ("TOKEN", "TOKEN_FILE", "ADDR", "URL", "CACERT"):
+        monkeypatch.delenv(f"PEERCRON_{name}", raising=False)
+
+
+@pytest.mark.parametrize(("tls", "url"), [("auto", "https://a:8500"), ("off", "http://a:8500")])
+def test_root_needs_no_variable(host, tls, url):
+    host.install("--peers", "b,a:7500", "--cluster", "shop", "--tls", tls, "--secret-file", "-", stdin=SECRET)
+    connection = Options().connection()
+    credential, pin = split_pin(connection.token())
+    assert (list(connection.addresses), pin) == ([url], Authority(SECRET, "shop").pin if tls == "auto" else "")
+    assert is_root_credential(credential, SECRET, "shop", SystemClock().wall_ms())
+
+
+def test_the_root_credential_never_replaces_a_token_or_goes_to_a_given_address(host):
+    host.install("--peers", "a")
+    assert split_pin(Options(token=TOKEN).connection().token)[0] == TOKEN
+    assert Options(given_addresses=("https://b:8400",)).connection().token == ""
+    host.attempt_service("uninstall")
+    assert Options().connection().token == ""
+
+
+def test_another_user_is_told_to_use_sudo_or_a_token(host):
+    host.install("--peers", "a")
+    host.path("/etc/peercron/secret").unlink()  # the tests may run as root, who can read every file
+    host.as_root = False
+    result = CliRunner().invoke(cli, ["job", "list"])
+    assert (result.exit_code, "use sudo, or pass an access token" in result.stderr) == (1, True)
+    assert list(Options(token=TOKEN).connection().addresses) == ["https://a:8400"]
+
+
+def test_a_worker_names_its_voters(host):
+    assert advice_on_this_host("unreachable") == ""
+    host.install("--worker", "--addr", "b,c", "--token-file", "-", stdin=TOKEN)
+    assert "--addr https://b:8400,https://c:8400 " in advice_on_this_host("unreachable")

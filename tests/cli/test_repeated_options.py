@@ -1,0 +1,70 @@
+"""No command takes only the last of several values of an option in silence."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import click
+import pytest
+
+from peercron.cli.cluster.run_worker import worker
+from peercron.cli.options import common
+from peercron.cli.repeated_options import check_repeated_options
+from peercron.cli.root import COMMANDS, cli
+from tests.cli.conftest import Shell
+
+GLOBAL = {param.opts[-1] for param in click.command()(common()(lambda: None)).params}
+
+
+def commands(words: list[str], command: click.Command | None) -> Iterator[tuple[list[str], click.Command]]:
+    assert command is not None
+    yield words, worker if words == ["worker"] else command
+    for name, each in getattr(command, "commands", {}).items():
+        yield from commands([*words, name], each)
+
+
+def test_each_option_of_each_command_takes_all_values_or_objects(capsys: pytest.CaptureFixture[str]) -> None:
+    root, silent, refusing = click.Context(cli), set[str](), set[str]()
+    for name in COMMANDS:
+        first = cli.get_command(root, name)
+        assert first is not None
+        for words, command in commands([name], first):
+            for param in command.params:
+                if not isinstance(param, click.Option) or param.is_flag or param.count or param.multiple:
+                    continue
+                try:
+                    check_repeated_options(root, first, [*words, param.opts[0], "1", param.opts[-1], "2"])
+                except click.UsageError:
+                    refusing.add(" ".join(words))
+                else:
+                    if param.opts[-1] not in capsys.readouterr().err:
+                        silent.add(param.opts[-1])
+    assert silent <= GLOBAL
+    assert refusing >= {"job add", "job export", "job backfill", "worker remove", "queue put", "crontab import"}
+    assert not refusing & {"node", "worker", "run list"}
+
+
+def test_a_change_with_two_values_for_one_option_is_refused(shell: Shell) -> None:
+    result = shell("job", "add", "x", "--every", "1h", "--shell", "backup", "--shell=s3cret")
+    assert (result.exit_code, "--shell takes one value" in result.stderr) == (2, True)
+    assert "s3cret" not in result.output
+    assert not shell.node.state.jobs
+
+
+def test_equal_values_and_the_options_of_an_alias_are_accepted(shell: Shell) -> None:
+    result = shell("-o", "wide", "job", "add", "x", "--shell", "a", "--shell", "a", "-o", "json", "--output", "name")
+    assert (result.exit_code, result.stdout, result.stderr) == (0, "x\n", "")
+
+
+def test_a_command_that_only_reads_warns_and_takes_the_last_value(shell: Shell) -> None:
+    shell.ok("job", "add", "x", "--shell", "true", "--tag", "b")
+    result = shell("job", "list", "--tag", "a", "--tag", "b", "-o", "name")
+    assert (result.exit_code, result.stdout) == (0, "x\n")
+    assert "--tag takes one value" in result.stderr
+
+
+def test_the_options_of_a_program_under_a_lock_are_its_own() -> None:
+    root = click.Context(cli)
+    lock = cli.get_command(root, "lock")
+    assert lock is not None
+    check_repeated_options(root, lock, ["lock", "acquire", "x", "--ttl", "1m", "--", "program", "--ttl", "2m"])

@@ -1,0 +1,18 @@
+"""A worker of an earlier release gets no job that it cannot read, and a parallel run says so."""
+
+from __future__ import annotations
+
+from peercron.core.model.policies import Mode
+from peercron.core.model.task_kinds import CommandTask
+from peercron.core.reasons import code_of
+from tests.core.builders import done
+from tests.core.worker_builders import busy_names, opening, run_on_workers, with_workers
+
+
+def test_a_run_of_a_script_names_the_workers_that_are_too_old():
+    state = with_workers("new")
+    for name in ("old", "unwanted"):
+        done(state, opening(name, level=4))
+    run_id = run_on_workers(state, task=CommandTask(script="date\n"), mode=Mode.PARALLEL, where='name != "unwanted"')
+    assert busy_names(state) == ["new"]
+    assert [(name, code_of(why)) for name, why in state.runs[run_id].absent] == [("old", "worker_too_old")]

@@ -1,0 +1,115 @@
+"""A script runs by its #! line, from a file that only its user can read, or from memory."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from peercron.core.error_lines import find_error_line
+from peercron.core.model.task_kinds import CommandTask
+from tests.execution.conftest import Harness
+
+PYTHON = f"#!{sys.executable}\n"
+#: The child reads the script again, and has none of its parent's descriptors.
+REOPENS = f"""{PYTHON}import multiprocessing
+if __name__ == "__main__":
+    child = multiprocessing.get_context("spawn").Process(target=print, args=("child",))
+    child.start()
+    child.join()
+"""
+#: Runs a script on a node with a /tmp of its own. Arguments: the node's folder, the user and the script.
+ON_A_NODE = """
+import asyncio, math, pathlib, sys
+from peercron.core.error_lines import find_error_line
+from peercron.core.model.task_kinds import CommandTask
+from tests.execution.conftest import Harness
+async def main(folder, user, script):
+    node = Harness(pathlib.Path(folder))
+    await node.supervisor.start()
+    node.supervisor.set_lease(math.inf, math.inf)
+    result = await node.run(CommandTask(script=script, user=user), payload=b"body")
+    print(result.output_tail + find_error_line(result.output_tail).text)
+    await node.close()
+asyncio.run(main(*sys.argv[1:]))
+"""
+
+
+@pytest.mark.processes
+async def test_the_first_line_chooses_the_interpreter(node: Harness) -> None:
+    scripts = {
+        "echo plain\n": "plain\n",
+        "#!\necho empty\n": "empty\n",
+        "#! /bin/bash -e -u\n[[ $- == *e*u* ]] && echo strict\n": "strict\n",
+        "#!/usr/bin/env bash\necho ${BASH_VERSION:+bash} $#\n": "bash 0\n",
+        "#!/usr/bin/env -S WORDS='a  b' sh\necho \"$WORDS\"\n": "a  b\n",
+        "#!/usr/bin/env WORD=ä sh\necho $WORD ü\n": "ä ü\n",
+        REOPENS: "child\n",
+    }
+    if shutil.which("node"):
+        scripts["#!/usr/bin/env node\nconsole.log('js')\n"] = "js\n"
+    for script, output in scripts.items():
+        result = await node.run(CommandTask(script=script))
+        assert (result.outcome.value, result.output_tail) == ("succeeded", output), script
+
+
+@pytest.mark.processes
+async def test_standard_input_is_the_payload_and_the_file_goes_with_the_attempt(node: Harness) -> None:
+    result = await node.run(CommandTask(script='cat\necho " $0"\n'), payload=b"body")
+    body, path = result.output_tail.split()
+    assert body == "body"
+    assert not Path(path).parent.exists()
+    result = await node.run(CommandTask(script='echo "$0"\nsleep 60\n'), timeout_ms=500)
+    assert result.outcome.value == "timed_out"
+    assert not Path(result.output_tail.split()[0]).parent.exists()
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("line", ["#!/opt/no/rubi", "#!/usr/bin/env rubi -w"])
+async def test_a_missing_interpreter_is_named(node: Harness, line: str) -> None:
+    result = await node.run(CommandTask(script=f"{line}\n"))
+    assert (result.outcome.value, result.exit_code) == ("failed", 127)
+    assert "interpreter of the script: there is no program" in result.reason
+    assert "rubi" in result.reason
+
+
+@pytest.mark.processes
+async def test_the_error_line_is_the_same_in_each_attempt(node: Harness) -> None:
+    for script, line in {
+        "#!/bin/bash\nset -e\nrsnyc\n": "script: line 3: rsnyc: command not found",
+        f"{PYTHON}{{}}['day']\n": "KeyError: 'day'",
+    }.items():
+        result = await node.run(CommandTask(script=script), env={"LC_ALL": "C"})
+        assert find_error_line(result.output_tail).text == line
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(("options", "place"), [("noexec", "/tmp/"), ("ro", "/proc/"), ("full", "/proc/")])
+def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
+    tmp_path: Path, options: str, place: str
+) -> None:
+    if os.geteuid() or subprocess.run(["unshare", "--mount", "true"], check=False).returncode:
+        pytest.skip("needs root, to mount a small disk")
+    # The folders that are in /tmp stay where they are, because the code under test may be in one.
+    needed = {Path(path).resolve() for path in (tmp_path, sys.prefix, sys.base_prefix, __file__)}
+    kept = {path.parts[2] for path in needed if path.parts[1] == "tmp"}
+    steps = ["mount -t tmpfs -o size=64k,noexec tmpfs /mnt"]
+    steps += [f"mkdir /mnt/{name} && mount --rbind /tmp/{name} /mnt/{name}" for name in kept]
+    steps += {"ro": ["mount -o remount,ro /mnt"], "full": ["! cat /dev/zero > /mnt/junk"]}.get(options, [])
+    steps += ["mount --rbind /mnt /tmp", 'exec "$@"']
+    script = '#!/bin/bash\nexec 3<&0\necho "$0"; cat; echo; stat -L -c "%U %a" "$0"; head -n 1 "$0" 100<&-\nrsnyc\n'
+    program = [sys.executable, "-c", ON_A_NODE, str(tmp_path), "nobody", script]
+    command = ["unshare", "--mount", "sh", "-c", " && ".join(steps), "sh", *program]
+    environment = os.environ | {"LC_ALL": "C", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+    done = subprocess.run(
+        command, capture_output=True, text=True, check=False, timeout=90, cwd=Path(__file__).parents[3], env=environment
+    )
+    assert done.returncode == 0, done.stderr
+    path, *lines, _, error_line = done.stdout.splitlines()
+    assert path.startswith(place)
+    assert lines == ["body", "nobody 500", "#!/bin/bash"]
+    assert error_line == "script: line 4: rsnyc: command not found"

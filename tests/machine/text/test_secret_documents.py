@@ -1,0 +1,50 @@
+"""The values inside a secret that is a JSON document are masked too."""
+
+import json
+import os
+import subprocess
+
+import pytest
+
+from peercron.system.text.masking import Mask
+
+KEY_LINES = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7VJTUt9Us8cKjMzEfYyjiWA4R4/M2"]
+KEY = "\n".join(["-----BEGIN KEY-----", *KEY_LINES, "-----END KEY-----", ""])
+ACCOUNT = {"type": "account", "private_key": KEY, "db": [{"password": 't\u00efg"r', "pin": 4711, "port": 5432}]}
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("indent", [None, 2])
+@pytest.mark.parametrize("script", ['echo "$DOC"', "echo $DOC", 'printf %b "$DOC"'])
+def test_echo_does_not_print_the_key_of_an_account(script, indent):
+    document = json.dumps(ACCOUNT, indent=indent)
+    done = subprocess.run(
+        ["sh", "-c", script], env={"DOC": document, "PATH": os.defpath}, capture_output=True, check=True
+    )
+    assert all(line.encode() in done.stdout for line in KEY_LINES)
+    assert not any(line[:12].encode() in Mask([document]).data(done.stdout) for line in KEY_LINES)
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        json.dumps(ACCOUNT),
+        "\ufeff" + json.dumps(ACCOUNT, indent=1).replace("\n", "\r\n"),
+        json.dumps({"inner": json.dumps(ACCOUNT)}),
+        json.dumps(ACCOUNT).replace("\\n", "\n"),  # as a dotenv file gives it from double quotes
+    ],
+)
+def test_a_value_that_a_script_takes_out_is_masked_and_short_words_stay(document):
+    printed = f"+ P='t\u00efg\"r'\n+ echo 4711 {KEY_LINES[1]}\naccount on port 5432"
+    assert Mask([document]).text(printed) == "+ P='***'\n+ echo *** ***\naccount on port 5432"
+
+
+def test_the_lines_of_a_key_with_escaped_line_ends_are_masked():
+    assert Mask([KEY.replace("\n", "\\n")]).text(KEY).split() == ["***"] * 4
+
+
+@pytest.mark.parametrize(
+    "secret", ["[" * 60_000, "[" * 900 + "]" * 900, '{"a": 1' + "0" * 9_000 + "}", '["\\ud800 and more"]']
+)
+def test_an_odd_document_is_masked_as_a_whole(secret):
+    assert Mask([secret]).text(secret) == "***"
