@@ -14,7 +14,8 @@ from unicodedata import normalize
 
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.directories import toml_files
-from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, JobsFile, open_jobs_file
+from peercron.formats.jobspec.jobs_file import JobsFile
+from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, open_jobs_file
 from peercron.formats.jobspec.problem_locations import EQUAL_SHOWN, Locator, summarized
 
 #: Maximum number of files in one change. Together they may be as large as one file.

@@ -7,12 +7,12 @@ import os
 import re
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import date, time
 from pathlib import Path
 from typing import Any
 
 from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.formats.jobspec.problem_locations import located
 from peercron.formats.jobspec.scripts import insert_script_files
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
@@ -25,15 +25,6 @@ _JSON = re.compile(r"\s*(\{|\[\s*\{)")
 _SECTIONS = ("calendars", "pools", "channels", "jobs")
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 _ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
-
-
-@dataclass(frozen=True, slots=True)
-class JobsFile:
-    """A job file: a name for error messages, its text with all line ends converted to LF, and its parsed content."""
-
-    name: str
-    text: str
-    document: dict[str, Any]
 
 
 def open_jobs_file(path: str) -> JobsFile:

@@ -5,13 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.units import counted
-
-if TYPE_CHECKING:
-    from peercron.formats.jobspec.jobs_toml import JobsFile
 
 #: Maximum number of equal problems that are shown one by one. The others are only counted.
 EQUAL_SHOWN = 3

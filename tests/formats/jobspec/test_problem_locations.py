@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from peercron.errors import ConfigError, Problem
-from peercron.formats.jobspec.jobs_toml import JobsFile, parse_jobs
+from peercron.formats.jobspec.jobs_file import JobsFile
+from peercron.formats.jobspec.jobs_toml import parse_jobs
 from peercron.formats.jobspec.problem_locations import located
 
 
