@@ -91,7 +91,7 @@ MUTANTS = {
     ),
     "6: a move ends the problems of the old name": Mutant(
         alerts.move_alerts,
-        lambda real, state, job, key: alerts.forget_alerts(state, job),
+        lambda real, state, jobs: [alerts.forget_alerts(state, job) for job in jobs.values()],
         "no problem ends without a success, a pause or a deletion",
         14,
     ),

@@ -56,7 +56,8 @@ def add_work(cluster: Cluster, folder: Path) -> None:
     )
     cluster.add_job({"name": "nightly", "schedule": "17 3 1 1 *", "timezone": "Europe/Berlin", "shell": "true"})
     cluster.add_job({"name": "waits", "every": "1s", "shell": "true", "paused": True})
-    cluster.add_job({"name": "long", "command": recorder_command(folder, 600), "kill_grace": "1s"})
+    # With the default `lost_after`, so young a run would be lost seconds after the restore, before a slow test sees it.
+    cluster.add_job({"name": "long", "command": recorder_command(folder, 600), "kill_grace": "1s", "lost_after": "1h"})
     cluster.request("POST", "/v1/jobs/long:run")
     for n in range(20):
         cluster.request("PUT", f"/v1/state/load/k{n}", f"value {n}".encode())
