@@ -30,23 +30,25 @@ from peercron.formats.jobspec.scripts import insert_script_files
 from peercron.system.config import settings
 from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.project_tools import ROOT
-from tests.style.write_reference import reference
+from tests.style.write_reference import pages
 
-#: A row of a table in docs/jobs.md or docs/alerts.md: | `key` | type | default | example | meaning |
+#: A row of a table in docs/reference/job-keys.md: | `key` | type | default | example | meaning |
 _KEY_ROW = re.compile(r"^\| `([a-z][\w.]*)` \|[^|\n]*\|([^|\n]*)\|([^|\n]*)\|[^|\n]*\|$", re.MULTILINE)
 _CODE_SPAN = re.compile(r"`([^`]+)`")
 #: A path such as `peercron/core/limits.py`, `tests/sim` or `peercron/daemon/http/routes/*.py`.
 _PROJECT_PATH = re.compile(r"^(?:peercron|tests|benchmarks|deploy)/[\w./*-]*$")
 #: A program of the project, such as `python -m tests.system.soak` or `tests.system.soak --minutes 3`.
 _MODULE = re.compile(r"(?:python -m |`)((?:tests|benchmarks)\b[\w.]*)(?![\w./])")
-#: A row of a table in docs/guarantees.md: | what | 1,000 |
+#: A row of a table in docs/reference/limits.md: | what | 1,000 |
 _LIMIT_ROW = re.compile(r"^\| ([^|]+) \| ([\d,]+(?: [A-Za-z]+)?) \|$", re.MULTILINE)
 _LINK = re.compile(r"\]\((?!https?://)([^)#]*)(?:#([^)]*))?\)")
 
 
 def peercron_calls(page: str) -> list[str]:
     """Return one string for each call of peercron in the shell blocks of a page: the arguments of the call."""
-    lines = "".join(block.text for block in code_blocks(page, "sh")).replace("\\\n", " ").splitlines()
+    entered = [command for block in code_blocks(page) for command, _ in block.transcript]
+    texts = [block.text for block in code_blocks(page, "sh")] + entered
+    lines = "\n".join(texts).replace("\\\n", " ").splitlines()
     found = (_arguments(words) for line in lines for words in _simple_commands(line))
     return [shlex.join(arguments) for arguments in found if arguments is not None]
 
@@ -146,8 +148,24 @@ def _anchors(text: str) -> set[str]:
     return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def test_the_readme_links_to_every_page() -> None:
-    assert [page for page in PAGES if page != "README.md" and f"]({page})" not in PAGES["README.md"]] == []
+def test_the_two_indexes_link_to_every_page() -> None:
+    """The web view of a repository has no menu."""
+    indexes = PAGES["docs/index.md"] + PAGES["docs/reference.md"]
+    pages = [page.removeprefix("docs/") for page in PAGES if page not in ("README.md", "docs/index.md")]
+    assert [page for page in pages if f"]({page})" not in indexes] == []
+
+
+def test_every_page_that_the_product_names_exists() -> None:
+    folders = ("peercron", "deploy", "benchmarks", ".ci")
+    files = [path for folder in folders for path in (ROOT / folder).rglob("*") if path.is_file()]
+    texts = [path.read_text(errors="replace") for path in files if path.suffix != ".pyc"]
+    for page, anchor in {found for text in texts for found in re.findall(r"(docs/[\w/-]+\.md)(?:#([\w-]+))?", text)}:
+        assert anchor in {"", *_anchors(PAGES[page])}, page
+
+
+@pytest.mark.parametrize("page", sorted(PAGES.keys() - {"docs/changes.md", "docs/upgrade.md"}))
+def test_only_the_pages_on_upgrades_and_changes_name_releases(page: str) -> None:
+    assert re.findall(r"(?<![\w./])0\.[1-9]\.0(?![.\d])|[Rr]eleases? (?:before )?0\.\d", PAGES[page]) == []
 
 
 @pytest.mark.parametrize("page", PAGES)
@@ -170,7 +188,7 @@ def test_the_headline_of_the_readme_is_the_measured_figure() -> None:
 
 
 def test_the_described_limits_are_those_of_the_code() -> None:
-    rows = dict(_LIMIT_ROW.findall(PAGES["docs/guarantees.md"]))
+    rows = dict(_LIMIT_ROW.findall(PAGES["docs/reference/limits.md"]))
     assert rows == {what: _shown(most) for what, most in LIMITS.items()}
 
 
@@ -186,10 +204,10 @@ def _bytes(size: int) -> str:
     return f"{size} bytes"
 
 
-#: Row in the tables of limits in docs/guarantees.md -> the limit.
+#: Row in the tables of limits in docs/reference/limits.md -> the limit.
 LIMITS: dict[str, int | str] = {
     "members": limits.MEMBERS_MAX,
-    "[workers](workers.md)": limits.WORKERS_MAX,
+    "[workers](../workers.md)": limits.WORKERS_MAX,
     "jobs": limits.JOBS_MAX,
     "jobs in one file": limits.JOBS_PER_FILE_MAX,
     "shortest `every`": f"{limits.EVERY_MS_MIN} ms",
@@ -246,7 +264,7 @@ LIMITS: dict[str, int | str] = {
 
 def test_the_reference_is_up_to_date() -> None:
     """If this test fails, run `python -m tests.style.write_reference`."""
-    assert PAGES["docs/reference.md"] == reference()
+    assert [page for page, text in pages().items() if PAGES[page] != text] == []
 
 
 def keys_of(table: type[Table], path: str = "") -> Iterator[tuple[str, Any]]:
@@ -270,7 +288,7 @@ def _kinds(annotation: Any) -> Iterator[Any]:
         yield annotation
 
 
-KEY_ROWS = _KEY_ROW.findall(PAGES["docs/jobs.md"] + PAGES["docs/alerts.md"])
+KEY_ROWS = _KEY_ROW.findall(PAGES["docs/reference/job-keys.md"])
 
 
 def test_every_key_of_jobs_toml_is_described() -> None:

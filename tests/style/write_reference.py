@@ -1,12 +1,14 @@
-"""Writes docs/reference.md from the code: commands, settings, HTTP routes and metrics.
+"""Writes four pages under docs/reference from the code: commands, settings, HTTP routes and metrics.
 
 Run `python -m tests.style.write_reference` after a change of any of them.
 """
 
 from __future__ import annotations
 
+import json
 import re
 import tempfile
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -32,24 +34,13 @@ from tests.daemon.http.conftest import NOW_MS, FakeNode
 from tests.daemon.http.openapi_check import DOCUMENT
 from tests.style.project_tools import ROOT
 
-PAGE = ROOT / "docs" / "reference.md"
+_GENERATED = "<!-- `python -m tests.style.write_reference` writes this page from the code. -->\n"
 #: In help texts of click, these words stand for a number in a range.
 _RANGE = re.compile(r"(INTEGER|FLOAT) RANGE")
 SETTING_FLAGS = {setting.flag for setting in FIELDS}
 
-_HEAD = """\
-# Reference
-
-All commands, settings, HTTP routes and metrics. `python -m tests.style.write_reference` writes this page from the code.
-The keys of a job are in [Jobs](jobs.md), the methods of the Python client in
-[Locks, queues and shared state](coordination.md).
-
-[Command line](#command-line) · [Exit codes](#exit-codes) · [Settings of a node](#settings-of-a-node) · [HTTP](#http) ·
-[Metrics](#metrics)
-"""
-
 _COMMAND_LINE = """\
-## Command line
+# Commands
 
 The options in the first table may stand before or after the name of any command. `peercron COMMAND --help` also has
 examples.
@@ -71,7 +62,7 @@ EXIT_CODES = {
 }
 
 _SETTINGS = """\
-## Settings of a node
+# Settings of a node
 
 Give a setting as a flag, as an environment variable, or as a key of the file that `--config` or `PEERCRON_CONFIG`
 names. A flag overrides the environment, and the environment overrides the file. For example, the flag `--data-dir`
@@ -80,12 +71,36 @@ that no file is needed. `peercron config show --origin` shows each value and whe
 """
 
 _HTTP = """\
-## HTTP
+# HTTP
+
+Create a job, run it, and read its output:
+
+```console
+$ curl -s -X PUT --json '{"shell": "echo hello $PEERCRON_PARAM_WHO"}' http://127.0.0.1:8400/v1/jobs/greet
+{…"name":"greet"…}
+$ run=$(curl -s --json '{"params": {"who": "world"}}' http://127.0.0.1:8400/v1/jobs/greet:run | jq -r '.id | @uri')
+$ curl -s http://127.0.0.1:8400/v1/runs/$run | jq '{state, output_tail}'
+{
+  "state": "succeeded",
+  "output_tail": "hello world\\n"
+}
+$ curl -s http://127.0.0.1:8400/v1/runs/$run/log
+hello world
+$ curl -s http://127.0.0.1:8400/v1/jobs/gret | jq '{status, code, retryable}'
+{
+  "status": 404,
+  "code": "not_found",
+  "retryable": false
+}
+```
+
+A cluster with tokens and TLS also needs `-H "Authorization: Bearer $(cat token)"` and
+[`--cacert`](../access.md#tls).
 
 Every node serves all routes. `GET /openapi.json` describes them with all types (OpenAPI 3.1), also without a majority.
 Long lists have pages: while a response has `next`, send the request again with the value of `next` as `after`.
 
-- **Access.** The tables name the scope that an [access token](access.md) needs. Send the token as
+- **Access.** The tables name the scope that an [access token](../access.md) needs. Send the token as
   `Authorization: Bearer pcr_…`.
 - **Reads** see every write that was acknowledged before them. With `?consistency=stale` a node answers from its own
   copy, also without a leader.
@@ -97,11 +112,11 @@ Long lists have pages: while a response has `next`, send the request again with 
   the same request may succeed later.
 """
 
-#: Query parameters with the same meaning on all routes, although the descriptions in the code differ.
-_SHARED = {"limit": "maximum number of rows"}
+#: Query parameters that many routes have with one meaning. The page explains them once.
+_SHARED = ("consistency", "index", "wait", "after")
 
 _METRICS = """\
-## Metrics
+# Metrics
 
 `GET /metrics` has these metrics for Prometheus. Metrics of the **cluster** describe the whole cluster on every node:
 take `max by (…)`, not a sum. Metrics of the **node** describe only the node that serves them. Counters begin at 0 when
@@ -141,11 +156,11 @@ def command_rows(command: click.Command, context: click.Context) -> Iterator[tup
     flags = {flag for param in command.params for flag in param.opts}
     has_settings = flags >= SETTING_FLAGS
     if has_settings:
-        yield "settings", "All [settings of a node](#settings-of-a-node)."
+        yield "settings", "All [settings of a node](settings.md)."
     listed = SETTING_FLAGS if has_settings else set()
     if command is service.install:
         listed = {spec.flag for spec in service.OPTIONS.values()}
-        both = "The [settings of a node](#settings-of-a-node) or [of a worker](#peercron-worker)"
+        both = "The [settings of a node](settings.md) or [of a worker](#peercron-worker)"
         yield "settings", f"{both}, except `--config`, `--first-token` and `--guardian-socket`."
     for option in command.params:
         if isinstance(option, click.Option) and not listed & set(option.opts):
@@ -176,9 +191,10 @@ def command_line() -> Iterator[str]:
             single.append((f"**`{name}`**", listed.help))
         else:
             single += command_rows(command, context)
+    yield "## Single commands\n"
     yield table(("command or option", "meaning"), single)
     for name, rows in groups.items():
-        yield f"### peercron {name}\n"
+        yield f"## peercron {name}\n"
         yield table(("command or option", "meaning"), rows)
     yield "## Exit codes\n"
     yield "With `--follow`, `job run` and `run retry` exit with the code of the run, at most 125.\n"
@@ -206,6 +222,59 @@ def _scope(operation: dict[str, Any]) -> str:
     return "token of the attempt" if operation.get("security") else "none"
 
 
+def _queries(operation: dict[str, Any]) -> list[dict[str, Any]]:
+    return [each for each in operation.get("parameters", ()) if each.get("in") == "query"]
+
+
+def _body(operation: dict[str, Any]) -> dict[str, Any]:
+    """Return the schema of a request's JSON, or an empty one."""
+    schema = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+    return DOCUMENT["components"]["schemas"][schema["$ref"].rpartition("/")[2]] if "$ref" in schema else schema
+
+
+def _values(schema: dict[str, Any], *, is_required: bool) -> str:
+    """Return what a schema says about the values of a parameter or a field."""
+    parts = ["required" if is_required else ""]
+    if "enum" in schema:
+        parts.append(f"one of {code(*map(str, schema['enum']))}")
+    if (default := schema.get("default")) not in (None, "", False, [], {}):
+        parts.append(f"default: {code(default if isinstance(default, str) else json.dumps(default))}")
+    return "; ".join(filter(None, parts))
+
+
+def _fields(body: dict[str, Any]) -> str:
+    if {"schedule", "shell"} <= body["properties"].keys():
+        return "the [keys of a job](job-keys.md)"
+    required = body.get("required", ())
+    values = {name: _values(each, is_required=name in required) for name, each in body["properties"].items()}
+    return ", ".join(f"{code(name)} ({text})" if text else code(name) for name, text in values.items())
+
+
+def _route(key: str, operation: dict[str, Any], shared: dict[str, str]) -> Iterator[str]:
+    """Yield the parts about one route. `shared`: name -> meaning of the parameters that need no row."""
+    common = [each["name"] for each in _queries(operation) if shared.get(each["name"]) == each["description"]]
+    sentences = [f"{plain(operation['summary'])}.", f"Scope: {_scope(operation)}."]
+    if common:
+        sentences.append(f"Query: {code(*common)}.")
+    if (body := _body(operation)).get("properties"):
+        sentences.append(f"Body: {_fields(body)}.")
+    yield f"#### {code(key)}\n"
+    yield f"{' '.join(sentences)}\n"
+    if operation.get("description"):
+        yield f"{plain(operation['description'])}\n"
+    rows = [
+        (
+            code(each["name"]),
+            plain(each["description"]),
+            _values(each["schema"], is_required=each.get("required", False)),
+        )
+        for each in _queries(operation)
+        if each["name"] not in common
+    ]
+    if rows:
+        yield table(("query", "meaning"), ((name, "; ".join(filter(None, texts))) for name, *texts in rows))
+
+
 def http() -> Iterator[str]:
     """Yield the part about the HTTP routes, their parameters and errors."""
     yield _HTTP
@@ -214,24 +283,18 @@ def http() -> Iterator[str]:
         for path, methods in DOCUMENT["paths"].items()
         for method, operation in methods.items()
     }
+    queries = [each for operation in operations.values() for each in _queries(operation)]
+    shared = {
+        name: Counter(each["description"] for each in queries if each["name"] == name).most_common(1)[0][0]
+        for name in _SHARED
+    }
+    yield "## Parameters of many routes\n"
+    yield table(("query", "meaning"), ((code(name), plain(meaning)) for name, meaning in shared.items()))
     for tag in dict.fromkeys(TAG_OF.values()):
-        yield f"### Routes: {tag}\n"
-        rows = []
+        yield f"## {tag.capitalize()}\n"
         for key in (key for key in operations if tag in operations[key]["tags"]):
-            query = [each["name"] for each in operations[key].get("parameters", ()) if each.get("in") == "query"]
-            rows.append((code(key), _scope(operations[key]), code(*query) if query else "", operations[key]["summary"]))
-        yield table(("request", "scope", "query", "meaning"), rows)
-    yield "### Query parameters\n"
-    meanings: dict[str, dict[str, None]] = {}
-    for operation in operations.values():
-        for each in operation.get("parameters", ()):
-            if each.get("in") == "query":
-                meanings.setdefault(each["name"], {})[each["description"]] = None
-    yield table(
-        ("parameter", "meaning"),
-        ((code(name), _SHARED.get(name) or "; or: ".join(meanings[name])) for name in sorted(meanings)),
-    )
-    yield "### Errors\n"
+            yield from _route(key, operations[key], shared)
+    yield "## Errors\n"
     yield table(
         ("status", "meaning", "`code`"),
         ((str(status), title_of(status), code(*codes_of(status))) for status in STATUSES),
@@ -260,10 +323,12 @@ def metrics() -> Iterator[str]:
     yield table(("metric", "of", "type", "labels", "meaning"), rows)
 
 
-def reference() -> str:
-    """Return the text of the page."""
-    return "\n".join([_HEAD, *command_line(), *settings(), *http(), *metrics()])
+def pages() -> dict[str, str]:
+    """Return path -> text of each page."""
+    parts = {"commands": command_line(), "settings": settings(), "http": http(), "metrics": metrics()}
+    return {f"docs/reference/{name}.md": "\n".join([_GENERATED, *each]) for name, each in parts.items()}
 
 
 if __name__ == "__main__":
-    PAGE.write_text(reference(), encoding="utf-8")
+    for path, text in pages().items():
+        (ROOT / path).write_text(text, encoding="utf-8")

@@ -1,0 +1,113 @@
+# The manual as a site: `mkdocs serve` shows it, and `mkdocs build` writes it to site/.
+site_name: peercron
+site_description: Cron that outlives its machines
+strict: true
+use_directory_urls: false
+
+theme:
+  name: material
+  font: false # the site loads nothing from other hosts
+  favicon: images/icon.svg
+  logo: images/icon.svg
+  features: [content.code.copy, navigation.footer, navigation.tabs, search.highlight]
+  palette:
+    - { media: "(prefers-color-scheme: light)", scheme: default, primary: black }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: black }
+extra:
+  generator: false
+extra_css: [site.css]
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+markdown_extensions:
+  - tables
+  - pymdownx.superfences
+  - pymdownx.highlight
+  - toc:
+      permalink: true
+      toc_depth: 3
+      # The same anchors as in the web view of a repository.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } }
+
+nav:
+  - Start:
+      - index.md
+      - tutorial.md
+      - concepts.md
+      - is-it-for-you.md
+  - Write jobs:
+      - jobs.md
+      - schedules.md
+      - scripts.md
+      - retries.md
+      - triggers.md
+      - flows.md
+      - repairs.md
+      - logs.md
+      - placement.md
+      - modes.md
+      - many-hosts.md
+      - containers.md
+      - secrets.md
+      - git.md
+      - coordination.md
+  - Python:
+      - python.md
+      - calls.md
+      - applications.md
+      - python-tests.md
+      - django.md
+      - fastapi.md
+      - replicas.md
+  - Operate:
+      - install.md
+      - production.md
+      - packages.md
+      - docker.md
+      - kubernetes.md
+      - access.md
+      - proxies.md
+      - members.md
+      - workers.md
+      - alerts.md
+      - dashboard.md
+      - monitoring.md
+      - troubleshooting.md
+      - recovery.md
+      - upgrade.md
+  - Move here:
+      - from-cron.md
+      - from-apscheduler.md
+      - from-celery-beat.md
+  - Reference:
+      - reference.md
+      - reference/job-keys.md
+      - guarantees.md
+      - reference/limits.md
+      - Exact rules:
+          - reference/schedule-rules.md
+          - reference/run-rules.md
+          - reference/file-rules.md
+          - reference/flow-rules.md
+          - reference/mode-rules.md
+          - reference/coordination-rules.md
+          - reference/alert-rules.md
+          - reference/application-rules.md
+          - reference/cluster-rules.md
+      - reference/commands.md
+      - reference/settings.md
+      - reference/http.md
+      - reference/metrics.md
+      - python-reference.md
+      - benchmarks.md
+      - changes.md
+  - Develop:
+      - CONTRIBUTING.md
+      - architecture.md
+      - consensus.md
+      - testing.md
+      - SECURITY.md
