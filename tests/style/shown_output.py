@@ -9,10 +9,12 @@ from __future__ import annotations
 import re
 
 RUN_ID = re.compile(r"\b[0-9a-f]+(?:-[0-9a-f]+)?/(?:[a-z][0-9a-f]*\d|\d{10,})\b")
-_DURATION = r"\d+(?:\.\d+)? ?(?:ms|s|m|min|h|d)\b"
+_DAY = r"(?:\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?(?:\d{4}-\d\d-\d\d[T ])?"
+_DURATION = r"\d+(?:\.\d+)? ?(?:ms|s|min|m|h|d)(?![a-z])"
 _VARYING = re.compile(
     "|".join((
-        r"(?:\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?(?:\d{4}-\d\d-\d\d[T ])?\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:\d\d)?",
+        rf"{_DAY}\d\d:\d\d(?::\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:\d\d)?|(?= UTC))",
+        r"(?:\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?\d{4}-\d\d-\d\d \d\d:\d\d",
         RUN_ID.pattern,
         rf"[+-]?\b{_DURATION}(?: ?{_DURATION})*",
         r"\b\d{10,}\b",

@@ -28,10 +28,12 @@ from tests.style.docs_pages import PAGES, code_blocks
 from tests.style.shown_output import RUN_ID, is_shown
 from tests.system.processes import PEERCRON, START_S, STOP_S, WaitTimedOut, cluster_in, wait_for
 
+#: What pages call the directory of their commands. Jobs need its path, because they start in the home directory.
+DIRECTORY = "/tmp/shop"
 COMMAND_S = 120.0
 REPEAT_PAUSE_S = 0.5
 _ONLY_READS = re.compile(
-    r"(?:peercron (?:[a-z-]+ )?(?:status|problems|doctor|list|show|logs|runs|ledger|history|report|explain|get|grep)"
+    r"(?:peercron (?:[a-z-]+ )?(?:status|doctor|list|show|logs|runs|ledger|history|report|explain|get|grep)"
     r"|cat|ls|tail|grep|curl(?!.* (?:-X|-d|--json|--data)))\b"
 )
 _LOOPBACK_PORT = re.compile(r"(?<=127\.0\.0\.1:)\d+|(?<=localhost:)\d+")
@@ -63,7 +65,7 @@ def _runs_on(command: str) -> bool:
 
 
 class Terminal:
-    """A shell in a directory. It gives each port of loopback that a page names a free one in its place."""
+    """A shell in a directory. A free port takes the place of each one that a page names, and it that of DIRECTORY."""
 
     def __init__(self, folder: Path, ports: dict[str, str], environment: dict[str, str]) -> None:
         self._folder, self._ports, self._count = folder, ports, 0
@@ -72,13 +74,14 @@ class Terminal:
         self.directory.mkdir()
         own = {name: value for name, value in os.environ.items() if not name.startswith(("PEERCRON_", "PYTEST_"))}
         own |= {"PATH": f"{Path(sys.executable).parent}:{own['PATH']}", "TZ": "UTC", "COLUMNS": "120"}
-        own |= {"PYTHONUNBUFFERED": "1", "XDG_CONFIG_HOME": str(folder)}
-        own |= {name: self.with_free_ports(value) for name, value in environment.items()}
+        own |= {"PYTHONUNBUFFERED": "1", "HOME": str(folder)}
+        own |= {name: self.localized(value) for name, value in environment.items()}
         self._shell = subprocess.Popen(
             ["bash"], stdin=subprocess.PIPE, cwd=self.directory, env=own, text=True, start_new_session=True
         )
 
-    def with_free_ports(self, text: str) -> str:
+    def localized(self, text: str) -> str:
+        text = text.replace(DIRECTORY, str(self.directory))
         return _LOOPBACK_PORT.sub(lambda found: self._ports.get(found[0]) or self._reserve(found[0]), text)
 
     def _reserve(self, port: str) -> str:
@@ -105,7 +108,7 @@ class Terminal:
     def _start(self, command: str) -> str:
         self._count += 1
         stem = self._folder / str(self._count)
-        typed = RUN_ID.sub(lambda found: self._run_ids.get(found[0], found[0]), self.with_free_ports(command))
+        typed = RUN_ID.sub(lambda found: self._run_ids.get(found[0], found[0]), self.localized(command))
         line = f"{{ {typed}\n}} </dev/null >'{stem}.out' 2>&1; echo $? >'{stem}.code'"
         assert self._shell.stdin is not None
         print(f"{{ {line}; }} &" if _runs_on(command) else line, file=self._shell.stdin, flush=True)
@@ -116,7 +119,7 @@ class Terminal:
         text = path.read_text(errors="replace") if path.exists() else ""
         named = {free: port for port, free in self._ports.items()}
         text = _LOOPBACK_PORT.sub(lambda found: named.get(found[0], found[0]), text)
-        return text.replace(str(self.directory), "/srv/shop")
+        return text.replace(str(self.directory), DIRECTORY)
 
     def close(self) -> None:
         """End the shell and all that it has started."""
@@ -157,7 +160,7 @@ def _three_nodes(folder: Path) -> Iterator[dict[str, str]]:
         yield peers | {str(8400 + n): str(node.http_port) for n, node in enumerate(cluster.nodes)}
 
 
-def follow(page: str, folder: Path, patience_s: float = START_S) -> Iterator[Outcome]:
+def follow(page: str, folder: Path, patience_s: float = COMMAND_S) -> Iterator[Outcome]:
     """Yield what each command of a page gives."""
     with contextlib.ExitStack() as stack:
         ports, environment = {}, {"PEERCRON_ADDR": "http://127.0.0.1:8400"}
@@ -168,7 +171,7 @@ def follow(page: str, folder: Path, patience_s: float = START_S) -> Iterator[Out
             if block.file_name:
                 file = terminal.directory / block.file_name
                 file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_text(terminal.with_free_ports(block.text), encoding="utf-8")
+                file.write_text(terminal.localized(block.text), encoding="utf-8")
             for command, shown in block.transcript:
                 yield terminal.enter(command, shown, patience_s)
 
