@@ -222,7 +222,9 @@ LIMITS: dict[str, int | str] = {
     'live runs of one job with `overlap = "allow"`; further ones are skipped': limits.LIVE_RUNS_PER_JOB_MAX,
     'waiting slots with `overlap = "queue_all"`; further ones are skipped': limits.QUEUED_SLOTS_MAX,
     "processes of an attempt, unless `processes_max` says otherwise": execution_limits.PROCESSES_MAX,
-    "size of a `shell`, a `script` or one argument": _bytes(limits.ARGUMENT_BYTES_MAX),
+    "size of a task: its `shell`, `script` or `command` with its variables, or an HTTP body with its headers": (
+        _bytes(limits.ARGUMENT_BYTES_MAX)
+    ),
     "variables in `env`": limits.ENV_ENTRIES_MAX,
     "mounts of a container": limits.CONTAINER_MOUNTS_MAX,
     "params of a run": limits.PARAMS_MAX,
