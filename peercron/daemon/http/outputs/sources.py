@@ -7,6 +7,7 @@ import logging
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
@@ -38,6 +39,7 @@ from peercron.daemon.http.outputs.stored import (
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused, RunNotFound
 from peercron.execution.outputs.output import split_tail
+from peercron.execution.outputs.pieces import Piece, read_piece
 from peercron.node.history_queries import find_old_run
 from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
 from peercron.views.history import run_of_row
@@ -79,7 +81,8 @@ class Wanted(NamedTuple):
         return self.attempt.token if self.attempt else self.row.token if self.row else 0
 
 
-class Opened(NamedTuple):
+@dataclass(slots=True)
+class Opened:
     """An output that can be read. Reading raises OSError or aiohttp.ClientError if its source fails on the way."""
 
     chunks: AsyncIterator[bytes]
@@ -89,6 +92,8 @@ class Opened(NamedTuple):
     missing: Missing | None = None
     #: The reader of a worker's output. It may find its source missing only on the way.
     worker: WorkerLog | None = None
+    #: The kept bytes in order, each piece at its true offset. Read either these or `chunks`.
+    pieces: AsyncIterator[Piece] = field(init=False)
 
 
 async def find_attempt(request: web.Request, number: int, *, wait: bool = False) -> Wanted:
@@ -124,7 +129,22 @@ async def open_output(
 ) -> AsyncIterator[Opened]:
     """Open an output from byte `offset` on. With `follow`, its chunks go on until the attempt ends."""
     async with AsyncExitStack() as responses:
-        yield await _Search(request, wanted, offset, responses).open(follow=follow)
+        opened = await _Search(request, wanted, offset, responses).open(follow=follow)
+        opened.pieces = _pieces(opened, output_path(request, wanted.run, wanted.token), offset)
+        yield opened
+
+
+async def _pieces(opened: Opened, path: Path | None, offset: int) -> AsyncIterator[Piece]:
+    if path is not None and path.suffix == ".log":
+        while (piece := await asyncio.to_thread(read_piece, path, offset)).data:
+            yield piece
+            offset = piece.end
+        return
+    async for chunk in opened.chunks:
+        if chunk:
+            yield Piece(offset, chunk)
+        offset += len(chunk)
+    opened.missing = opened.worker.missing if opened.worker else opened.missing
 
 
 class _Search:
