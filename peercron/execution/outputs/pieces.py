@@ -23,12 +23,17 @@ class Piece(NamedTuple):
     #: The position of `data` in all that the attempt has written, after masking.
     offset: int
     data: bytes
-    #: The records of TIME_RECORD that apply to `data`. Empty: the times are unknown.
+    #: The records of TIME_RECORD that apply to `data`, after the segment's very first. Empty: the times are unknown.
     times: bytes = b""
 
     @property
     def end(self) -> int:
         return self.offset + len(self.data)
+
+    @property
+    def line_feeds_before_segment(self) -> int | None:
+        """The number of line feeds before the segment of this piece, also the dropped ones. None: it is unknown."""
+        return int(TIME_RECORD.unpack_from(self.times)[0]) if len(self.times) >= TIME_RECORD.size else None
 
 
 class Times:
@@ -41,7 +46,7 @@ class Times:
     def at(self, offset: int) -> int | None:
         """Return the Unix time in ms of the line that begins at this offset of the output. None: it is unknown."""
         after = bisect_left(self._records, (offset - self._start + 1) << TIME_BITS)
-        return self._records[after - 1] % (1 << TIME_BITS) if after else None
+        return self._records[after - 1] % (1 << TIME_BITS) if after > 1 else None
 
 
 def read_piece(path: str | os.PathLike[str], offset: int, bytes_max: int = OUTPUT_SEGMENT_BYTES) -> Piece:
@@ -106,8 +111,9 @@ def as_text(pieces: Iterable[Piece], offset: int = 0) -> Iterator[bytes]:
 def times_within(times: bytes, offset: int, size: int) -> bytes:
     """Return those records of a segment that apply to `size` bytes from this offset of the output on."""
     records, inside = _records(times), offset % OUTPUT_SEGMENT_BYTES
-    first = max(0, bisect_left(records, (inside + 1) << TIME_BITS) - 1)
-    return times[first * TIME_RECORD.size : bisect_left(records, (inside + size) << TIME_BITS) * TIME_RECORD.size]
+    first = max(1, bisect_left(records, (inside + 1) << TIME_BITS) - 1)
+    end = bisect_left(records, (inside + size) << TIME_BITS)
+    return times[: TIME_RECORD.size] + times[first * TIME_RECORD.size : end * TIME_RECORD.size]
 
 
 def _later_segments(path: str) -> list[int]:
@@ -118,7 +124,7 @@ def _later_segments(path: str) -> list[int]:
 def _read_times(path: str, offset: int, size: int) -> bytes:
     try:
         with open(segment_path(path, offset // OUTPUT_SEGMENT_BYTES) + TIMES_SUFFIX, "rb") as file:
-            return times_within(file.read(OUTPUT_SEGMENT_BYTES * TIME_RECORD.size), offset, size)
+            return times_within(file.read((OUTPUT_SEGMENT_BYTES + 1) * TIME_RECORD.size), offset, size)
     except FileNotFoundError:
         return b""
 

@@ -21,7 +21,8 @@ from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 
 TIMES_SUFFIX: Final = ".times"
 #: A file of times is a series of these numbers. The high bits are an offset in the segment, and the low TIME_BITS are
-#: the Unix time in ms at which the bytes from there on were written. The first one has offset 0.
+#: the Unix time in ms at which the bytes from there on were written. The first two have offset 0. In place of a time, the
+#: very first has the number of line feeds before the segment, so that lines keep their numbers after a gap.
 TIME_RECORD: Final = struct.Struct("<Q")
 TIME_BITS: Final = 44
 
@@ -68,6 +69,7 @@ class SegmentWriter:
         self._path = path
         self._newest_max = max(1, -(-bytes_max // OUTPUT_SEGMENT_BYTES) - 1)
         self._size = 0
+        self._line_feeds = 0
         self._data: int | None = None
         self._times: int | None = None
         self._last_ms = -1
@@ -79,6 +81,7 @@ class SegmentWriter:
             number, inside = divmod(self._size, OUTPUT_SEGMENT_BYTES)
             if not inside:
                 self._begin_segment(number)
+                _write_all(self._times, TIME_RECORD.pack(self._line_feeds))
             part, chunk = chunk[: OUTPUT_SEGMENT_BYTES - inside], chunk[OUTPUT_SEGMENT_BYTES - inside :]
             begins_line = self._is_at_line_start or part.find(b"\n", 0, -1) >= 0
             if not inside or (begins_line and now_ms != self._last_ms):  # first, so that a reader finds each time
@@ -86,6 +89,7 @@ class SegmentWriter:
                 self._last_ms = now_ms
             _write_all(self._data, part)
             self._size += len(part)
+            self._line_feeds += part.count(b"\n")
             self._is_at_line_start = part.endswith(b"\n")
 
     def overwrite_end(self, note: bytes) -> None:
