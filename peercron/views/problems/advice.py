@@ -8,7 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
-from peercron.core.model.runs import LIVE_RUN_STATES
+from peercron.core.model.runs import LIVE_RUN_STATES, RunState
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.revisions import find_revision
@@ -160,7 +160,7 @@ def repair_of_ended_run(state: ClusterState, run_id: str) -> Repair | None:
     """Return the repair of one run, for its page. None: it has left no work undone, or its slot runs again now."""
     job = state.jobs.get(run_id.partition("/")[0])
     entry = find_entry(state, run_id) if job is not None else None
-    if job is None or entry is None:
+    if job is None or entry is None or entry.outcome is RunState.SUCCEEDED:
         return None
     slots = recent_slots(state, job, entry.slot_ms)
     wanted = [slot for slot in slots.open if slot.slot_ms == entry.slot_ms]

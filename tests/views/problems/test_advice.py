@@ -331,3 +331,10 @@ def test_the_note_follows_a_night_to_its_join() -> None:
     run_slots(state, "x")
     done(state, PauseJob("default/invoice"))
     assert repair(state).note == "first resume invoice"
+
+
+def test_the_page_of_a_success_does_not_search_the_ledger(monkeypatch: pytest.MonkeyPatch) -> None:
+    state = with_job()
+    run_ids = run_slots(state, "x.x")
+    monkeypatch.delattr("peercron.views.problems.advice.recent_slots")
+    assert repair_of_ended_run(state, run_ids[1]) is None
