@@ -98,8 +98,9 @@ MISFIRE_REPLAY_MAX = 100
 OUTPUT_TAIL_BYTES_MAX = 2_048
 #: An output is kept in segments of this size: the first one, and the newest ones.
 OUTPUT_SEGMENT_BYTES = 1 << 20
-#: How much of an attempt's output is kept by default, and the most that a job may ask for.
+#: How much of an attempt's output is kept by default, and the range of `keep.attempt_output_max`.
 ATTEMPT_OUTPUT_BYTES = 16 << 20
+ATTEMPT_OUTPUT_BYTES_MIN = 2 * OUTPUT_SEGMENT_BYTES
 ATTEMPT_OUTPUT_BYTES_MAX = 1 << 30
 REASON_LENGTH_MAX = 512
 #: Size of a checkpoint. Each checkpoint is an entry of the log, and the next attempt of the run gets the last one.
@@ -110,7 +111,7 @@ TARGET_LENGTH_MAX = 512
 MEMORY_BYTES_MAX = 1 << 47
 #: Smallest `keep.history` and `keep.output` of a job.
 KEEP_MS_MIN = 3_600_000
-#: Smallest `keep.output_max` of a job. This is enough to keep one output of the maximum size.
+#: Smallest `keep.output_max` of a job. The beginning and the end of its newest output stay in any case.
 KEEP_OUTPUT_BYTES_MIN = 1 << 20
 
 OWNER_LENGTH_MAX = 512

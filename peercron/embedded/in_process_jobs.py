@@ -75,7 +75,8 @@ class _Attempt:
         self.is_over = self.is_forgotten = False
         #: Cancels the attempt unless a node confirms it.
         self.expiry: asyncio.TimerHandle | None = None
-        self._output, self._lock, self._pid = Output(message.output), threading.RLock(), os.getpid()
+        self._output = Output(message.output, message.launch.get("output_bytes_max", 0))
+        self._lock, self._pid = threading.RLock(), os.getpid()
         self._record = -1
 
     def lock(self, record: str) -> None:

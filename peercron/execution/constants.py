@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.limits import (
+    ATTEMPT_OUTPUT_BYTES_MIN,
     NODE_RUNS_MAX,
     NODE_RUNS_MAX_MAX,
     OUTPUT_TAIL_BYTES_MAX,
@@ -88,7 +89,7 @@ OUTPUT_GAP_LINE_BYTES_MAX = 256
 OUTPUT_HEAD_BYTES_MAX = OUTPUT_FILE_BYTES_MAX - OUTPUT_END_BYTES_MAX - OUTPUT_GAP_LINE_BYTES_MAX
 #: Maximum number of bytes of output that are read at once.
 OUTPUT_CHUNK_BYTES = 64 * 1024
-#: Maximum number of output files, not counting running attempts. The setting `output_max` limits their total size.
+#: Maximum number of outputs, not counting running attempts. The setting `output_max` limits their total size.
 OUTPUT_FILES_MAX = 10_000
 #: The node removes old output files each time this many attempts have ended.
 OUTPUT_PRUNE_EVERY = 200
@@ -176,6 +177,7 @@ LEFTOVER_GRACE_S_MAX = 30.0
 LEFTOVER_KILL_S = 5.0
 
 assert OUTPUT_TAIL_BYTES_MAX <= OUTPUT_END_BYTES_MAX < OUTPUT_HEAD_BYTES_MAX
+assert HTTP_BODY_BYTES_MAX < ATTEMPT_OUTPUT_BYTES_MIN, "each job keeps all that it has read of a response"
 assert OUTPUT_CHUNK_BYTES <= OUTPUT_END_BYTES_MAX
 assert 6 * (RESULT_BYTES_MAX + OUTPUT_TAIL_BYTES_MAX) + 64 * REASON_CHARS_MAX <= REPORT_BYTES_MAX
 assert SWEEP_S_MIN < SWEEP_S_MAX <= REPORT_WAIT_S

@@ -291,6 +291,8 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         limits = {"memory": launch.pop("memory"), "processes": spec.processes_max or CONTAINER_PROCESSES_MAX}
         launch["container"] = asdict(command.container) | limits
         launch["processes"] = PROCESSES_MAX_MAX
+    if spec.output_bytes_max:
+        launch["output_bytes_max"] = spec.output_bytes_max
     if spec.success_codes:
         launch["success_codes"] = list(spec.success_codes)
     if spec.results is not None:

@@ -52,7 +52,9 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
     "declared_params": lambda value: isinstance(value, dict) and all(isinstance(each, dict) for each in value.values()),
     "ping_reference": lambda _: False,
     "ping_also": lambda value: isinstance(value, list | tuple) and all(each in ("start", "fail") for each in value),
-    "keep": lambda value: isinstance(value, dict) and not {"history", "output", "output_max"}.isdisjoint(value),
+    "keep": lambda value: (
+        isinstance(value, dict) and not {"history", "output", "output_max", "attempt_output_max"}.isdisjoint(value)
+    ),
     "mailto": lambda value: isinstance(value, str),
     "mailfrom": lambda value: isinstance(value, str),
     # An older class may have the path of a file that it reads itself.

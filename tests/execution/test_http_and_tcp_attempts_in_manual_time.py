@@ -18,6 +18,7 @@ from peercron.execution import http_and_tcp_attempts
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Until
+from peercron.execution.outputs.pieces import read_pieces
 from peercron.execution.tcp_exchange import Exchange
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 
@@ -86,8 +87,7 @@ def test_a_call_is_reported_with_what_it_received(calls: Calls) -> None:
 def test_the_file_of_a_long_answer_has_its_end(calls: Calls) -> None:
     calls.answer = b"x" * OUTPUT_FILE_BYTES_MAX + b"end"
     calls.run()
-    text = (calls.folder / "5-r%2F1.log").read_text()
-    assert (text[:1], text[-4:]) == ("x", "xend")
+    assert b"".join(piece.data for piece in read_pieces(calls.folder / "5-r%2F1.log")) == calls.answer
 
 
 @pytest.mark.parametrize(

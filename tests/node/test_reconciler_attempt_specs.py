@@ -8,7 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.external_triggers import CallHook
 from peercron.core.commands.runs import Contend, PlaceRun, RunJob
 from peercron.core.model.incoming_payloads import Payload
-from peercron.core.model.policies import Mode, OnDisconnect
+from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.reconciler.assignments import assignments
 from peercron.core.reconciler.attempts import Start, decide
@@ -90,3 +90,13 @@ def test_only_a_shard_of_a_parallel_run_has_an_index(mode: Mode) -> None:
     env = spec_of(state).env
     shard = {name: value for name, value in env.items() if name.startswith("PEERCRON_SHARD")}
     assert shard == ({"PEERCRON_SHARD_INDEX": "0", "PEERCRON_SHARD_COUNT": "2"} if mode is Mode.PARALLEL else {})
+
+
+@pytest.mark.parametrize(
+    ("of_job_mib", "of_attempt_mib", "kept_mib"), [(0, 0, 0), (0, 99, 99), (10, 0, 10), (50, 0, 0), (50, 99, 50)]
+)
+def test_an_attempt_keeps_no_more_output_than_its_job(of_job_mib: int, of_attempt_mib: int, kept_mib: int) -> None:
+    state = cluster("a")
+    put(state, keep=Keep(output_bytes_max=of_job_mib << 20, attempt_output_bytes_max=of_attempt_mib << 20))
+    fired(state, NOW + 1_000)
+    assert spec_of(state).output_bytes_max == kept_mib << 20

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from peercron.core.stored_format import values_since
+from peercron.core.stored_format import since, values_since
 
 
 @values_since(slice=2, standby=2, turns=2, parallel=2, contend=2, queue=2)
@@ -186,6 +186,8 @@ class Keep:
     output_ms: int = 0
     #: Maximum size of the outputs of all the job's runs together.
     output_bytes_max: int = 0
+    #: How much of one attempt's output is kept. 0: `limits.ATTEMPT_OUTPUT_BYTES`.
+    attempt_output_bytes_max: int = since(5, default=0)
 
 
 class OnAbsent(StrEnum):

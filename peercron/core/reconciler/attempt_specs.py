@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from peercron.core.model.task_kinds import Task
+from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+
+#: A worker below this feature level cannot read a spec that has `output_bytes_max`.
+OUTPUT_LIMIT_LEVEL: Final = 5
 
 
 class Until(NamedTuple):
@@ -57,6 +61,8 @@ class AttemptSpec:
     success_codes: tuple[int, ...] = ()
     #: True: the run is a call whose caller gets the job's value or exception.
     is_call: bool = False
+    #: How much of the output is kept. 0: `limits.ATTEMPT_OUTPUT_BYTES`.
+    output_bytes_max: int = since(OUTPUT_LIMIT_LEVEL, default=0)
 
     @property
     def outlives_session(self) -> bool:

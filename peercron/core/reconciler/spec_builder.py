@@ -6,9 +6,10 @@ import hashlib
 from datetime import UTC, datetime
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import ATTEMPT_OUTPUT_BYTES
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import variable
-from peercron.core.model.policies import Mode, OnDisconnect
+from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
@@ -69,7 +70,15 @@ def build_spec(
         success_codes=definition.exit_codes.success,
         results=results.as_json if results else None,
         is_call=keep_result_ms(state, run) > 0,
+        output_bytes_max=_output_bytes_max(definition.keep),
     )
+
+
+def _output_bytes_max(keep: Keep) -> int:
+    """Return how much of an attempt's output is kept: no more than of all the job's outputs. 0: the default."""
+    if 0 < keep.output_bytes_max < (keep.attempt_output_bytes_max or ATTEMPT_OUTPUT_BYTES):
+        return keep.output_bytes_max
+    return keep.attempt_output_bytes_max
 
 
 def shard_env(run: Run, definition: Definition) -> dict[str, str]:

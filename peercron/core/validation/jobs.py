@@ -12,6 +12,8 @@ from __future__ import annotations
 from peercron.core.expressions.node_filter import filter_problem
 from peercron.core.limits import (
     AFTER_MAX,
+    ATTEMPT_OUTPUT_BYTES_MAX,
+    ATTEMPT_OUTPUT_BYTES_MIN,
     CHANNEL_TARGET_LENGTH_MAX,
     CHANNELS_MAX,
     DESCRIPTION_LENGTH_MAX,
@@ -224,6 +226,7 @@ def _flaw_of_keep(keep: Keep) -> str:
         ("keep.history", keep.history_ms, KEEP_MS_MIN, INSTANT_MS_MAX),
         ("keep.output", keep.output_ms, KEEP_MS_MIN, INSTANT_MS_MAX),
         ("keep.output_max", keep.output_bytes_max, KEEP_OUTPUT_BYTES_MIN, MEMORY_BYTES_MAX),
+        ("keep.attempt_output_max", keep.attempt_output_bytes_max, ATTEMPT_OUTPUT_BYTES_MIN, ATTEMPT_OUTPUT_BYTES_MAX),
     ):
         if value and not lowest <= value <= highest:
             return coded("keep_range", key, lowest, highest)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -18,9 +17,8 @@ from peercron.execution.attached.attempts import AttachedAttempts
 from peercron.execution.attached.failures import FailureReports
 from peercron.execution.attached.messages import Message
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
-from peercron.execution.constants import OUTPUT_FILES_MAX, OUTPUT_PRUNE_EVERY
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
-from peercron.execution.outputs.retention import prune
+from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.jobspec.schema import JOB_KEYS
 from peercron.system.host.file_status import is_file
@@ -42,7 +40,7 @@ class InProcessExecutor:
         on_started: Callable[[str, int, int], None],
         on_finished: Callable[[AttemptResult], None],
     ) -> None:
-        self._config, self._processes, self._clock, self._on_finished = config, processes, clock, on_finished
+        self._processes, self._clock, self._on_finished = processes, clock, on_finished
         self._outputs = config.data_dir / "output"
         self._failures = FailureReports(processes)
         self._attempts = AttachedAttempts(
@@ -58,7 +56,7 @@ class InProcessExecutor:
         self.ready: dict[Key, AttemptSpec] = {}
         self.on_ready: Callable[[str, int], None] = lambda _run_id, _token: None
         self._unforgotten: set[Key] = set()
-        self._ended = 0
+        self._pruner = OutputPruner(self._outputs, config.output_bytes_max)
         self._described: asyncio.Queue[list[ImportedModule]] = asyncio.Queue()
         processes.on_message.append(self._handle_message)
 
@@ -69,6 +67,7 @@ class InProcessExecutor:
         if (key := (spec.run_id, spec.token)) in self.running or key in self._unforgotten:
             return
         self.running[key] = spec
+        self._pruner.add(self._output(*key).name)
         if spec.until is None:
             self._unforgotten.add(key)
         if spec.held:
@@ -115,6 +114,7 @@ class InProcessExecutor:
         self._processes.close()
         await self._attempts.close(0.0)
         await self._failures.close()
+        self._pruner.stop()
 
     async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]:
         while (process := self._processes.newest()) is None:
@@ -162,11 +162,4 @@ class InProcessExecutor:
         if key not in self._unforgotten:
             self._attempts.forget(*key)
         self._on_finished(result)
-        self._ended += 1
-        if self._ended % OUTPUT_PRUNE_EVERY == 0:
-            keep = frozenset(self._output(*each).name for each in self.running)
-            asyncio.get_running_loop().run_in_executor(None, self._prune, keep)
-
-    def _prune(self, keep: frozenset[str]) -> None:
-        with suppress(OSError):  # on Windows, a client may be reading a file; the next try removes it
-            prune(self._outputs, keep=keep, files_max=OUTPUT_FILES_MAX, bytes_max=self._config.output_bytes_max)
+        self._pruner.end(self._output(*key).name)

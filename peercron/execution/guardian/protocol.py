@@ -99,6 +99,8 @@ class Launch(TypedDict):
     environ: NotRequired[dict[str, str]]
     #: The text of a script. The shepherd writes it into a file, and then sets `argv`.
     script: NotRequired[str]
+    #: How many bytes of the output are kept. Missing: `limits.ATTEMPT_OUTPUT_BYTES`.
+    output_bytes_max: NotRequired[int]
 
 
 class Holds(TypedDict):
@@ -164,6 +166,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "environ": dict,
     "container": dict,
     "script": str,
+    "output_bytes_max": int,
 }
 assert _LAUNCH_TYPES.keys() | _OPTIONAL_TYPES.keys() == Launch.__annotations__.keys()
 

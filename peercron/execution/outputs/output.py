@@ -27,13 +27,13 @@ assert SEARCHED_BYTES_MAX <= OUTPUT_END_BYTES_MAX, "the error line is searched i
 
 
 class Output:
-    """The output of one attempt, of which `bytes_max` are kept. Its first file is created with the first byte.
+    """The output of one attempt, of which `bytes_max` are kept (0: the default). The first byte creates its file.
 
     If a file cannot be written, the job goes on: `error` then holds the reason, and the tail is still available.
     """
 
-    def __init__(self, path: str, bytes_max: int = ATTEMPT_OUTPUT_BYTES, clock: Clock | None = None) -> None:
-        self._writer = SegmentWriter(path, bytes_max)
+    def __init__(self, path: str, bytes_max: int = 0, clock: Clock | None = None) -> None:
+        self._writer = SegmentWriter(path, bytes_max or ATTEMPT_OUTPUT_BYTES)
         self._clock = clock or SystemClock()
         self._end = bytearray()
         self._size = 0

@@ -1,73 +1,123 @@
-"""Removes old outputs from a folder, if they exceed the limits of the node or of their job."""
+"""Removes old outputs from a folder, or their middles, if they exceed the limits of the node or of their job.
+
+The middle of an output is all segments between the first and the last two. So its beginning and its end stay longest.
+"""
 
 from __future__ import annotations
 
 import heapq
 import os
 from collections import defaultdict, deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from peercron.core.model.policies import Keep
+from peercron.execution.outputs.segments import parse_name
+
+#: The last segment may have only one byte, so the end of an output is this many segments.
+END_SEGMENTS: Final = 2
 
 
-class _OutputFile(NamedTuple):
-    """A file in the folder of outputs. Files are sorted by their first field, so that the oldest comes first."""
+class _Files(NamedTuple):
+    """Files that are removed together. They are sorted by their first field, so that the oldest come first."""
 
     written_ns: int
-    path: str
+    paths: list[str]
     size: int
 
 
-def prune(folder: Path, *, keep: Collection[str], files_max: int, bytes_max: int) -> int:
-    """Remove old files until neither limit is exceeded. Returns the number of removed files.
+#: How much room something takes, and its files in the order in which it gives them up.
+_Share = tuple[int, Iterator[_Files]]
 
-    The next file to remove is always the oldest one of the job with the most files or bytes. So a job that writes much
-    does not displace the output of a job that writes little. Files named in `keep` stay and do not count.
+
+class _Output:
+    """The files of an output, or the one file of a copy."""
+
+    def __init__(self, segments: dict[int, list[_Files]]) -> None:
+        first, *later = (_joined(segments[number]) for number in sorted(segments))
+        self.ends = _joined([first, *later[-END_SEGMENTS:]])
+        self.middle = later[:-END_SEGMENTS]
+
+    def whole(self) -> _Files:
+        return _joined([self.ends, *self.middle])
+
+
+class _Job:
+    """The outputs of a job. Of a live output, only the middle counts, and only the middle may be removed."""
+
+    def __init__(self) -> None:
+        #: The oldest comes first.
+        self.ended: deque[_Output] = deque()
+        self.live: list[_Output] = []
+
+    def size(self) -> int:
+        middles = (segment.size for output in (*self.ended, *self.live) for segment in output.middle)
+        return sum(output.ends.size for output in self.ended) + sum(middles)
+
+    def least_needed(self, *, spares_newest: bool = False) -> Iterator[_Files]:
+        """Yield all that may be removed, in the order in which the job gives it up.
+
+        The middles of earlier outputs go first. Then the rest of these outputs shares the room equally with the middles
+        of the current ones: the live outputs, and the last one that has ended. The rest of that one goes last.
+        """
+        earlier, newest = list(self.ended)[:-1], list(self.ended)[-1:]
+        yield from (segment for output in earlier for segment in output.middle)
+        middles = list(heapq.merge(*(output.middle for output in (*newest, *self.live))))
+        yield from _from_largest([_share([output.ends for output in earlier]), _share(middles)], _size)
+        yield from (output.ends for output in newest if not spares_newest)
+
+
+def prune(folder: Path, *, keep: Collection[str], files_max: int, bytes_max: int) -> int:
+    """Remove outputs and segments until neither limit is exceeded. Returns how many of both were removed.
+
+    The job with the most outputs or bytes is always the next to lose some. So a job that writes much does not displace
+    the output of a job that writes little. `files_max` counts outputs. `keep` names the live outputs; see `_Job`.
     """
-    files = list(_files_of_jobs(folder, keep).values())
-    return _remove(_take_excess(files, files_max, lambda _: 1) + _take_excess(files, bytes_max, lambda file: file.size))
+    jobs = _jobs(folder, keep).values()
+    job_of = {output.ends.paths[0]: job for job in jobs for output in job.ended}
+    counts = [(len(job.ended), iter([output.ends for output in job.ended])) for job in jobs]
+    removed = [job_of[ends.paths[0]].ended.popleft().whole() for ends in _excess(counts, files_max, lambda _: 1)]
+    return _remove(removed + _excess([(job.size(), job.least_needed()) for job in jobs], bytes_max, _size))
 
 
 def remove_expired(
     folder: Path, *, keep: Collection[str], now_ms: int, keep_ms: int, limits_of: Callable[[str], Keep]
 ) -> int:
-    """Remove the files that are beyond the age limit or the size limit of their job. Returns how many were removed.
+    """Remove what is beyond the age limit or the size limit of its job. Returns the number of outputs and segments.
 
     `limits_of` returns the limits of a job, given its uid. `keep_ms` is the default age limit (0: no limit), for jobs
-    that do not set their own. Files named in `keep` stay and do not count.
+    that do not set their own. `keep` names the live outputs; see `_Job`.
     """
-    removed: list[_OutputFile] = []
-    for uid, files in _files_of_jobs(folder, keep).items():
+    removed: list[_Files] = []
+    for uid, job in _jobs(folder, keep).items():
         limits = limits_of(uid)
         if job_keep_ms := limits.output_ms or keep_ms:
             before_ns = (now_ms - job_keep_ms) * 1_000_000
-            while files and files[0].written_ns < before_ns:
-                removed.append(files.popleft())
+            while job.ended and job.ended[0].ends.written_ns < before_ns:
+                removed.append(job.ended.popleft().whole())
         if limits.output_bytes_max:
-            removed += _take_excess([files], limits.output_bytes_max, lambda file: file.size)
+            removed += _excess([(job.size(), job.least_needed(spares_newest=True))], limits.output_bytes_max, _size)
     return _remove(removed)
 
 
-def _files_of_jobs(folder: Path, keep: Collection[str]) -> dict[str, deque[_OutputFile]]:
-    """Return the files of each job, the oldest first, without those named in `keep`."""
-    jobs: defaultdict[str, list[_OutputFile]] = defaultdict(list)
+def _jobs(folder: Path, keep: Collection[str]) -> dict[str, _Job]:
+    """Return the outputs in a folder, by the uid of their job."""
+    found: defaultdict[str, defaultdict[int, list[_Files]]] = defaultdict(lambda: defaultdict(list))
     with os.scandir(folder) as entries:
         for entry in entries:
-            if entry.name not in keep:
-                with suppress(FileNotFoundError):  # another thread has removed the file
-                    status = entry.stat()
-                    jobs[_job_of(entry.name)].append(_OutputFile(status.st_mtime_ns, entry.path, status.st_size))
-    return {uid: deque(sorted(files)) for uid, files in jobs.items()}
-
-
-def _remove(files: Collection[_OutputFile]) -> int:
-    for file in files:
-        with suppress(FileNotFoundError):
-            os.unlink(file.path)
-    return len(files)
+            name, number, _ = parse_name(entry.name) or (entry.name, 0, False)
+            with suppress(FileNotFoundError):  # its writer or another thread has removed the file
+                status = entry.stat()
+                found[name][number].append(_Files(status.st_mtime_ns, [entry.path], status.st_size))
+    outputs = [(name, _Output(segments)) for name, segments in found.items()]
+    jobs: defaultdict[str, _Job] = defaultdict(_Job)
+    for name, output in sorted(outputs, key=lambda each: each[1].ends):
+        job = jobs[_job_of(name)]
+        (job.live if name in keep else job.ended).append(output)
+    return jobs
 
 
 def _job_of(name: str) -> str:
@@ -75,21 +125,49 @@ def _job_of(name: str) -> str:
     return name.partition("-")[2].partition("%2F")[0]
 
 
-def _take_excess(jobs: list[deque[_OutputFile]], limit: int, weight: Callable[[_OutputFile], int]) -> list[_OutputFile]:
-    """Remove files from these lists until the sum of the remaining files is at most `limit`. Returns the removed files.
+def _joined(parts: list[_Files]) -> _Files:
+    """Return all the files as one group. The first file of an output comes first: without it, readers find nothing."""
+    if len(parts) == 1:
+        return parts[0]
+    written_ns, paths, sizes = zip(*parts, strict=True)
+    return _Files(max(written_ns), sorted(chain.from_iterable(paths)), sum(sizes))
 
-    `weight` returns what a file adds to the sum: its size, or 1 to count the files. The next file to remove is always
-    the oldest one of the job with the largest sum.
-    """
-    taken: list[_OutputFile] = []
-    sums = [sum(map(weight, files)) for files in jobs]
-    total = sum(sums)
-    heaviest = [(-used, files[0], place) for place, (used, files) in enumerate(zip(sums, jobs, strict=True)) if files]
-    heapq.heapify(heaviest)
-    while total > limit and heaviest:
-        used, file, place = heapq.heappop(heaviest)
-        taken.append(jobs[place].popleft())
-        total -= weight(file)
-        if jobs[place]:
-            heapq.heappush(heaviest, (used + weight(file), jobs[place][0], place))
+
+def _size(files: _Files) -> int:
+    return files.size
+
+
+def _share(files: list[_Files]) -> _Share:
+    return sum(map(_size, files)), iter(files)
+
+
+def _remove(removed: Collection[_Files]) -> int:
+    for files in removed:
+        for path in files.paths:
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+    return len(removed)
+
+
+def _excess(shares: list[_Share], limit: int, weight: Callable[[_Files], int]) -> list[_Files]:
+    """Return the files without which the shares together are within the limit, as far as there are any."""
+    taken: list[_Files] = []
+    total, order = sum(used for used, _ in shares), _from_largest(shares, weight)
+    while total > limit and (files := next(order, None)) is not None:
+        taken.append(files)
+        total -= weight(files)
     return taken
+
+
+def _from_largest(shares: Iterable[_Share], weight: Callable[[_Files], int]) -> Iterator[_Files]:
+    """Yield the files of all shares, each time from the share that is now the largest.
+
+    `weight` returns what files add to their share: their size, or 1 to count them.
+    """
+    largest = [(-used, files, rest) for used, rest in shares if (files := next(rest, None)) is not None]
+    heapq.heapify(largest)
+    while largest:
+        used, files, rest = heapq.heappop(largest)
+        yield files
+        if (following := next(rest, None)) is not None:
+            heapq.heappush(largest, (used + weight(files), following, rest))

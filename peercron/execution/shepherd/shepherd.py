@@ -210,7 +210,7 @@ class Shepherd:
         return f"{self._context.records}/{self._launch['key']}.json"
 
     def _new_output(self) -> Output:
-        return Output(f"{self._context.outputs}/{self._launch['key']}.log")
+        return Output(f"{self._context.outputs}/{self._launch['key']}.log", self._launch.get("output_bytes_max", 0))
 
     def _new_memory_limit(self) -> MemoryLimit:
         return MemoryLimit(self._launch.get("memory", 0), self._context.cgroups)

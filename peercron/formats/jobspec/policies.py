@@ -169,28 +169,35 @@ def _keep(given: KeepTable, add_problem: AddProblem) -> Keep:
             return 0
         return duration_ms(key, text, add_problem, min_ms=limits.KEEP_MS_MIN, max_ms=limits.INSTANT_MS_MAX)
 
-    history_ms, output_ms = read_ms("keep.history", given.history), read_ms("keep.output", given.output)
-    return Keep(history_ms, output_ms, _output_bytes_max(given.output_max, add_problem))
+    of_job = limits.KEEP_OUTPUT_BYTES_MIN, limits.MEMORY_BYTES_MAX
+    of_attempt = limits.ATTEMPT_OUTPUT_BYTES_MIN, limits.ATTEMPT_OUTPUT_BYTES_MAX
+    return Keep(
+        history_ms=read_ms("keep.history", given.history),
+        output_ms=read_ms("keep.output", given.output),
+        output_bytes_max=_size("keep.output_max", given.output_max, of_job, add_problem),
+        attempt_output_bytes_max=_size("keep.attempt_output_max", given.attempt_output_max, of_attempt, add_problem),
+    )
 
 
-def _output_bytes_max(text: str | None, add_problem: AddProblem) -> int:
+def _size(key: str, text: str | None, bounds: tuple[int, int], add_problem: AddProblem) -> int:
     if text is None:
         return 0
     try:
         size = parse_size(text)
     except ValueError as error:
-        add_problem("keep.output_max", str(error))
+        add_problem(key, str(error))
         return 0
-    if not limits.KEEP_OUTPUT_BYTES_MIN <= size <= limits.MEMORY_BYTES_MAX:
-        lowest, highest = format_size(limits.KEEP_OUTPUT_BYTES_MIN), format_size(limits.MEMORY_BYTES_MAX)
-        add_problem("keep.output_max", f"must be from {lowest} to {highest}; got {text}")
+    lowest, highest = bounds
+    if not lowest <= size <= highest:
+        add_problem(key, f"must be from {format_size(lowest)} to {format_size(highest)}; got {text}")
     return size
 
 
 def _render_keep(keep: Keep) -> dict[str, Any]:
     durations = {"history": keep.history_ms, "output": keep.output_ms}
     table: dict[str, Any] = {key: _days(kept_ms) for key, kept_ms in durations.items() if kept_ms}
-    return table | ({"output_max": format_size(keep.output_bytes_max)} if keep.output_bytes_max else {})
+    sizes = {"output_max": keep.output_bytes_max, "attempt_output_max": keep.attempt_output_bytes_max}
+    return table | {key: format_size(size) for key, size in sizes.items() if size}
 
 
 def _days(duration_ms: int) -> str:

@@ -258,6 +258,9 @@ class KeepTable(Table):
         ),
     ] = None
     output_max: Annotated[str | None, Key("total size of its outputs on each node; the oldest go first")] = None
+    attempt_output_max: Annotated[
+        str | None, Key("how much of an attempt's output is kept: the first MiB and the newest; 2MiB to 1GiB")
+    ] = None
 
 
 class PausedBy(StrEnum):

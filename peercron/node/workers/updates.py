@@ -11,6 +11,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.core.reconciler.assignments import attempt_rows
+from peercron.core.reconciler.attempt_specs import OUTPUT_LIMIT_LEVEL
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack
 from peercron.node.cooperative_iteration import TIME_SLICE_S
@@ -129,9 +130,11 @@ class Updates:
             self._tasks.start(self._wait_received(worker))
 
     def _spec(self, state: ClusterState, worker: ServedWorker, run_id: str) -> Spec:
-        rows, name = attempt_rows(state, run_id), state.workers[worker.id].info.name
+        rows, info = attempt_rows(state, run_id), state.workers[worker.id].info
         credential = self._credential_of(run_id, rows.attempt.token)
-        spec = build_spec(state, rows, node=name, url=self._url, credential=credential, held=False)
+        spec = build_spec(state, rows, node=info.name, url=self._url, credential=credential, held=False)
+        if info.level < OUTPUT_LIMIT_LEVEL:
+            spec = replace(spec, output_bytes_max=0)
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
         upload = not is_one_of_many(state.runs[run_id])
         return Spec(replace(spec, env=env), rows.definition.mailto, rows.definition.mailfrom, upload)

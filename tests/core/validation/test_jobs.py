@@ -76,6 +76,8 @@ INVALID: list[tuple[dict[str, Any], str]] = [
     ({"keep": Keep(history_ms=limits.KEEP_MS_MIN - 1)}, "keep_range"),
     ({"keep": Keep(output_ms=limits.INSTANT_MS_MAX + 1)}, "keep_range"),
     ({"keep": Keep(output_bytes_max=limits.KEEP_OUTPUT_BYTES_MIN - 1)}, "keep_range"),
+    ({"keep": Keep(attempt_output_bytes_max=limits.ATTEMPT_OUTPUT_BYTES_MIN - 1)}, "keep_range"),
+    ({"keep": Keep(attempt_output_bytes_max=limits.ATTEMPT_OUTPUT_BYTES_MAX + 1)}, "keep_range"),
     ({"mode": Mode.STANDBY, "concurrency": Concurrency(per_node=1)}, "per_node_with_mode"),
     ({"mode": Mode.TURNS, "concurrency": Concurrency(per_node=1)}, "per_node_with_mode"),
     ({"pool": "two words"}, "invalid_name"),

@@ -3,8 +3,11 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import pytest
+
 from peercron.core.model.policies import KEEP_AS_NODE, Keep
 from peercron.execution.outputs.retention import prune, remove_expired
+from peercron.execution.outputs.segments import TIMES_SUFFIX, parse_name, segment_path
 
 
 def test_a_job_that_writes_much_removes_no_output_of_others(tmp_path: Path) -> None:
@@ -68,3 +71,69 @@ def test_a_job_whose_outputs_have_all_expired_may_also_have_a_size_limit(tmp_pat
     (tmp_path / "1-a%2F1.log").write_text("x")
     own = Keep(output_ms=1, output_bytes_max=1)
     assert remove_expired(tmp_path, keep=(), now_ms=10**15, keep_ms=0, limits_of=lambda _: own) == 1
+
+
+def write_segments(folder: Path, job: str, token: int, count: int) -> str:
+    """Write an output whose segments have 100 bytes with their times. A higher token is newer."""
+    name = f"{token}-{job}%2F1.log"
+    for number in range(count):
+        for suffix, size in (("", 92), (TIMES_SUFFIX, 8)):
+            path = Path(segment_path(str(folder / name), number) + suffix)
+            path.write_bytes(b"x" * size)
+            os.utime(path, (token * 1_000 + number,) * 2)
+    return name
+
+
+def segments_in(folder: Path) -> dict[int, list[int]]:
+    """Return the numbers of the segments of each token, and check that each has its times."""
+    files = sorted(filter(None, map(parse_name, os.listdir(folder))))
+    assert [(*each[:2], True) for each in files[::2]] == files[1::2]
+    found: dict[int, list[int]] = {}
+    for name, number, _ in files[::2]:
+        found.setdefault(int(name.partition("-")[0]), []).append(number)
+    return found
+
+
+def test_an_output_counts_once_and_is_removed_with_all_its_files(tmp_path: Path) -> None:
+    for token in (1, 2, 3):
+        write_segments(tmp_path, "a", token, 4)
+    assert prune(tmp_path, keep=(), files_max=2, bytes_max=800) == 1
+    assert segments_in(tmp_path) == {2: [0, 1, 2, 3], 3: [0, 1, 2, 3]}
+    remove_expired(tmp_path, keep=(), now_ms=3_004_000, keep_ms=1_500, limits_of=lambda _: KEEP_AS_NODE)
+    assert segments_in(tmp_path) == {3: [0, 1, 2, 3]}, "its age is that of its last byte"
+
+
+@pytest.mark.parametrize(("is_live", "left"), [(False, [0, *range(45, 50)]), (True, [0, *range(42, 50)])])
+def test_a_talkative_attempt_loses_its_middle_and_others_nothing(
+    tmp_path: Path, is_live: bool, left: list[int]
+) -> None:
+    write_segments(tmp_path, "quiet", 1, 4)
+    write_segments(tmp_path, "talkative", 2, 1)
+    name = write_segments(tmp_path, "talkative", 3, 50)
+    prune(tmp_path, keep=[name] * is_live, files_max=9, bytes_max=1_100)
+    assert segments_in(tmp_path) == {1: [0, 1, 2, 3], 2: [0], 3: left}
+
+
+@pytest.mark.parametrize(
+    ("bytes_max", "left"),
+    [
+        (1_600, {1: [0, 3, 4], 2: [0, 2, 3, 4], 3: [*range(9)]}),
+        (1_200, {2: [0, 3, 4], 3: [*range(9)]}),
+        (900, {2: [0, 3, 4], 3: [0, *range(4, 9)]}),
+        (300, {3: [0, 7, 8]}),
+        (299, {}),
+    ],
+)
+def test_a_job_gives_up_earlier_middles_first_and_the_ends_of_its_newest_output_last(
+    tmp_path: Path, bytes_max: int, left: dict[int, list[int]]
+) -> None:
+    for token, count in ((1, 5), (2, 5), (3, 9)):
+        write_segments(tmp_path, "a", token, count)
+    prune(tmp_path, keep=(), files_max=9, bytes_max=bytes_max)
+    assert segments_in(tmp_path) == left
+
+
+def test_the_limit_of_a_job_spares_the_ends_of_its_live_outputs_and_of_the_newest_one(tmp_path: Path) -> None:
+    *_, live = (write_segments(tmp_path, "a", token, 6) for token in (1, 2, 3))
+    remove_expired(tmp_path, keep={live}, now_ms=0, keep_ms=0, limits_of=lambda _: Keep(output_bytes_max=1))
+    assert segments_in(tmp_path) == {2: [0, 4, 5], 3: [0, 4, 5]}

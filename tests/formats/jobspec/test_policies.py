@@ -51,9 +51,9 @@ def test_the_channels_of_a_job_can_be_a_text_a_list_or_a_table(given: object, no
 
 
 def test_own_limits_of_history_and_outputs_are_read_and_rendered() -> None:
-    table = {"history": "2y", "output": "90d", "output_max": "10MiB"}
+    table = {"history": "2y", "output": "90d", "output_max": "10MiB", "attempt_output_max": "2MiB"}
     keep = read_job(PLAIN | {"keep": table}).definition.keep
-    assert keep == Keep(730 * 86_400_000, 90 * 86_400_000, 10 << 20)
+    assert keep == Keep(730 * 86_400_000, 90 * 86_400_000, 10 << 20, 2 << 20)
     assert render_job(read_job(PLAIN | {"keep": table}).definition)["keep"] == table | {"history": "730d"}
     assert "keep" not in render_job(read_job(PLAIN).definition)
 
@@ -79,6 +79,8 @@ def test_own_limits_of_history_and_outputs_are_read_and_rendered() -> None:
         ({"flow": {"overlap": "queue"}}, "flow.overlap", "must be one of forbid, allow"),
         ({"flow": {"within": "soon"}}, "flow.within", "duration"),
         ({"keep": {"history": "1m"}}, "keep.history", "must be from 1h to"),
+        ({"keep": {"attempt_output_max": "1MiB"}}, "keep.attempt_output_max", "must be from 2MiB to 1GiB"),
+        ({"keep": {"attempt_output_max": "1025MiB"}}, "keep.attempt_output_max", "must be from 2MiB to 1GiB"),
         ({"keep": {"output_max": "10"}}, "keep.output_max", "is not a size like"),
         ({"keep": {"output_max": "10kB"}}, "keep.output_max", "must be from 1MiB to"),
         ({"keep": {"outputs": "1d"}}, "keep.outputs", "did you mean output?"),

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from peercron.core.command_result import Done
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun
+from peercron.core.model.policies import Keep
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
+from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.formats.api.credentials import ROOT, attempt_of_credential
+from peercron.formats.wire.codec import to_plain
 from peercron.formats.wire.snapshot import SnapshotReader
 from peercron.formats.wire.worker_messages import Answer, Assigned, Spec
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers import updates
-from tests.node.workers.scripted_workers import ADMIN_TOKEN, DB_TOKEN, LEASE_S, SECRET, WEB_TOKEN, job_of
+from tests.node.workers.scripted_workers import ADMIN_TOKEN, DB_TOKEN, LEASE_S, SECRET, WEB_TOKEN, hello_of, job_of
 
 # The end of a simulation leaves coroutines that are never awaited.
 pytestmark = pytest.mark.filterwarnings(
@@ -101,3 +106,11 @@ def test_a_worker_gets_all_of_many_large_specs(single, monkeypatch) -> None:
     single.run(0.1)
     assert [(each.spec.run_id, each.spec.token) for each in again.all(Spec)] == again.attempts
     assert len(again.attempts) == 5
+
+
+@pytest.mark.parametrize(("level", "sent", "fields"), [(4, 0, 20), (5, 5 << 20, 21)])
+def test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output(single, level, sent, fields) -> None:
+    line = single.join("w", info=replace(hello_of("w").info, level=level))
+    single.assign(line, job_of(keep=Keep(output_bytes_max=5 << 20)))
+    (message,) = line.all(Spec)
+    assert (message.spec.output_bytes_max, len(to_plain(AttemptSpec, message.spec))) == (sent, fields)
