@@ -14,6 +14,7 @@ from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX
 from peercron.system.config.settings import OUTPUT_BYTES_MAX
 from peercron.system.net.forward_proxy import ForwardProxy
+from peercron.system.telemetry.job_log import JobLog
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +42,8 @@ class ExecutionConfig:
     proxy: ForwardProxy | None = None
     #: The processes of the node's application. None: the node is not part of one.
     attached: AttachedProcesses | None = None
+    #: The log that gets each line of each attempt. None: the lines stay in the outputs.
+    job_log: JobLog | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import assert_never
@@ -14,16 +14,14 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
 from peercron.execution.attached.application import Application
-from peercron.execution.constants import (
-    ENDED_REMEMBERED_MAX,
-    OUTPUT_FILES_MAX,
-    OUTPUT_PRUNE_EVERY,
-)
+from peercron.execution.constants import ENDED_REMEMBERED_MAX
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
-from peercron.execution.outputs.retention import prune
+from peercron.execution.outputs.forwarder import OutputForwarder
+from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.process_attempts import CommandAttempts, file_stem
 from peercron.system.host.file_status import is_file
+from peercron.system.telemetry.job_lines import Origin
 from peercron.system.text.decoding import without_surrogates
 
 log = logging.getLogger(__name__)
@@ -94,8 +92,8 @@ class Supervisor:
         #: report them. None: results wait no more.
         self._early_results: list[AttemptResult] | None = []
         self._closing = False
-        self._ended_since_pruning = 0
-        self._pruning: asyncio.Task[None] | None = None
+        self._forwarder = OutputForwarder(config.data_dir, config.job_log, clock) if config.job_log else None
+        self._pruner = OutputPruner(self._outputs, config.output_bytes_max)
 
     @property
     def running(self) -> dict[tuple[str, int], AttemptSpec]:
@@ -123,7 +121,9 @@ class Supervisor:
         await self._commands.guardian.start()
         for spec in await self.application.attempts.adopt() if self.application else ():
             self._handle_adopted(spec, 0.0)
-        self._prune()
+        if self._forwarder is not None:
+            self._forwarder.start()
+        self._pruner.prune_soon()
 
     def launch(self, spec: AttemptSpec) -> None:
         """Start an attempt. Does nothing if the attempt runs already or has ended."""
@@ -131,7 +131,11 @@ class Supervisor:
         if key in self._running or key in self._ended:
             log.warning("already started, not started again: run %s, fencing token %d", spec.run_id, spec.token)
             return
+        if spec.output_bytes_max > self._output_bytes_max:  # a fast job must not fill the disk between two prunings
+            spec = replace(spec, output_bytes_max=self._output_bytes_max)
         self._running[key] = spec
+        self._forward(spec)
+        self._pruner.add(_output_name(*key))
         if spec.until is None:  # an attempt with its own deadlines belongs to no session
             self._unforgotten.add(key)
         if self._closing or len(self._running) > self._running_max:
@@ -222,6 +226,8 @@ class Supervisor:
 
     def _forget_result(self, run_id: str, token: int) -> None:
         self._commands.forget(run_id, token)
+        if self._forwarder is not None:
+            self._forwarder.forget(_output_name(run_id, token))
         if self.application is not None:
             self.application.attempts.forget(run_id, token)
 
@@ -281,8 +287,8 @@ class Supervisor:
         await self._calls.close()
         await self._commands.detach(grace_s, self._wait_until)
         await asyncio.sleep(0)  # `_handle_result` has scheduled the last reports
-        if self._pruning is not None:
-            await self._pruning
+        await self._stop_forwarding()
+        await self._pruner.close()
 
     async def close(self, grace_s: float) -> None:
         """End everything, and wait until all attempts are dead and reported.
@@ -298,10 +304,10 @@ class Supervisor:
         await self._leave_application(grace_s, restarts=False)
         await self._commands.guardian.close(grace_s)
         await self._wait_until(lambda: not self._running)
+        await self._stop_forwarding()
         if self.application is not None:
             await self.application.failures.close()
-        if self._pruning is not None:
-            await self._pruning
+        await self._pruner.close()
 
     async def _leave_application(self, grace_s: float, *, restarts: bool) -> None:
         """Stop following the attempts in attached processes. Those that go on are not reported."""
@@ -337,7 +343,7 @@ class Supervisor:
 
         Returns None if the attempt wrote nothing, if its file could not be written, or if the file was removed later.
         """
-        path = self._outputs / f"{file_stem(run_id, token)}.log"
+        path = self._outputs / _output_name(run_id, token)
         return path if is_file(path) and path.stat().st_size else None
 
     def _handle_adopted(self, spec: AttemptSpec, lost_after_s: float) -> None:
@@ -345,6 +351,17 @@ class Supervisor:
         self._running[key], self._extended[key] = spec, lost_after_s
         self._unforgotten.add(key)
         self._adopted.add(key)
+        self._pruner.add(_output_name(*key))
+        self._forward(spec)
+
+    def _forward(self, spec: AttemptSpec) -> None:
+        if self._forwarder is not None:
+            origin = Origin(spec.job_key, spec.run_id, spec.attempt)
+            self._forwarder.follow(_output_name(spec.run_id, spec.token), origin)
+
+    async def _stop_forwarding(self) -> None:
+        if self._forwarder is not None:
+            await asyncio.to_thread(self._forwarder.close)
 
     def _report_early_results(self) -> None:
         results, self._early_results = self._early_results, None
@@ -408,6 +425,8 @@ class Supervisor:
     def _finish(self, result: AttemptResult) -> None:
         key = (result.run_id, result.token)
         spec = self._running.pop(key)
+        if self._forwarder is not None:
+            self._forwarder.end(_output_name(*key))
         if self.application is not None:
             self.application.finished(spec, result)
         self._ready.pop(key, None)
@@ -424,24 +443,8 @@ class Supervisor:
             self._on_finished(result)
         except Exception:
             log.exception("internal error at the end of run %s, fencing token %d", result.run_id, result.token)
-        self._ended_since_pruning += 1
-        if self._ended_since_pruning >= OUTPUT_PRUNE_EVERY:
-            self._prune()
+        self._pruner.end(_output_name(*key))
 
-    # Removal of old output files.
 
-    def _prune(self) -> None:
-        if self._pruning is not None and not self._pruning.done():
-            return
-        self._ended_since_pruning = 0
-        keep = frozenset(f"{file_stem(run_id, token)}.log" for run_id, token in self._running)
-        work = asyncio.to_thread(
-            prune, self._outputs, keep=keep, files_max=OUTPUT_FILES_MAX, bytes_max=self._output_bytes_max
-        )
-        self._pruning = asyncio.get_running_loop().create_task(self._log_errors(work))
-
-    async def _log_errors(self, pruning: Awaitable[int]) -> None:
-        try:
-            await pruning
-        except OSError:
-            log.exception("cannot remove old output files")
+def _output_name(run_id: str, token: int) -> str:
+    return f"{file_stem(run_id, token)}.log"

@@ -28,6 +28,7 @@ from peercron.node.membership.disk_use import DiskUse, measure
 from peercron.node.membership.non_member_requests import ask_member
 from peercron.system.config.settings import Settings
 from peercron.system.net.tls.certificates import NodeCertificates
+from peercron.system.telemetry.job_log import JOB_LOG
 
 #: Path of the history file in the data directory.
 HISTORY: Final = "history/runs.db"
@@ -166,6 +167,7 @@ class NodeDependencies:
             guardian_outlives_node=not settings.has_parent,
             proxy=settings.proxy,
             attached=self._attached,
+            job_log=JOB_LOG.log,
         )
         return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)
 

@@ -19,6 +19,7 @@ from peercron.execution.probes.single_probe import Prober
 from peercron.execution.supervisor import Supervisor
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.locked_directory import LockedDirectory
+from peercron.system.telemetry.job_log import JOB_LOG
 from peercron.worker.authorities import WorkerAuthorities
 from peercron.worker.connections import Connector
 from peercron.worker.host_faults import disk_fault
@@ -85,5 +86,6 @@ class WorkerDependencies:
             guardian_outlives_node=not settings.has_parent and not settings.ephemeral,
             proxy=settings.proxy,
             attached=self._attached,
+            job_log=JOB_LOG.log,
         )
         return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)

@@ -68,6 +68,10 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
         "check the URL and the network",
         recent_ms=REPEATED_MS,
     ),
+    "job_output_dropped": Explanation(
+        "{bytes} bytes of the output of job {job} did not reach the node's log",
+        "check the reader of the node's stderr, or let the job print less; peercron run logs {run} shows the output",
+    ),
     "cluster_founded": Explanation("{reason}", "nothing to do at the first start; {advice}"),
     "cluster_recovered": Explanation("{reason}", "check for lost calls, and for slots that ran twice"),
     "majority_lost": Explanation("{reason}", "{advice}"),

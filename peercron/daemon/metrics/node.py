@@ -28,7 +28,7 @@ from peercron.daemon.metrics.families import MS_PER_S, by_one_label, counter, co
 from peercron.formats.api.cluster import Status
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
-from peercron.system.telemetry.counters import Counters, Gauges
+from peercron.system.telemetry.counters import LOG_DROPS, Counters, Gauges
 from peercron.version import __version__
 
 
@@ -43,6 +43,7 @@ def all_metrics(node: NodePort, now_ms: int, certificates: NodeCertificates | No
         _certificate(certificates, now_ms),
         *_consensus(node, current, status, now_ms),
         *_counters(node.counters),
+        *_log_drops(),
         *_clock(current),
         *_members(state, status, leads=current.leads),
         *cluster_metrics(state, state.statistics or Statistics(), now_ms),
@@ -134,6 +135,20 @@ def _counters(own: Counters) -> Iterator[Metric]:
     yield counters("peercron_snapshots", "Snapshots of this node, by outcome.", ("outcome",), by_one_label(written))
     yield histogram("peercron_snapshot_duration_seconds", "Time to write a snapshot.", own.snapshot_s)
     yield gauge("peercron_snapshot_size_bytes", "Size of this node's newest snapshot.", own.snapshot_bytes)
+
+
+def _log_drops() -> Iterator[Metric]:
+    yield counters(
+        "peercron_stderr_dropped_lines",
+        "Lines that --log-job-output has dropped from this node's log, by source: job or node.",
+        ("source",),
+        by_one_label({"job": LOG_DROPS.job_lines, "node": LOG_DROPS.own_lines}),
+    )
+    yield counter(
+        "peercron_stderr_dropped_job_bytes",
+        "Bytes of jobs that --log-job-output has dropped, also those that were removed before their lines were counted.",
+        LOG_DROPS.job_bytes,
+    )
 
 
 def _clock(current: Gauges) -> Iterator[Metric]:

@@ -88,6 +88,11 @@ class Connections:
         self._unsent_log.append(message)
         self._flush_log()
 
+    def is_log_sent(self) -> bool:
+        """Send the log lines that wait, as far as a process takes them. Returns whether none is left."""
+        self._flush_log()
+        return not self._unsent_log
+
     def terminate(self) -> None:
         """Handle SIGTERM. A service manager sends it to all processes at once, and they may still need the node."""
         if self._is_terminated or not self._processes:

@@ -23,7 +23,7 @@ from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node import placement
 from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
-from peercron.embedded.host_node.forwarded_log import forward_log
+from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
 from peercron.embedded.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
 from peercron.embedded.peers import HTTP_OFFSET, url_scheme
 from peercron.errors import ConfigError
@@ -122,6 +122,7 @@ class HostNode:
         self._directory = placement.own_directory(self._folder, self._spec, self._listed[0], self._record)
         settings = self._choose_settings()
         forward_log(self._connections.log, settings.name, settings.log_format, settings.log_level)
+        forward_job_lines(self._connections, settings)
         self._publish(self._record, serves=False)
         # The imports take most of the start. Meanwhile the loop greets the processes.
         await asyncio.to_thread(_import_node, settings)

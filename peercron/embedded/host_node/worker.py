@@ -19,7 +19,7 @@ from peercron.daemon.run_worker import run_until_stopped
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
-from peercron.embedded.host_node.forwarded_log import forward_log
+from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
 from peercron.errors import ConfigError, PeercronError, Refused
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import Executor, ImportedModule
@@ -75,6 +75,7 @@ class HostWorker:
         settings, connections = self._settings, self._connections
         signals.handlers[signal.SIGTERM] = signals.handlers[signal.SIGINT] = connections.terminate
         forward_log(connections.log, settings.name, settings.log_format, settings.log_level)
+        forward_job_lines(connections, settings)
         settings.data_dir.mkdir(mode=0o700, exist_ok=True)
         ca_file = str(settings.cacert.absolute()) if settings.cacert else ""
         record = write_record(self._folder, NodeRecord(urls=settings.addresses, ca_file=ca_file), serves=True)

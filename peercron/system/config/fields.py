@@ -178,6 +178,11 @@ FIELDS = (
         default="info", choices=("debug", "info", "warning", "error"),
     ),
     Field(
+        "log_job_output", "",
+        "Also write each line that a job prints on this host to the log, with its time, job, run and attempt.",
+        Kind.SWITCH, default=False,
+    ),
+    Field(
         "remove_dead_after", "DURATION",
         "Remove members that have been unreachable for this long. Set it on all nodes. Example: 24h. Default: never.",
     ),
@@ -333,7 +338,7 @@ WORKER_FIELDS = (
         "Socket at which systemd starts a guardian in a unit of its own, so that jobs outlive a restart of the "
         "worker's unit.",
     ),
-    *map(_as_for_nodes, ("log_format", "log_level")),
+    *map(_as_for_nodes, ("log_format", "log_level", "log_job_output")),
 )  # fmt: skip
 #: A longer number is truncated to this many digits, because `int` refuses very long strings. The truncated number is
 #: still too large for every setting, so it is rejected later.

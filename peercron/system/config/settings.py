@@ -164,6 +164,7 @@ class Settings:
     profile: str = "lan"
     log_format: str = "text"
     log_level: str = "info"
+    log_job_output: bool = False
     #: Nodes with another cluster name are rejected even if they have the same secret.
     cluster: str = "peercron"
     #: Warnings that the node logs when it starts. OPEN_HTTP is an exception: the node warns about that later, and only
@@ -411,7 +412,8 @@ class _SettingsReader(ValueReader):
                 key: self.get(key)
                 for key in ("role", "dc", "import_env", "insecure", "durability", "profile", "cluster")
             },
-            **{key: self.get(key) for key in ("log_format", "log_level", "first_token", "guardian_socket")},
+            **{key: self.get(key) for key in ("log_format", "log_level", "log_job_output")},
+            **{key: self.get(key) for key in ("first_token", "guardian_socket")},
         )
 
     def peers(self) -> tuple[str, ...]:

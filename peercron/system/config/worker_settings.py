@@ -73,6 +73,7 @@ class WorkerSettings:
     has_parent: bool = False
     log_format: str = "text"
     log_level: str = "info"
+    log_job_output: bool = False
     warnings: tuple[SettingsWarning, ...] = ()
 
     def read_token(self) -> str:
@@ -118,7 +119,7 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
         **{key: read.get(key) for key in ("smtp_password_file", "mail_from")},
         proxy=read.proxy(environ),
         **{key: read.get(key) for key in ("token_file", "insecure", "ephemeral", "dc", "import_env")},
-        **{key: read.get(key) for key in ("guardian_socket", "log_format", "log_level")},
+        **{key: read.get(key) for key in ("guardian_socket", "log_format", "log_level", "log_job_output")},
         warnings=tuple(read.warnings),
     )
     settings = replace(settings, addresses=_addresses(read, "https" if _has_pin(settings) else "http"))

@@ -54,3 +54,15 @@ class Gauges:
     #: When the next planned command is due, in UTC milliseconds. None: no command is planned, or this node does not
     #: lead.
     due_ms: int | None = None
+
+
+@dataclass(slots=True)
+class LogDrops:
+    """What the log of this process has dropped since its start, because it was read too slowly (--log-job-output)."""
+
+    job_lines: int = 0
+    job_bytes: int = 0
+    own_lines: int = 0
+
+
+LOG_DROPS: Final = LogDrops()

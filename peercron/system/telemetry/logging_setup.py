@@ -8,6 +8,7 @@ A log call passes a short event name (`leader_changed`) and its fields (`extra={
 
 from __future__ import annotations
 
+import atexit
 import json
 import logging
 import sys
@@ -17,10 +18,16 @@ from typing import Any, TextIO
 from peercron.clock import Clock, SystemClock
 from peercron.system.config.settings import Settings
 from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.telemetry.job_lines import JobLineFormatter, log_time
+from peercron.system.telemetry.job_log import JOB_LOG, JobLog
+from peercron.system.telemetry.log_writer import Descriptor, LogWriter
 from peercron.system.telemetry.recent_warnings import PROBLEMS, extra_fields
 from peercron.system.text.control_characters import printable
-from peercron.units import format_instant
 
+log = logging.getLogger(__name__)
+
+#: With --log-job-output: how long a process that exits waits for the reader of its log.
+EXIT_WAIT_S = 2.0
 #: Minimum time between two log lines with the same message, if clients can trigger the message again and again.
 REPEAT_S = 60.0
 #: All loggers in _REPEATING together write at most this many messages within REPEAT_S. Further ones are dropped.
@@ -45,9 +52,7 @@ class _LineFormatter(logging.Formatter):
 
     def fields(self, record: logging.LogRecord) -> Iterator[tuple[str, Any]]:
         """Yield name and value of each field of a log line, in order."""
-        created_ms = int(record.created * 1_000)
-        # Always write the milliseconds, so that sorting the lines as text puts them in chronological order.
-        yield "time", format_instant(created_ms) if created_ms % 1_000 else format_instant(created_ms)[:-1] + ".000Z"
+        yield "time", log_time(int(record.created * 1_000))
         yield "level", record.levelname.lower()
         yield "node", self.node
         yield "event", record.getMessage()
@@ -103,6 +108,12 @@ class RepeatFilter(logging.Filter):
 
 def configure(settings: Settings | WorkerSettings, stream: TextIO | None = None, clock: Clock | None = None) -> None:
     """Send all logs of this process to `stream` (default: stderr) in the format of the settings."""
+    if settings.log_job_output and stream is None:
+        # Jobs can fill the pipe of stderr. So no write to it may block, not even that of the last error message.
+        writer = LogWriter(Descriptor(sys.stderr.fileno()), _report_dropped)
+        atexit.register(writer.stop, EXIT_WAIT_S)
+        sys.stderr = writer
+        JOB_LOG.log = JobLog(JobLineFormatter(settings.name, is_json=settings.log_format == "json"), writer)
     handler = logging.StreamHandler(stream or sys.stderr)
     handler.setFormatter(
         JsonFormatter(settings.name) if settings.log_format == "json" else TextFormatter(settings.name)
@@ -111,8 +122,14 @@ def configure(settings: Settings | WorkerSettings, stream: TextIO | None = None,
     logging.basicConfig(level=settings.log_level.upper(), handlers=[handler, PROBLEMS], force=True)
 
 
+def _report_dropped(count: int) -> None:
+    log.warning("log_lines_dropped", extra={"lines": count})
+
+
 def rename_node(name: str) -> None:
     """Use this node name in all further log lines. The cluster may rename a node that was started without --name."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler.formatter, _LineFormatter):
             handler.formatter.node = name
+    if JOB_LOG.log is not None:
+        JOB_LOG.log.formatter.node = name

@@ -16,3 +16,12 @@ def printable(text: str, keep: str = "") -> str:
     red: \x1b[31m\n
     """
     return _CONTROL.sub(lambda found: found[0] if found[0] in keep else ascii(found[0])[1:-1], text)
+
+
+def printable_json(text: str) -> str:
+    r"""Return valid JSON with the same value, but without control characters.
+
+    >>> print(printable_json('{"a":\t"\x9b"}'))
+    {"a": "\u009b"}
+    """
+    return _CONTROL.sub(lambda found: " " if found[0] in "\t\n\r" else f"\\u{ord(found[0]):04x}", text)
