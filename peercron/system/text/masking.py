@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left
 from collections.abc import Collection, Iterable
 from functools import cached_property
@@ -37,7 +38,7 @@ class _Words:
         self._words = frozenset(self._pieces)
 
     def candidates(self, data: bytes) -> Iterable[bytes]:
-        words = memoryview(data)[: len(data) - len(data) % self._width].cast(self._word)
+        words = array(self._word, data[: len(data) - len(data) % self._width])  # faster than a memoryview
         return (piece for word in self._words.intersection(words) for piece in self._pieces[word])
 
 
@@ -100,9 +101,15 @@ class Mask:
                 indexes.append(_Words(long, word, width))
         return others, indexes
 
+    @cached_property
+    def _alphabet(self) -> bytes:
+        """The bytes that occur in any piece."""
+        return bytes(set(b"".join(self._pieces)))
+
     def open_end(self, data: bytes) -> int:
         """Return where the data ends with the beginning of a secret, or its length if it does not."""
-        for start in range(max(0, len(data) - PIECE_BYTES_MAX + 1), len(data)):
+        end = data[1 - PIECE_BYTES_MAX :]
+        for start in range(len(data) - len(end) + len(end.rstrip(self._alphabet)), len(data)):
             rest = data[start:]
             longer = bisect_left(self._pieces, rest + b"\0")
             if longer < len(self._pieces) and self._pieces[longer].startswith(rest):

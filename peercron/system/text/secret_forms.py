@@ -9,7 +9,7 @@ from base64 import b64encode
 from collections.abc import Iterator
 from urllib.parse import quote, quote_plus, unquote
 
-from peercron.system.text.secret_values import MASKED_CHARS_MIN, values_inside
+from peercron.system.text.secret_values import MASKED_CHARS_MIN, spellings_of, values_inside
 
 #: A shorter secret is not masked: it would match ordinary output, and the masks would give it away.
 SECRET_CHARS_MIN = 4
@@ -32,6 +32,9 @@ _ESCAPES = [
         *({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "'": each} for each in ("&#x27;", "&#39;")),
     )
 ]
+#: `\c` ends the output.
+_ECHO_ESCAPE = re.compile(rb"\\(?:(0[0-7]{0,3}|[1-7][0-7]{0,2})|[abefnrtv\\]|c.*)", re.DOTALL)
+_ECHOED = {b"\\%c" % name: bytes([code]) for name, code in zip(b"abefnrtv\\", b"\a\b\x1b\f\n\r\t\v\\", strict=True)}
 _JSON_OF_GO = str.maketrans({each: f"\\u{ord(each):04x}" for each in "<>&"})
 _URL_SAFE = bytes.maketrans(b"+/", b"-_")
 #: The lengths of the lines of `base64` and of `openssl base64`.
@@ -44,7 +47,10 @@ def forms_of(secret: str) -> set[bytes]:
     >>> {b"it's me", b"it%27s%20me", b"aXQncyBtZQ=="} <= forms_of("it's me"), forms_of("abc")
     (True, set())
     """
-    return set().union(*map(_forms_of_value, {secret, *values_inside(secret)}))
+    inside = set(values_inside(secret))
+    values = {secret, *inside}
+    spellings = {spelling for document in values for spelling in spellings_of(inside, document)}
+    return set().union(*map(_forms_of_value, values), *map(_forms_of_lines, spellings))
 
 
 def _forms_of_value(secret: str) -> set[bytes]:
@@ -52,13 +58,32 @@ def _forms_of_value(secret: str) -> set[bytes]:
     for whole in filter(_is_long_enough, {secret.strip(), *_credentials_in(secret)}):
         forms.update(map(os.fsencode, _escaped(whole)))
         forms.update(each for each in _encoded(os.fsencode(whole)) if len(each) >= ENCODED_BYTES_MIN)
-    # A logger may put a prefix before each line, and the reason of a run has only the first line of an error.
+    return forms | _forms_of_lines(secret)
+
+
+def _forms_of_lines(secret: str) -> set[bytes]:
+    """A logger may put a prefix before each line, and the reason of a run has only the first line of an error."""
     lines = set(filter(_is_long_enough, map(str.strip, secret.splitlines())))
     # The `echo` of some shells turns these two characters into a line end.
     lines.update(part for line in tuple(lines) for part in line.split("\\n") if len(part) >= MASKED_CHARS_MIN)
+    forms = {os.fsencode(form) for line in lines for form in _escaped(line)}
     for line in lines:
-        forms.update(map(os.fsencode, _escaped(line)))
+        echoed = _echoed(os.fsencode(line)).strip()
+        parts = echoed.split(b"\n")
+        if min(map(len, parts)) >= MASKED_CHARS_MIN:
+            forms.update(parts)
+        elif len(echoed) >= SECRET_CHARS_MIN:
+            forms.add(echoed)
     return forms
+
+
+def _echoed(data: bytes) -> bytes:
+    """Return what the `echo` of dash prints, and `printf %b`. Both expand the escapes with a backslash."""
+
+    def expand(found: re.Match[bytes]) -> bytes:
+        return bytes([int(found[1], 8) % 256]) if found[1] else _ECHOED.get(found[0], b"")
+
+    return _ECHO_ESCAPE.sub(expand, data)
 
 
 def _is_long_enough(text: str) -> bool:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 #: A shorter value, such as "true" or "8080", is masked only if its name suggests a secret.
 MASKED_CHARS_MIN = 8
 _SECRET_NAME = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|(^|_)(PIN|PW)($|_)", re.IGNORECASE)
+_STRING = re.compile(r'"(?:[^"\\]|\\.)*+"?', re.DOTALL)
 _FLAGS = frozenset({"true", "false", "none", "null"})
 #: Half of a character, which JSON can write and no program can print.
 _SURROGATE = re.compile("[\ud800-\udfff]")
@@ -39,6 +40,17 @@ def values_inside(secret: str) -> Iterator[str]:
         elif isinstance(value, str) and may_be_secret(name, value):
             yield from _SURROGATE.split(value)
             waiting.append((name, _decoded(value)))
+
+
+def spellings_of(values: Collection[str], secret: str) -> Iterator[str]:
+    r"""Yield how a JSON document writes these values, where it escapes a character. Each encoder has its own way.
+
+    >>> list(spellings_of({"tiger="}, r'{"password": "tiger\u003d", "note": "\t"}'))
+    ['tiger\\u003d']
+    """
+    for literal in _STRING.findall(secret) if values else ():
+        if "\\" in literal and _decoded(literal) in values:
+            yield literal[1:-1]
 
 
 def _decoded(text: str) -> object:

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from aiohttp import web
 
+from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.core.model.runs import AttemptState
 from peercron.execution.constants import HTTP_BODY_BYTES_MAX
 from peercron.execution.secrets.check_output import without_secrets_of
@@ -39,7 +40,14 @@ async def other():
 
 
 def stored(node):
-    return b"".join(path.read_bytes() for path in node.folder.rglob("*.log"))
+    return b"".join(path.read_bytes() for path in sorted(node.folder.rglob("*.log*")) if path.suffix != ".times")
+
+
+@pytest.mark.processes
+async def test_a_secret_is_masked_in_each_segment_and_across_their_borders(node, secret):
+    shell = f'for n in 1 2 3; do head -c {OUTPUT_SEGMENT_BYTES - 5} /dev/zero; printf %s "$S"; done'
+    await node.run(task_of(shell=shell, env={"S": secret}))
+    assert stored(node) == (bytes(OUTPUT_SEGMENT_BYTES - 5) + b"***") * 3
 
 
 @pytest.mark.processes

@@ -48,3 +48,27 @@ def test_the_lines_of_a_key_with_escaped_line_ends_are_masked():
 )
 def test_an_odd_document_is_masked_as_a_whole(secret):
     assert Mask([secret]).text(secret) == "***"
+
+
+#: Passwords as JSON has them. Gson escapes "=", and .NET "+" and quotation marks.
+SPELLINGS = [r"Qx7w\u003dZk9v\u003d", r"Qx7w\u002BZk9v\u0022", r"Qx7w\"a\\Zk9v", r"Qx7w\t\u00efZk9v", r"Qx7w\/\bZk9v"]
+TAKE_OUT = 'P=${DOC#*\\"password\\": \\"}; P=${P%\\", *}'
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize("spelling", SPELLINGS)
+@pytest.mark.parametrize("script", ['echo "$DOC"', f"{TAKE_OUT}; set -x; : $P", f'{TAKE_OUT}; echo "$P"'])
+def test_a_password_is_masked_however_its_document_escapes_it(shell, spelling, script):
+    document = f'{{"password": "{spelling}", "path": "C:\\\\"}}'
+    env = {"DOC": document, "PATH": os.defpath}
+    printed = subprocess.check_output([shell, "-c", script], env=env, stderr=subprocess.STDOUT)
+    masked = Mask([document]).data(printed)
+    assert [(part in printed, part in masked) for part in (b"Qx7w", b"Zk9v")] == [(True, False)] * 2
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("secret", [r"Qx7w\\Zk9v", r"Qx7w\tZk9v", r"Qx7w\0101Zk9v", r"Qx7w\cZk9v", r"Qx7w\nZk9v"])
+def test_a_secret_with_backslashes_is_masked_after_echo(secret):
+    printed = subprocess.check_output(["sh", "-c", 'echo "$P"'], env={"P": secret, "PATH": os.defpath})
+    assert set(Mask([secret]).data(printed).split()) == {b"***"}
