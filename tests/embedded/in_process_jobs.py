@@ -23,6 +23,11 @@ async def notes(word: str = "hello") -> dict[str, int]:
 
 
 @peercron.job(in_process=True)
+async def talks() -> None:
+    sys.stdout.write("x" * (5 << 20) + "\n")
+
+
+@peercron.job(in_process=True)
 async def fails() -> None:
     raise ValueError("no pool")
 

@@ -24,6 +24,7 @@ from peercron.execution.attached import application, attempts, messages
 from peercron.execution.attached.failures import last_traceback
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import ExecutionConfig
+from peercron.execution.outputs.pieces import read_pieces
 from peercron.execution.supervisor import Supervisor
 from peercron.jobs import class_loader
 from peercron.jobs.job_class import runs_in_application
@@ -439,6 +440,13 @@ async def test_an_attempt_waits_for_a_process_until_the_node_stops(host):
     host.processes.close()
     result = await host.result(key)
     assert (result.outcome, result.never_started, jobs.SEEN) == (AttemptState.LOST, True, ["hello"])
+
+
+async def test_a_job_keeps_as_much_output_as_it_says(host):
+    await host.attach()
+    key = host.call("talks", output_bytes_max=2 << 20)
+    await host.result(key)
+    assert [piece.offset >> 20 for piece in read_pieces(host.supervisor.log_path(*key))] == [0, 4, 5]
 
 
 async def test_secrets_are_masked_in_the_output(host, monkeypatch):

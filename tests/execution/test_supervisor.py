@@ -13,6 +13,7 @@ from peercron.core.model.task_kinds import CommandTask, TcpTask
 from peercron.execution import supervisor as supervisors
 from peercron.execution.constants import CLASS_PROCESSES_WAITING
 from peercron.execution.interfaces import AttemptResult
+from peercron.execution.outputs import pruner
 from tests.execution.fake_guardian import WALL_MS, NodeWithFakeGuardian, turn
 
 COMMAND = CommandTask(argv=("true",))
@@ -166,14 +167,14 @@ async def test_an_attempt_that_ends_while_it_is_held_is_not_ready_any_more(node:
 async def test_old_outputs_are_removed_after_a_number_of_attempts(
     node: NodeWithFakeGuardian, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(supervisors, "OUTPUT_PRUNE_EVERY", 2)
+    monkeypatch.setattr(pruner, "OUTPUT_PRUNE_EVERY", 2)
     pruned: list[dict[str, Any]] = []
-    monkeypatch.setattr(supervisors, "prune", lambda _, **limits: pruned.append(limits))
+    monkeypatch.setattr(pruner, "prune", lambda _, **limits: pruned.append(limits))
     node.launch(COMMAND, token=99)
     for token in range(1, 5):
         node.launch(COMMAND, token=token)
         await node.hear_end(f"{token}-r%2F1")
-        assert node.supervisor._pruning is None or await asyncio.wait_for(node.supervisor._pruning, 5) is None
+        await node.supervisor._pruner._tasks.wait(5)
         assert len(pruned) == token // 2
     assert pruned[0]["keep"] == {"99-r%2F1.log"}
     assert (pruned[0]["files_max"], pruned[0]["bytes_max"]) == (10_000, node.supervisor._output_bytes_max)
@@ -182,11 +183,11 @@ async def test_old_outputs_are_removed_after_a_number_of_attempts(
 async def test_old_outputs_are_removed_by_one_thread_at_a_time(
     node: NodeWithFakeGuardian, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(supervisors, "OUTPUT_PRUNE_EVERY", 1)
+    monkeypatch.setattr(pruner, "OUTPUT_PRUNE_EVERY", 1)
     pruned: list[frozenset[str]] = []
-    monkeypatch.setattr(supervisors, "prune", lambda _, *, keep, **_limits: pruned.append(keep))
+    monkeypatch.setattr(pruner, "prune", lambda _, *, keep, **_limits: pruned.append(keep))
     removed = asyncio.Event()
-    node.supervisor._pruning = asyncio.ensure_future(removed.wait())  # type: ignore[assignment, arg-type]
+    node.supervisor._pruner._tasks.start(removed.wait())  # type: ignore[arg-type]
     for token in (1, 2):
         node.launch(COMMAND, token=token)
         await node.hear_end(f"{token}-r%2F1")
@@ -194,7 +195,7 @@ async def test_old_outputs_are_removed_by_one_thread_at_a_time(
             assert pruned == []
             removed.set()
             await turn()
-    await asyncio.wait_for(node.supervisor._pruning, 5)
+    await node.supervisor._pruner._tasks.wait(5)
     assert pruned == [frozenset()]
 
 
@@ -202,7 +203,7 @@ async def test_old_outputs_are_removed_at_the_start(
     node: NodeWithFakeGuardian, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pruned: list[Path] = []
-    monkeypatch.setattr(supervisors, "prune", lambda folder, **_: pruned.append(folder))
+    monkeypatch.setattr(pruner, "prune", lambda folder, **_: pruned.append(folder))
     await node.supervisor.start()
     await asyncio.wait_for(node.supervisor.close(0.0), 5)
     assert (len(pruned), node.guardian.take()[0]) == (1, {"do": "start"})
@@ -227,9 +228,18 @@ def test_an_empty_output_counts_as_none(tmp_path: Path) -> None:
 
 async def test_a_node_that_is_stopping_finishes_the_removal_of_old_outputs(node: NodeWithFakeGuardian) -> None:
     removed = asyncio.Event()
-    node.supervisor._pruning = asyncio.ensure_future(removed.wait())
+    node.supervisor._pruner._tasks.start(removed.wait())  # type: ignore[arg-type]
     closing = asyncio.ensure_future(node.supervisor.close(0.0))
     await turn()
     assert not closing.done()
     removed.set()
     await asyncio.wait_for(closing, 5)
+
+
+@pytest.mark.parametrize(("asked", "given"), [(0, None), (3 << 20, 3 << 20), (1 << 30, 256 << 20)])
+async def test_an_attempt_keeps_no_more_output_than_its_node(
+    node: NodeWithFakeGuardian, asked: int, given: int | None
+) -> None:
+    node.launch(COMMAND, output_bytes_max=asked)
+    (launch,) = (each["launch"] for each in node.guardian.take() if each["do"] == "launch")
+    assert launch.get("output_bytes_max") == given

@@ -49,8 +49,11 @@ class Output:
 
     def _keep(self, chunk: bytes) -> None:
         self._size += len(chunk)
-        self._end += chunk
-        del self._end[:-SEARCHED_BYTES_MAX]
+        if len(chunk) >= SEARCHED_BYTES_MAX:  # a buffer that grows and shrinks would fault its pages in each time
+            self._end[:] = memoryview(chunk)[-SEARCHED_BYTES_MAX:]
+        else:
+            self._end += chunk
+            del self._end[:-SEARCHED_BYTES_MAX]
         if chunk and not self.error:
             try:
                 self._writer.write(chunk, self._clock.wall_ms())

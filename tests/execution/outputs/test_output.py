@@ -15,11 +15,11 @@ from hypothesis import strategies as st
 from peercron.core.error_lines import find_error_line
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
-from peercron.execution import supervisor
 from peercron.execution.constants import (
     OUTPUT_GAP_LINE_BYTES_MAX,
     OUTPUT_HEAD_BYTES_MAX,
 )
+from peercron.execution.outputs import pruner
 from peercron.execution.outputs.output import Output, shorten_tail, split_tail, text_tail
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from tests.execution.conftest import Harness, is_dead
@@ -224,12 +224,22 @@ async def test_a_command_runs_although_a_full_disk_takes_no_record(node: Harness
 
 @pytest.mark.processes
 async def test_old_output_files_are_removed_while_the_node_runs(node: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(supervisor, "OUTPUT_PRUNE_EVERY", 4)
-    monkeypatch.setattr(supervisor, "OUTPUT_FILES_MAX", 2)
+    monkeypatch.setattr(pruner, "OUTPUT_PRUNE_EVERY", 4)
+    monkeypatch.setattr(pruner, "OUTPUT_FILES_MAX", 2)
     results = [await node.run(f"echo {n}") for n in range(4)]
-    await until(lambda: len(list((node.data_dir / "output").iterdir())) == 2)
+    newest = [f"{n}-uid%2F{n}.log{suffix}" for n in (3, 4) for suffix in ("", ".times")]
+    await until(lambda: sorted(os.listdir(node.data_dir / "output")) == newest)
     kept = [node.supervisor.log_path(result.run_id, result.token) is not None for result in results]
     assert kept == [False, False, True, True]
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("kept_mib", "segments"), [(2, [0, 19, 20]), (0, [0, *range(5, 21)]), (32, [*range(21)])])
+async def test_a_job_says_how_much_of_an_output_is_kept(node: Harness, kept_mib: int, segments: list[int]) -> None:
+    result = await node.run(f"head -c {20 * OUTPUT_SEGMENT_BYTES + 1} /dev/zero", output_bytes_max=kept_mib << 20)
+    path = node.supervisor.log_path(result.run_id, result.token)
+    assert path is not None
+    assert [piece.offset // OUTPUT_SEGMENT_BYTES for piece in read_pieces(path)] == segments
 
 
 @pytest.mark.processes

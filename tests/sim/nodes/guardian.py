@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig
+from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.supervisor import Supervisor
 
 if TYPE_CHECKING:
@@ -378,6 +379,16 @@ class SimGuardianRestarter(GuardianRestarter):
         self.guardian, self.old = None, {}
 
 
+class NoPruner(OutputPruner):
+    """Does nothing: the simulation writes no output files that could be removed."""
+
+    def add(self, name: str) -> None:
+        pass
+
+    def prune_soon(self) -> None:
+        pass
+
+
 class SimSupervisor(Supervisor):
     """The real supervisor with a simulated guardian. Writes no files."""
 
@@ -393,6 +404,4 @@ class SimSupervisor(Supervisor):
         super().__init__(config, process.clock, on_started, finished)
         self.keeper = SimGuardianRestarter(process, self._commands.guardian)
         self._commands.guardian = self.keeper
-
-    def _prune(self) -> None:
-        """Do nothing: the simulation writes no output files that could be removed."""
+        self._pruner = NoPruner(config.data_dir, 0)
