@@ -9,6 +9,7 @@
 #   docker compose -f deploy/container/compose.yml exec a cat /data/first.token
 #
 # With PEERCRON_TLS=auto in the file .env beside this one, the nodes issue their own certificates, and use TLS.
+# With PEERCRON_LOG_JOB_OUTPUT=true there, `docker compose logs` also shows the lines that jobs print.
 
 name: peercron
 
@@ -21,6 +22,7 @@ x-node: &node
     PEERCRON_PEERS: a:7400,b:7400,c:7400
     PEERCRON_SECRET_FILE: /run/secrets/peercron
     PEERCRON_TLS: ${PEERCRON_TLS:-off}
+    PEERCRON_LOG_JOB_OUTPUT: ${PEERCRON_LOG_JOB_OUTPUT:-false}
     PEERCRON_FIRST_TOKEN: /data/first.token
     PEERCRON_TOKEN_FILE: /data/first.token
   secrets: [peercron]

@@ -62,6 +62,7 @@ spread:
 clusterDomain: cluster.local
 
 # More variables, as in a container. Example: [{name: PEERCRON_PROFILE, value: wan}]
+# With {name: PEERCRON_LOG_JOB_OUTPUT, value: "true"}, `kubectl logs` also shows the lines that jobs print.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

@@ -146,7 +146,7 @@ def _log_drops() -> Iterator[Metric]:
     )
     yield counter(
         "peercron_stderr_dropped_job_bytes",
-        "Bytes of jobs that --log-job-output has dropped, also those that were removed before their lines were counted.",
+        "Bytes of jobs that --log-job-output has dropped, also those whose lines it could not count.",
         LOG_DROPS.job_bytes,
     )
 

@@ -50,7 +50,7 @@ class _JobLines:
             self._in_loop(lambda: answers.put(self._connections.is_log_sent()))
             if answers.get():
                 return
-            time.sleep(RETRY_S)
+            time.sleep(RETRY_S)  # noqa: TID251 - this is the thread of the writer
 
     def write(self, data: bytes) -> None:
         self._in_loop(lambda: self._send(data))

@@ -82,7 +82,7 @@ class _Tail:
 
 
 class OutputForwarder:
-    """Follows outputs in a thread. An output is named by its file in `data_dir`/output. No method blocks but `close`."""
+    """Follows outputs in a thread. An output has the name of its file in `data_dir`/output."""
 
     def __init__(self, data_dir: Path, job_log: JobLog, clock: Clock) -> None:
         self._folder, self._positions = data_dir / "output", data_dir / POSITIONS_FILE
@@ -99,7 +99,7 @@ class OutputForwarder:
         self._has_save_failed = False
 
     def start(self) -> None:
-        """Go on where the last start has stopped. First call `follow` for each adopted attempt: all others have ended."""
+        """Go on where the last start has stopped. First `follow` each adopted attempt: all others have ended."""
         self._thread.start()
 
     def follow(self, name: str, origin: Origin) -> None:
@@ -114,7 +114,7 @@ class OutputForwarder:
         self._change(partial(self._forget, name))
 
     def close(self) -> None:
-        """Forward what is written by now, for at most DRAIN_S. Then save the positions."""
+        """Forward what is written by now, for at most DRAIN_S. Then save the positions. Blocks."""
         if self._thread.is_alive():
             self._change(self._drain)
             self._thread.join(DRAIN_S)
