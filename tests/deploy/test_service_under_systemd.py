@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import sys
 from pathlib import Path
@@ -21,6 +22,9 @@ MAIN_PID = "systemctl show --property=MainPID --value peercron"
 #: Lasts until the test lets it end, and then calls the cluster with the credential of its run.
 LONG_JOB = "echo started >> /tmp/starts; until [ -e /tmp/go ]; do sleep .2; done; peercron job list && touch /tmp/done"
 
+PRINTS = """echo dump started; echo '{"rows": 3}'"""
+JOURNAL = """journalctl -u peercron -o cat -g '"job_output","job":"default/backup"'"""
+
 
 @pytest.fixture
 def host(tmp_path):
@@ -37,6 +41,18 @@ def start_long_run(host):
     host.wait_for("test -s /tmp/starts")
 
 
+def finds_lines_in_the_journal(host):
+    host.run(f"{INSTALL} --log-job-output")
+    for name in ("backup", "other"):
+        host.run(f"peercron job add {name} --shell {shlex.quote(PRINTS)} && peercron job run {name} --follow")
+    host.wait_for(f"{JOURNAL.replace('backup', 'other')} | grep rows")
+    text = host.run(JOURNAL)
+    found = [
+        (each["job"], each["attempt"], each.get("line") or each["json"]) for each in map(json.loads, text.splitlines())
+    ]
+    assert found == [("default/backup", 1, "dump started"), ("default/backup", 1, {"rows": 3})]
+
+
 def test_a_node_is_installed_changed_and_removed(host):
     assert "the node runs: member cronhost, leader" in host.run(f"{PEERCRON} service install --peers cronhost")
     assert "use sudo" in host.attempt("setpriv --reuid=65534 --regid=65534 --clear-groups peercron status").stdout
@@ -50,6 +66,8 @@ def test_a_node_is_installed_changed_and_removed(host):
     host.run("touch /tmp/go")
     host.wait_for("test -e /tmp/done")
     assert host.run("cat /tmp/starts") == "started\n"
+
+    finds_lines_in_the_journal(host)
 
     host.run("peercron service uninstall; ! systemctl is-active peercron peercron-guardian.socket")
     assert host.run("find /etc/systemd/system -name 'peercron*'") == ""
