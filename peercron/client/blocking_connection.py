@@ -7,7 +7,7 @@ import json
 import socket
 import ssl
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from threading import Event
 from typing import Any, TypeVar
@@ -185,6 +185,21 @@ class Connection:
             return _pieces(*self._open(address, request, self.timeout_s, read_s=silence_s))
 
         return self._ask_each_node(open_stream, again=False)
+
+    @contextmanager
+    def streamed(
+        self, path: str, params: Mapping[str, object], headers: Mapping[str, str], silence_s: float | None
+    ) -> Iterator[tuple[dict[str, str], Iterator[bytes]]]:
+        """Like `stream`, but with request headers. It also gives those of the response, with names in lower case."""
+        request = Request("GET", path, None, params, dict(headers))
+        link, response = self._ask_each_node(
+            lambda address: self._open(address, request, self.timeout_s, read_s=silence_s), again=False
+        )
+        try:
+            yield {name.lower(): value for name, value in response.getheaders()}, _pieces(link, response)
+        finally:
+            response.close()
+            link.close()
 
     def upload(
         self, path: str, body: Upload, *, params: Mapping[str, object] | None, answer_s: float, again: bool

@@ -6,11 +6,11 @@ import asyncio
 import secrets
 import ssl
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from http import HTTPStatus
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import aiohttp
 from yarl import URL
@@ -47,6 +47,8 @@ CONNECT_S: Final = 2.0
 SEPARATE_REQUESTS_MAX: Final = 32
 #: Time between two pings on a frame connection. If no answer comes in half of this time, the connection is closed.
 HEARTBEAT_S: Final = 10.0
+
+Item = TypeVar("Item")
 #: Maximum length of a line of a stream. A line can hold a value of the shared state, in base64 or with all
 #: characters escaped.
 LINE_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -244,6 +246,18 @@ class AsyncConnection:
         Never ends normally. Raises Unreachable if the stream ends, breaks off or is silent for STREAM_SILENCE_S. If no
         node provides a stream, raises the same errors as `request`.
         """
+        async with aclosing(self.stream(path, params, {}, lambda response: response.content)) as lines:
+            async for line in lines:
+                yield line
+
+    async def stream(
+        self,
+        path: str,
+        params: Mapping[str, str],
+        headers: Mapping[str, str],
+        read: Callable[[aiohttp.ClientResponse], AsyncIterable[Item]],
+    ) -> AsyncGenerator[Item, None]:
+        """Like `stream_lines`, but with request headers, and `read` makes the items of a response."""
         await self._find_application()
         last: PeercronError = Unreachable()
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=STREAM_SILENCE_S)
@@ -252,7 +266,7 @@ class AsyncConnection:
                 response = await self._http_session().get(
                     _url(address, path),
                     params=params,
-                    headers=self._headers | path_header(address, path),
+                    headers=self._headers | path_header(address, path) | dict(headers),
                     timeout=timeout,
                     read_bufsize=LINE_BYTES_MAX,
                     ssl=await self._pinned_context(address, CONNECT_S),
@@ -268,8 +282,8 @@ class AsyncConnection:
                     if response.status >= 400:
                         raise error_of(response.status, await response.read(), shown_address(address))
                     self._prefer(address)
-                    async for line in response.content:
-                        yield line
+                    async for item in read(response):
+                        yield item
                     last = Unreachable(f"{shown_address(address)} ended the stream")
                 except (NoLeader, Busy) as error:
                     last = error

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping
+from contextlib import aclosing
 from datetime import datetime
+from functools import partial
 from typing import Final, cast
 
+import aiohttp
+
+from peercron.client import outputs
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
+from peercron.client.errors import STREAM_SILENCE_S
 from peercron.client.json_types import Backfilled, BackfillView, FlowView, JobView, RunView
 from peercron.client.request_encoding import checked_name, format_duration, seconds
-from peercron.errors import Refused
+from peercron.errors import Refused, Unreachable
 from peercron.formats.api import backfills as backfills_api
 from peercron.formats.api import flows as flows_api
 from peercron.formats.api import jobs as jobs_api
@@ -180,6 +186,32 @@ class Jobs:
         """Wait until the run has ended, but no longer than `wait`. Returns the run in its current state."""
         return cast("RunView", await self._wait_for_end(path_of(runs_api.GET, _run(run_id)), wait))
 
+    async def output(self, run_id: str, *, follow: bool = False, attempt: int = 0) -> AsyncGenerator[bytes, None]:
+        """Yield the output of an attempt (0: the newest), with a line for each gap. `follow`: until the attempt ends.
+
+        If a node fails, the output goes on at the same byte with the next one. Raises Unreachable if no node answers
+        for five minutes, and after the last bytes if no source has sent a part of the output.
+        """
+        run, loop = await self.find_run(run_id), asyncio.get_running_loop()
+        while follow and not run["attempts"] and run["finished_at"] is None:
+            run = await self.wait(run_id, outputs.PAUSE_S)
+        reader = outputs.OutputReader(attempt or (run["attempts"][-1]["n"] if run["attempts"] else 0), follow=follow)
+        patience, path = outputs.Patience(outputs.GIVE_UP_S), path_of(runs_api.READ_LOG, _run(run_id))
+        while True:
+            try:
+                items = self._connection.stream(
+                    path, reader.query(), outputs.HEADERS, partial(_texts, reader, patience)
+                )
+                async with aclosing(items):
+                    while (text := await anext(items)) is not None:
+                        yield text
+                break
+            except outputs.PASSING as error:
+                patience.failed(error, loop.time())
+                await asyncio.sleep(outputs.PAUSE_S)
+        if reader.is_incomplete:
+            raise Unreachable(f"the output of run {run_id} is incomplete: a line in it says what is missing, and why")
+
     async def _wait_for_end(self, path: str, wait: Duration) -> object:
         loop = asyncio.get_running_loop()
         until_s, index = loop.time() + seconds(wait), -1
@@ -190,6 +222,27 @@ class Jobs:
             if answer.json["finished_at"] is not None or loop.time() >= until_s:
                 return answer.json
             index = int(answer.headers["peercron-index"])
+
+
+async def _texts(
+    reader: outputs.OutputReader, patience: outputs.Patience, response: aiohttp.ClientResponse
+) -> AsyncIterator[bytes | None]:
+    """Yield the text of one response, and then None if it is complete."""
+    loop = asyncio.get_running_loop()
+    if not reader.begin({name.lower(): value for name, value in response.headers.items()}):
+        return
+    opened_s = loop.time()
+    try:
+        async for chunk in response.content.iter_any():
+            for part in reader.feed(chunk):
+                yield outputs.text_of(part)
+            patience.succeeded()
+    finally:
+        if loop.time() - opened_s >= STREAM_SILENCE_S:  # the node waits for a live attempt
+            patience.succeeded()
+    for part in reader.finish():
+        yield outputs.text_of(part)
+    yield None
 
 
 async def is_found(request: Awaitable[object]) -> bool:

@@ -127,6 +127,9 @@ class SyncJobs(BlockingWrapper[Jobs]):
     @blocking(Jobs.cancel_backfill)
     def cancel_backfill(self) -> None: ...
 
+    @iterating(Jobs.output)
+    def output(self) -> None: ...
+
     @blocking(Jobs.wait)
     def wait(self) -> None: ...
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gzip
 import logging
 import random
 from collections.abc import Awaitable, Callable
@@ -13,11 +12,14 @@ from pathlib import Path
 from typing import Final
 
 from peercron.alerts.cron_subject import cron_subject
-from peercron.core.command_result import Refused
+from peercron.core.command_result import Refused, Verdict
 from peercron.core.model.runs import AttemptState
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import AttemptResult, Executor
+from peercron.execution.outputs.copies import make_copy
+from peercron.execution.outputs.short_form import short_form
 from peercron.execution.reconciler.interfaces import Key
+from peercron.formats.outputs.packing import for_release_0_4
 from peercron.formats.wire.worker_messages import Spec, UploadOutput
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.session import WorkerSession
@@ -32,6 +34,8 @@ ANSWER_S: Final = 75.0
 #: The first and the longest pause before the next try. In between, the pause is the time since the first try.
 UPLOAD_PAUSES_S: Final = (0.5, 60.0)
 MAIL_PAUSES_S: Final = (10.0, 3_600.0)
+#: If an upload has failed for this long, the link may be too slow for it. Then its short form is tried as well.
+LONG_UPLOAD_S_MAX: Final = 600.0
 #: A failed mail is a fault until the next mail of its job is sent, but at most this long. Only the newest are kept.
 MAIL_FAULT_S: Final = 25 * 3_600.0
 MAIL_FAULTS_MAX: Final = 64
@@ -159,36 +163,48 @@ class OutputDeliveries:
     def _ended(self) -> list[Unsent]:
         return [each for key, each in self.unsent.all.items() if key not in self._executor.running]
 
-    async def _read(self, unsent: Unsent) -> bytes | None:
-        """Return the output. If there is none, drop its duties and return None."""
+    async def _read(self, unsent: Unsent, read: Callable[[Path], bytes]) -> bytes | None:
+        """Return the output in a form. If there is none, drop its duties and return None."""
         if (path := self._executor.log_path(*unsent.key)) is not None:
             with suppress(FileNotFoundError):
-                return await asyncio.to_thread(path.read_bytes)
+                return await asyncio.to_thread(read, path)
         self.unsent.drop(unsent.key)
         return None
 
-    async def _upload(self, unsent: Unsent, _tried_s: float) -> bool:
+    async def _upload(self, unsent: Unsent, tried_s: float) -> bool:
         if self._session.problem:
             return False
-        if (output := await self._read(unsent)) is None:
+        if (data := await self._read(unsent, make_copy)) is None:
             return True
-        data = await asyncio.to_thread(gzip.compress, output, 6, mtime=0)
+        verdict = await self._send(unsent, data)
+        # A voter of release 0.4 refuses more than the short form.
+        tries_short = isinstance(verdict, Refused) or (verdict is None and tried_s > LONG_UPLOAD_S_MAX)
+        if tries_short and (short := await asyncio.to_thread(for_release_0_4, data)) != data:
+            verdict = await self._send(unsent, short)
+        if verdict is None:
+            return False
+        if isinstance(verdict, Refused):
+            log.info("output_not_copied", extra={"run": unsent.run_id, "reason": verdict.detail})
+        unsent.upload = False
+        self.unsent.save(unsent)
+        return True
+
+    async def _send(self, unsent: Unsent, data: bytes) -> Verdict | None:
+        """Upload a packed output. Returns the voter's last verdict, or None if there is none."""
+        verdict = None
         for offset in range(0, len(data), PIECE_BYTES):
             end = offset + PIECE_BYTES
             piece = partial(_piece, unsent.key, offset, data[offset:end], is_last=end >= len(data))
             try:
                 verdict = await self._session.reports.ask(piece, ANSWER_S)
             except ProposalError:
-                return False
+                return None
             if isinstance(verdict, Refused):
-                log.info("output_not_copied", extra={"run": unsent.run_id, "reason": verdict.detail})
                 break
-        unsent.upload = False
-        self.unsent.save(unsent)
-        return True
+        return verdict
 
     async def _mail(self, unsent: Unsent, tried_s: float) -> bool:
-        if (output := await self._read(unsent)) is None:
+        if (output := await self._read(unsent, short_form)) is None:
             return True
         # Most workers never send mail, and these modules would add to the memory of each.
         from peercron.alerts import output_mail

@@ -13,7 +13,9 @@ from peercron.core.model.policies import KEEP_AS_NODE
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.interfaces import Executor
 from peercron.execution.outputs.retention import prune, remove_expired
+from peercron.execution.outputs.short_form import end_of, read_any_piece, short_form
 from peercron.execution.process_attempts import file_stem
+from peercron.formats.outputs.pieces import TIME_RECORD
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
 from peercron.system.config.worker_settings import WorkerSettings
 
@@ -28,17 +30,23 @@ READS_MAX: Final = 4
 async def read_piece(executor: Executor, request: ReadOutput) -> OutputPiece:
     try:
         if (path := executor.log_path(request.run_id, request.token)) is not None:
-            return await asyncio.to_thread(_read, path, request)
+            if request.true_offset is not None:
+                return await asyncio.to_thread(_read, path, request, request.true_offset)
+            has_ended = (request.run_id, request.token) not in executor.running
+            text = await asyncio.to_thread(short_form, path, has_ended=has_ended)
+            data = text[request.offset :][: min(request.bytes_max, OUTPUT_PIECE_BYTES_MAX)]
+            return OutputPiece(request.number, data, len(text))
     except OSError as error:
         log.info("output_not_read", extra={"run": request.run_id, "reason": str(error)})
     return OutputPiece(request.number, b"", None)
 
 
-def _read(path: Path, request: ReadOutput) -> OutputPiece:
-    with path.open("rb") as file:
-        file.seek(request.offset)
-        data = file.read(min(request.bytes_max, OUTPUT_PIECE_BYTES_MAX))
-        return OutputPiece(request.number, data, os.fstat(file.fileno()).st_size)
+def _read(path: Path, request: ReadOutput, offset: int) -> OutputPiece:
+    bytes_max = min(request.bytes_max, OUTPUT_PIECE_BYTES_MAX)
+    piece = read_any_piece(path, offset, bytes_max)
+    if len(piece.times) > OUTPUT_PIECE_BYTES_MAX:  # each byte can have a time, and the message must not be too long
+        piece = read_any_piece(path, offset, bytes_max := OUTPUT_PIECE_BYTES_MAX // TIME_RECORD.size)
+    return OutputPiece(request.number, piece.data, end_of(path, piece, bytes_max), piece.offset, piece.times)
 
 
 async def keep_removing(folder: Path, settings: WorkerSettings, executor: Executor, clock: Clock) -> None:

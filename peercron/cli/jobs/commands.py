@@ -274,17 +274,18 @@ def runs(name: str, count: int) -> None:
 @job.command()
 @named("name")
 @click.option("-f", "--follow", is_flag=True, help="Follow the newest run and all later runs, until Ctrl-C.")
+@click.option("--times", is_flag=True, help="Print the time at which each line was written before it.")
 @common()
-def logs(name: str, follow: bool) -> None:
+def logs(name: str, follow: bool, times: bool) -> None:
     """Print the output of the job's newest run."""
     from peercron.cli.jobs.run_output import follow_job, print_output
 
     options = options_of()
     if follow:
-        follow_job(options, job_path(name, "/runs"))
+        follow_job(options, job_path(name, "/runs"), times=times)
     page: RunList = options.get(job_path(name, "/runs"), limit=1)
     if newest := page["runs"]:
-        print_output(options, newest[0]["id"])
+        print_output(options, newest[0]["id"], times=times)
     else:
         click.echo(f'job "{name}" has not run yet', err=True)
 

@@ -15,6 +15,7 @@ from peercron.cli.output import in_zone, print_data_line, print_line, print_rows
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
 from peercron.cli.terminal.job_output import plain_output, plain_reason
+from peercron.client.outputs import OutputReader, Patience, read_output, text_of
 from peercron.errors import NoLeader, PeercronError, Unreachable
 
 if TYPE_CHECKING:
@@ -89,9 +90,12 @@ class HostOutput:
 
     def _output(self, shard: ShardView) -> bytes:
         pieces: list[bytes] = []
+        reader = OutputReader(shard["attempt"]["n"] if shard["attempt"] else 0, follow=True)
+        path, patience = run_path(shard["id"], "/log"), Patience(TRIES_MAX * PAUSE_S_MAX)
         try:
-            for piece in self._options.connection().stream(run_path(shard["id"], "/log")):
-                pieces.append(piece)  # noqa: PERF402 - the pieces before an error are kept
+            for part in read_output(self._options.connection(), path, reader, {}, patience):
+                pieces.append(text_of(part))  # noqa: PERF401 - the pieces before an error are kept
+            self._lacks_output |= reader.is_incomplete
         except PeercronError as error:
             self._lacks_output = True
             print_line(f"{shard['node']}: the output is incomplete: {error}", err=True)

@@ -13,14 +13,16 @@ from functools import partial
 from types import FrameType
 from typing import TYPE_CHECKING, NoReturn, TypeVar
 
-from peercron.cli.errors import FAILED, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
+from peercron.cli.errors import DEGRADED, FAILED, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
+from peercron.cli.jobs.line_times import StampedLines, stamp_of
 from peercron.cli.jobs.run_shards import LABEL_WIDTH, summary_lines, summary_of_large
 from peercron.cli.options import Options
 from peercron.cli.output import in_zone, print_line
 from peercron.cli.route_paths import run_path
-from peercron.errors import Unreachable
+from peercron.client.outputs import GIVE_UP_S, PASSING, PAUSE_S, OutputReader, Patience, read_output, text_of
 
 if TYPE_CHECKING:
+    from peercron.client.blocking_connection import Answer
     from peercron.formats.api.runs import RunList, RunView
 
 
@@ -39,16 +41,19 @@ class WaitedTooLong(Exception):
 
 
 def follow_run(options: Options, run_id: str, wait_s: float | None) -> int:
-    """Print a run's output until the run ends. Returns its exit code, or 124 if it still runs after `wait_s`."""
+    """Print a run's output until the run ends. Returns its exit code, or 124 if it still runs after `wait_s`.
+
+    If the run has succeeded, but a part of its output is out of reach, the exit code is 5.
+    """
     try:
-        run = _within(wait_s, partial(_print_until_ended, options, run_id))
+        run, is_whole = _within(wait_s, partial(_print_until_ended, options, run_id))
     except WaitedTooLong:
         print_line(f"run {run_id} continues; follow its output with: peercron run logs -f {run_id}", err=True)
         return WAITED_TOO_LONG
     _print_failure(run)
     if options.for_people and sys.stderr.isatty():
         _print_silent_success(run)
-    return run_exit_code(run)
+    return run_exit_code(run) or (OK if is_whole else DEGRADED)
 
 
 def run_exit_code(run: RunView) -> int:
@@ -65,16 +70,17 @@ def run_exit_code(run: RunView) -> int:
     return min(code, RUN_STATUS_MAX) if code and code > 0 else FAILED
 
 
-def _print_until_ended(options: Options, run_id: str) -> RunView:
-    printed = 0
+def _print_until_ended(options: Options, run_id: str, *, times: bool = False) -> tuple[RunView, bool]:
+    """Return the ended run, and whether all of its output was in reach."""
+    printed, is_whole = 0, True
     run, index = _read(options, run_id)
     while True:
         for attempt in run["attempts"][printed:]:
             printed = attempt["n"]
-            _print_attempt(options, run_id, attempt["n"])
+            _print_attempt(options, run_id, reader := OutputReader(printed, follow=True), follow=True, times=times)
+            is_whole &= not reader.is_incomplete
         if run["finished_at"] is not None:
-            _print_shards(options, run)
-            return run
+            return run, _print_shards(options, run, follow=True, times=times) and is_whole
         if summary_of_large(run):  # such a run changes all the time, and each answer costs the node much work
             time.sleep(LARGE_POLL_S)  # noqa: TID251 - the command line has no event loop
             run, index = _read(options, run_id)
@@ -83,47 +89,74 @@ def _print_until_ended(options: Options, run_id: str) -> RunView:
 
 
 def _read(options: Options, run_id: str, **params: object) -> tuple[RunView, str]:
-    answer = options.connection().request("GET", run_path(run_id), params=params, answer_s=WAIT_S if params else 0)
+    answer = _patiently(options, run_path(run_id), params)
     return answer.json, answer.headers["peercron-index"]
 
 
-def _print_attempt(options: Options, run_id: str, number: int) -> None:
-    """Print the output of one attempt. If no node can send the rest of the output, say so on stderr."""
-    try:
-        print_output(options, run_id, follow=True, attempt=number)
-    except Unreachable as error:
-        print_line(f"the output of attempt {number} is incomplete: {error}", err=True)
+def _patiently(options: Options, path: str, params: dict[str, object]) -> Answer:
+    """Read until a node answers, but at most for GIVE_UP_S. The request blocks at the node if it has `wait`."""
+    connection, patience = options.connection(), Patience(GIVE_UP_S)
+    while True:
+        try:
+            return connection.request("GET", path, params=params, answer_s=WAIT_S if "wait" in params else 0)
+        except PASSING as error:
+            patience.failed(error, connection.clock.monotonic())
+            connection.pause(PAUSE_S)
 
 
-def print_output(options: Options, run_id: str, *, follow: bool = False, attempt: int | None = None) -> None:
-    """Print the output of a run to stdout, byte for byte.
+def print_output(
+    options: Options, run_id: str, *, follow: bool = False, attempt: int | None = None, times: bool = False
+) -> bool:
+    """Print the output of a run to stdout, byte for byte. Returns whether all of it was in reach.
 
     If the run has failed and has no output, print the reason for the failure to stderr.
     """
-    params: dict[str, object] = {"follow": 1} if follow else {}
-    params |= {"attempt": attempt} if attempt else {}
-    empty = attempt is None
-    for piece in options.connection().stream(run_path(run_id, "/log"), params=params | options.read_params):
-        sys.stdout.buffer.write(piece)
+    reader = OutputReader(_followed_attempt(options, run_id, attempt) if follow else attempt or 0, follow=follow)
+    if _print_attempt(options, run_id, reader, follow=follow, times=times) or attempt is not None:
+        return not reader.is_incomplete
+    run: RunView = options.get(run_path(run_id))
+    is_whole = _print_shards(options, run, follow=follow, times=times)
+    if options.for_people:
+        _print_failure(run)
+    return is_whole
+
+
+def _followed_attempt(options: Options, run_id: str, attempt: int | None) -> int:
+    """Return the number of the attempt, so that each node sends the same one. Wait for the first. 0: none is known."""
+    run: RunView = options.get(run_path(run_id))
+    index = "0"
+    while not run["attempts"] and run["finished_at"] is None:
+        if summary_of_large(run):
+            time.sleep(LARGE_POLL_S)  # noqa: TID251 - the command line has no event loop
+        run, index = _read(options, run_id, index=index, wait=f"{WAIT_S}s")
+    return attempt or (run["attempts"][-1]["n"] if run["attempts"] else 0)
+
+
+def _print_attempt(options: Options, run_id: str, reader: OutputReader, *, follow: bool, times: bool) -> bool:
+    """Print the output of one attempt, and return whether there was any."""
+    as_text, has_printed = StampedLines(stamp_of(options)).text_of if times else text_of, False
+    patience = Patience(GIVE_UP_S) if follow else None
+    for part in read_output(options.connection(), run_path(run_id, "/log"), reader, options.read_params, patience):
+        sys.stdout.buffer.write(as_text(part))
         sys.stdout.buffer.flush()
-        empty = False
-    if empty:
-        run: RunView = options.get(run_path(run_id))
-        _print_shards(options, run)
-        if options.for_people:
-            _print_failure(run)
+        has_printed = True
+    if follow and reader.is_incomplete:
+        print_line(f"the output of run {run_id} is incomplete: a line in it says what is missing, and why", err=True)
+    return has_printed
 
 
-def _print_shards(options: Options, run: RunView) -> None:
+def _print_shards(options: Options, run: RunView, *, follow: bool, times: bool) -> bool:
     """If several nodes share the run, print the output of each node's shard. Of many shards, print a summary."""
     if summary := summary_of_large(run):
         for label, text in summary_lines(run, summary):
             for n, line in enumerate(text.split("\n")):
                 print_line(f"{'' if n else label:<{LABEL_WIDTH - 2}}  {line}", err=True)
-        return
+        return True
+    is_whole = True
     for shard in run.get("shards", ()):
         print_line(f"--- {shard['id']}  {shard['node']}", err=True)
-        print_output(options, shard["id"])
+        is_whole &= print_output(options, shard["id"], follow=follow, times=times)
+    return is_whole
 
 
 def _print_failure(run: RunView) -> None:
@@ -138,13 +171,16 @@ def _print_silent_success(run: RunView) -> None:
         print_line(f"run {run['id']}: succeeded without output", err=True)
 
 
-def follow_job(options: Options, runs_path: str) -> NoReturn:
+def follow_job(options: Options, runs_path: str, *, times: bool = False) -> NoReturn:
     """Print the output of a job's newest run and of all later ones, until Ctrl-C."""
     seen: set[str] | None = None
     index = "0"
     while True:
-        params = {"limit": RUNS, "index": index, "wait": f"{WAIT_S}s"}
-        answer = options.connection().request("GET", runs_path, params=params, answer_s=WAIT_S)
+        params: dict[str, object] = {"limit": RUNS, "index": index, "wait": f"{WAIT_S}s"}
+        if seen is None:  # a wrong address is reported at once
+            answer = options.connection().request("GET", runs_path, params=params, answer_s=WAIT_S)
+        else:
+            answer = _patiently(options, runs_path, params)
         index = answer.headers["peercron-index"]
         page: RunList = answer.json
         runs = page["runs"][::-1]
@@ -152,7 +188,7 @@ def follow_job(options: Options, runs_path: str) -> NoReturn:
             print_line("--- runs are missing here: see peercron run list --since 1h", err=True)
         for run in runs[-1:] if seen is None else [run for run in runs if run["id"] not in seen]:
             print_line(f"--- {run['id']}  {in_zone(run['scheduled_for'])}", err=True)
-            _print_until_ended(options, run["id"])
+            _print_until_ended(options, run["id"], times=times)
         seen = {run["id"] for run in runs}
 
 

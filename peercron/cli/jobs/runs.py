@@ -9,7 +9,7 @@ import click
 from click.core import ParameterSource
 
 from peercron.cli.administration.completion import named
-from peercron.cli.errors import OK
+from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.instant_options import since_option
 from peercron.cli.jobs.run_shards import LABEL_WIDTH, cause_lines, shards, summary_lines, summary_of_large
 from peercron.cli.monitoring.history.ended_runs import bytes_text
@@ -241,24 +241,29 @@ def _attempt(attempt: AttemptView) -> str:
 @click.option("--attempt", type=int, metavar="N", help="Number of the attempt.  [default: the newest]")
 @click.option("--lines", metavar="RANGE", help="Only these lines, like 38, 30-40 or 30-.")
 @click.option("--grep", metavar="TEXT", help="Only the lines that show TEXT, in any case, with their numbers.")
+@click.option("--times", is_flag=True, help="Print the time at which each line was written before it.")
 @common()
-def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep: str | None) -> int:
+def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep: str | None, times: bool) -> int:
     """Print the output of a run.
 
     Exit codes with --lines or --grep: 0 found, 3 not found, 5 a part of the output is out of reach.
+
+    With --follow: 4 no node has answered for five minutes, 5 a part of the output is out of reach.
     """
+    from peercron.cli.jobs.line_times import stamp_of
     from peercron.cli.jobs.run_output import print_output
     from peercron.cli.monitoring.history.log_lines import line_range, print_lines, print_matches
 
     if lines is None and grep is None:
-        print_output(options_of(), run_id, follow=follow, attempt=attempt)
-        return OK
+        is_whole = print_output(options_of(), run_id, follow=follow, attempt=attempt, times=times)
+        return OK if is_whole or not follow else DEGRADED
     if follow:
         raise click.UsageError("--follow cannot be combined with --lines or --grep")
     numbers = line_range("1-" if lines is None else lines)
+    stamp = stamp_of(options_of()) if times else None
     if grep is None:
-        return print_lines(options_of(), run_id, attempt or 0, numbers)
-    return print_matches(options_of(), run_id, attempt or 0, numbers, grep)
+        return print_lines(options_of(), run_id, attempt or 0, numbers, stamp=stamp)
+    return print_matches(options_of(), run_id, attempt or 0, numbers, grep, stamp=stamp)
 
 
 @run.command()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gzip
 import io
 import logging
 import os
@@ -23,9 +22,11 @@ from peercron.core.model.members import Member, Role
 from peercron.core.queries.runs import find_run
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.background.output_mailer import OutputMailer
-from peercron.execution.outputs.copies import archive_path
+from peercron.execution.outputs.copies import archive_path, make_copy
 from peercron.execution.outputs.search import attempt_of
+from peercron.execution.outputs.short_form import short_form
 from peercron.formats.api.credentials import root_credential
+from peercron.formats.outputs.packing import for_release_0_4
 from peercron.node.port import NodePort
 from peercron.system.host.atomic_files import write_atomically
 from peercron.system.net.tls.certificates import NodeCertificates
@@ -41,6 +42,10 @@ SEND_S_MAX: Final = 30.0
 RETRY_S_MAX: Final = 3_600.0
 #: If a node does not accept a copy, the next node is asked. One try asks at most this many nodes.
 TRIED_MAX: Final = 2
+#: Members with a lower feature level take only the short form of an output.
+LONG_COPIES_LEVEL: Final = 5
+#: If a copy has failed for this long, the link may be too slow for it. Then its short form is tried as well.
+LONG_COPY_S_MAX: Final = 600.0
 
 
 class Copy(Enum):
@@ -137,24 +142,26 @@ class OutputSender:
         """Make the copies that an output still needs. Those that fail are tried again later."""
         left = self._unsent[name].copies
         with suppress(FileNotFoundError):
-            output = await asyncio.to_thread((self._folder / name).read_bytes)
-            data = await asyncio.to_thread(gzip.compress, output, 6, mtime=0) if left else b""
-            if Copy.NODE in left and await self._send(name, run_id, data):
+            tried_s = self._unsent[name].last_s - self._unsent[name].first_s
+            output = await asyncio.to_thread(short_form, self._folder / name)
+            data = await asyncio.to_thread(make_copy, self._folder / name) if left - {Copy.MAIL} else b""
+            if Copy.NODE in left and await self._send(name, run_id, data, tried_s):
                 left.discard(Copy.NODE)
             if Copy.ARCHIVE in left and await self.archive(run_id, token, data):
                 left.discard(Copy.ARCHIVE)
-            tried_s = self._unsent[name].last_s - self._unsent[name].first_s
             if Copy.MAIL in left and await self.mailer.mail(name, run_id, token, output, tried_s):
                 left.discard(Copy.MAIL)
             if left:
                 return
         del self._unsent[name]
 
-    async def _send(self, name: str, run_id: str, data: bytes) -> bool:
+    async def _send(self, name: str, run_id: str, data: bytes, tried_s: float) -> bool:
         """Send an output to a second node. Returns False if no node has accepted it."""
         own = next((m.info.id for m in self._node.state.members.values() if m.info.name == self._node.name), "")
         for member in keepers(self._node.state, run_id, own)[:TRIED_MAX]:
             if await self.put(member, name, data):
+                return True
+            if tried_s > LONG_COPY_S_MAX and await self.put(member, name, data, is_short=True):
                 return True
         return False
 
@@ -170,8 +177,10 @@ class OutputSender:
             return False
         return True
 
-    async def put(self, member: Member, name: str, data: bytes) -> bool:
+    async def put(self, member: Member, name: str, data: bytes, *, is_short: bool = False) -> bool:
         """Send a compressed output to a member. Returns whether it has stored the copy."""
+        if is_short or member.info.level < LONG_COPIES_LEVEL:
+            data = await asyncio.to_thread(for_release_0_4, data)
         node, certificates = self._node, self._certificates
         credential = root_credential(node.credential_key, node.settings.cluster, self._clock.wall_ms())
         with suppress(aiohttp.ClientError, OSError, TimeoutError):

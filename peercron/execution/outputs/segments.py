@@ -14,21 +14,14 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import struct
 from typing import Final
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
+from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD
 
 TIMES_SUFFIX: Final = ".times"
-#: A file of times is a series of these numbers. The high bits are an offset in the segment, and the low TIME_BITS are
-#: the Unix time in ms at which the bytes from there on were written. The first two have offset 0. In place of a time, the
-#: very first has the number of line feeds before the segment, so that lines keep their numbers after a gap.
-TIME_RECORD: Final = struct.Struct("<Q")
-TIME_BITS: Final = 44
 
 _FILE_NAME: Final = re.compile(r"(.*\.log)(?:\.([1-9][0-9]{0,12}))?(\.times)?")
-
-assert (OUTPUT_SEGMENT_BYTES - 1).bit_length() + TIME_BITS <= 8 * TIME_RECORD.size
 
 
 def segment_path(path: str, number: int) -> str:

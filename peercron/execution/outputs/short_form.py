@@ -1,20 +1,47 @@
-"""The short form of an output: its beginning and its end in at most 1 MiB. Mails and release 0.4 take no more."""
+"""Writes the short form of an output's files, and reads the files of release 0.4, which have that form."""
 
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
-from peercron.execution.constants import OUTPUT_END_BYTES_MAX, OUTPUT_FILE_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
-from peercron.execution.outputs.pieces import as_text, read_piece, read_pieces, size_of
+from peercron.core.limits import OUTPUT_SEGMENT_BYTES
+from peercron.execution.outputs.pieces import read_piece, read_pieces, size_of
+from peercron.execution.outputs.segments import TIMES_SUFFIX
+from peercron.formats.outputs.pieces import Piece
+from peercron.formats.outputs.short_form import (
+    END_BYTES_MAX,
+    HEAD_BYTES_MAX,
+    SHORT_BYTES_MAX,
+    pieces_of_short_form,
+    shortened,
+)
+from peercron.system.host.file_status import is_file
 
 
 def short_form(path: str | os.PathLike[str], *, has_ended: bool = True) -> bytes:
     """Return the short form. While the attempt runs, it has only the beginning, so it only grows. Raises OSError."""
-    size, first = size_of(path), read_piece(path, 0)
-    if has_ended and size <= OUTPUT_FILE_BYTES_MAX:
-        return first.data
-    head = first.data[:OUTPUT_HEAD_BYTES_MAX]
+    first = read_piece(path, 0)
     if not has_ended:
-        return head
-    end = read_pieces(path, max(len(head), size - OUTPUT_END_BYTES_MAX))
-    return (head + b"".join(as_text(end, len(head))))[:OUTPUT_FILE_BYTES_MAX]
+        return first.data[:HEAD_BYTES_MAX]
+    return shortened([first, *read_pieces(path, max(first.end, size_of(path) - END_BYTES_MAX))])
+
+
+def read_any_piece(path: str | os.PathLike[str], offset: int, bytes_max: int = OUTPUT_SEGMENT_BYTES) -> Piece:
+    """Like `read_piece`, but the end of a long output of release 0.4 also gets its true offset."""
+    if offset + bytes_max <= HEAD_BYTES_MAX or not _is_long_short_form(path):
+        return read_piece(path, offset, bytes_max)
+    first = next(iter(pieces_of_short_form(read_piece(path, 0).data, offset)), Piece(offset, b""))
+    return Piece(first.offset, first.data[:bytes_max])
+
+
+def end_of(path: str | os.PathLike[str], last: Piece, bytes_max: int = OUTPUT_SEGMENT_BYTES) -> int:
+    """Return the offset at which an output ends, just after `read_any_piece` has returned `last`. Raises OSError."""
+    if _is_long_short_form(path):
+        return pieces_of_short_form(read_piece(path, 0).data, 0)[-1].end
+    is_last = not last.data or (len(last.data) < bytes_max and last.end % OUTPUT_SEGMENT_BYTES)
+    return last.end if is_last else size_of(path)  # `size_of` lists the folder, which is too slow for each poll
+
+
+def _is_long_short_form(path: str | os.PathLike[str]) -> bool:
+    return HEAD_BYTES_MAX < os.stat(path).st_size < SHORT_BYTES_MAX and not is_file(Path(f"{path}{TIMES_SUFFIX}"))

@@ -11,6 +11,7 @@ from peercron.formats.api.endpoint import ANYTHING, TEXT, Content, Endpoint, NoF
 from peercron.formats.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, parsed_by
 from peercron.formats.api.parameters import After, Limit, OnlyJob
 from peercron.formats.api.repairs import RepairView
+from peercron.formats.outputs.frames import MEDIA_TYPE
 from peercron.system.config.fields import nearest
 
 
@@ -335,7 +336,7 @@ class LogQuery(Query):
 
     follow: continue until the attempt ends
     attempt: number of the attempt; 0: the newest
-    offset: number of bytes to skip
+    offset: number of bytes to skip; dropped bytes count, and the lines that stand for them do not
     """
 
     offset: int = 0
@@ -363,7 +364,7 @@ READ_LOG: Final = Endpoint[LogQuery, NotJson](
     f"{_RUN}/log",
     Scope.READ,
     reads=Reads.ONCE,
-    responses={200: Content(kinds={"text/plain": TEXT}, headers=("Peercron-Log",))},
+    responses={200: Content(kinds={"text/plain": TEXT, MEDIA_TYPE: ANYTHING}, headers=("Peercron-Log",))},
     extra_errors=_UNREADABLE,
 )
 KEEP_OUTPUT: Final = Endpoint[NoQuery, OutputKept](

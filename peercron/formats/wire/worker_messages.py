@@ -125,6 +125,9 @@ class OutputPiece:
     data: bytes
     #: The size of the whole output so far. None: the worker has no output of this attempt.
     size: int | None
+    #: The true offset of `data`, and its times; see `Piece`. None: `data` and `size` are those of the short form.
+    offset: int | None = None
+    times: bytes = b""
 
 
 @_message("upload")
@@ -308,8 +311,11 @@ class ReadOutput:
     number: int
     run_id: str
     token: int
+    #: The position in the short form, which is all that release 0.4 knows.
     offset: int = 0
     bytes_max: int = OUTPUT_PIECE_BYTES_MAX
+    #: If it is set, the worker sends the first kept bytes from this offset of the whole output on.
+    true_offset: int | None = None
 
 
 FromWorker = Hello | Heartbeat | Report | OutputPiece | UploadOutput | HostReport

@@ -14,7 +14,7 @@ from peercron.core.model.runs import LIVE_ATTEMPT_STATES
 from peercron.core.queries.counted_shards import is_shard_output_copied
 from peercron.core.queries.run_finder import RunFinder
 from peercron.core.queries.runs import find_entry
-from peercron.execution.outputs.copies import COPY_BYTES_MAX
+from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Answer, UploadOutput
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.connections import ServedWorker
@@ -22,8 +22,10 @@ from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
 
-#: Maximum number of uploads that a voter holds at a time, one for each worker. Each has at most COPY_BYTES_MAX.
+#: Maximum number of uploads that a voter holds at a time, one for each worker. Each has at most PACKED_BYTES_MAX.
 UPLOADS_MAX: Final = 32
+#: Maximum size of these uploads together. The upload that would exceed it must begin again later.
+UPLOADS_BYTES_MAX: Final = 3 * PACKED_BYTES_MAX
 #: Time limit for all pieces of one upload.
 UPLOAD_S: Final = 60.0
 
@@ -89,9 +91,12 @@ class OutputUploads:
             return None
         if (upload.worker, upload.attempt, len(upload.data)) != (worker, attempt, piece.offset):
             return None
-        if len(piece.data) > min(OUTPUT_PIECE_BYTES_MAX, COPY_BYTES_MAX - piece.offset):
+        if len(piece.data) > min(OUTPUT_PIECE_BYTES_MAX, PACKED_BYTES_MAX - piece.offset):
             self.forget(worker)
             return Refused(state.index, Refusal.LIMIT, "the output, or a piece of it, is too long")
+        if len(piece.data) + sum(len(each.data) for each in self._uploads.values()) > UPLOADS_BYTES_MAX:
+            self.forget(worker)
+            return None
         upload.data += piece.data
         return Done(state.index)
 

@@ -40,7 +40,7 @@ _REPEATING = (
     "peercron.system.net.acceptor",
     "peercron.consensus.transport",
     "peercron.daemon.loopback_hostname",
-    "peercron.daemon.http.outputs.sources",
+    "peercron.daemon.http.outputs.of_members",
     "peercron.daemon.http.connection_limits",
 )
 

@@ -3,64 +3,57 @@
 from __future__ import annotations
 
 import asyncio
-import logging
-import ssl
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, field
-from pathlib import Path
-from typing import NamedTuple
-from urllib.parse import quote
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from typing import Final, NamedTuple
 
 import aiohttp
 from aiohttp import web
 
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.members import Member
+from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import worker_named
-from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.background.output_sender import keepers
-from peercron.daemon.http.auth import authorize_again, forwarded_credentials
+from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.disconnects import is_disconnected
-from peercron.daemon.http.interfaces import CERTIFICATES, PEERS, node_of
-from peercron.daemon.http.outputs.of_workers import Absent, WorkerLog, piece_here, pieces_here, ran_on_worker
+from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.outputs.of_members import Members, NoAnswer
+from peercron.daemon.http.outputs.of_workers import WorkerOutput, ran_on_worker
 from peercron.daemon.http.outputs.stored import (
     FORWARDED,
     LOG_SOURCE,
+    ORIGINAL,
+    Absent,
     Missing,
-    forwarded_query,
+    file_pieces,
     is_live,
-    marked_tail,
     output_path,
-    read_chunk,
+    rest_from_tail,
 )
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused, RunNotFound
 from peercron.execution.outputs.output import split_tail
-from peercron.execution.outputs.pieces import Piece, read_piece
+from peercron.formats.outputs.frames import Note
+from peercron.formats.outputs.pieces import Piece
 from peercron.node.history_queries import find_old_run
-from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
 from peercron.views.history import run_of_row
 
-log = logging.getLogger(__name__)
+#: Maximum number of nodes that are asked for a copy of a node's output. For a worker's output, and for old runs that
+#: exist only in the history, all online nodes are asked.
+KEEPERS_ASKED_MAX: Final = 4
+#: The pause between two reads of a followed output, and the pause after a read that has found no source.
+FOLLOW_INTERVAL_S: Final = 0.2
+SEARCH_S: Final = 1.0
+#: After the end of a followed attempt, its node or worker gets this many more tries, if it is online. It may be
+#: restarting, or changing its voter.
+LAST_TRIES: Final = 8
 
-CHUNK_BYTES = 64 * 1024
-#: Maximum number of nodes that are asked for a copy of an output. The limit does not apply to old runs that exist only
-#: in the history: for those, all online nodes are asked.
-KEEPERS_ASKED_MAX = 4
-#: How often a followed file is checked for new output.
-FOLLOW_INTERVAL_S = 0.2
-#: How long another node may take to begin its answer. A node that hangs accepts connections, but does not answer.
-PEER_ANSWER_S = 4.0
-#: Replaces PEER_ANSWER_S for a node whose session has ended, because that node is probably lost. The shorter wait
-#: leaves time to ask other nodes for a copy of the output before the client gives up.
-LOST_ANSWER_S = 1.0
-
-
-class NoAnswer(Exception):
-    """Another node did not send the output of an attempt. The message says why."""
+_BROKE_OFF: Final = Missing("the output broke off while it was read", elsewhere=True)
 
 
 class Wanted(NamedTuple):
@@ -80,20 +73,11 @@ class Wanted(NamedTuple):
     def token(self) -> int:
         return self.attempt.token if self.attempt else self.row.token if self.row else 0
 
-
-@dataclass(slots=True)
-class Opened:
-    """An output that can be read. Reading raises OSError or aiohttp.ClientError if its source fails on the way."""
-
-    chunks: AsyncIterator[bytes]
-    #: The value of the header LOG_SOURCE.
-    source: str = "file"
-    #: Why the chunks do not come from a file.
-    missing: Missing | None = None
-    #: The reader of a worker's output. It may find its source missing only on the way.
-    worker: WorkerLog | None = None
-    #: The kept bytes in order, each piece at its true offset. Read either these or `chunks`.
-    pieces: AsyncIterator[Piece] = field(init=False)
+    def refreshed(self, state: ClusterState) -> Wanted:
+        """Return the same attempt as the state has it now."""
+        run = find_run(state, self.run.id)
+        attempt = next((each for each in run.attempts if each.token == self.token), None) if run else None
+        return Wanted(run, attempt) if run and attempt else self
 
 
 async def find_attempt(request: web.Request, number: int, *, wait: bool = False) -> Wanted:
@@ -123,177 +107,216 @@ async def find_attempt(request: web.Request, number: int, *, wait: bool = False)
     return Wanted(run, matching[-1] if matching else None)
 
 
+def worker_of(state: ClusterState, wanted: Wanted) -> str:
+    """Return the id of the worker that ran the attempt, or "" if a member did, or it is unknown."""
+    if wanted.attempt is not None:
+        return wanted.attempt.member if ran_on_worker(state, wanted.attempt) else ""
+    worker = worker_named(state, wanted.row.nodes) if wanted.row is not None else None
+    return worker.info.id if worker is not None else ""
+
+
+async def pause_following(request: web.Request, wanted: Wanted, pause_s: float = FOLLOW_INTERVAL_S) -> None:
+    """Wait until the pause is over or the attempt ends. Raises ConnectionAbortedError if the token was revoked."""
+    node = node_of(request)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(pause_s):
+            while wanted.attempt is not None and is_live(node.state, wanted.run.id, wanted.attempt):
+                await node.wait_changed(node.state.index, pause_s)
+    try:
+        authorize_again(request)
+    except Refused as refused:  # abort, so that the client sees that output is missing
+        raise ConnectionAbortedError(refused.message) from None
+
+
 @asynccontextmanager
 async def open_output(
     request: web.Request, wanted: Wanted, offset: int, *, follow: bool = False
 ) -> AsyncIterator[Opened]:
-    """Open an output from byte `offset` on. With `follow`, its chunks go on until the attempt ends."""
+    """Open an output from byte `offset` on. With `follow`, it goes on until the attempt ends."""
     async with AsyncExitStack() as responses:
-        opened = await _Search(request, wanted, offset, responses).open(follow=follow)
-        opened.pieces = _pieces(opened, output_path(request, wanted.run, wanted.token), offset)
-        yield opened
+        opened = Opened(request, wanted, offset, responses)
+        await opened.start(follow=follow)
+        async with aclosing(opened.parts), aclosing(opened.pieces):
+            yield opened
 
 
-async def _pieces(opened: Opened, path: Path | None, offset: int) -> AsyncIterator[Piece]:
-    if path is not None and path.suffix == ".log":
-        while (piece := await asyncio.to_thread(read_piece, path, offset)).data:
+class Opened:
+    """An output that can be read, either as `parts` or as `pieces`.
+
+    Reading raises OSError or aiohttp.ClientError if the source fails on the way. A followed output finds another source
+    instead, and goes on at the same byte.
+    """
+
+    #: The pieces in order, and a note where no source has sent a part. A quiet followed output has empty pieces.
+    parts: AsyncGenerator[Piece | Note, None]
+    #: Only the pieces that have data.
+    pieces: AsyncGenerator[Piece, None]
+
+    def __init__(self, request: web.Request, wanted: Wanted, offset: int, responses: AsyncExitStack) -> None:
+        self._request, self._node, self._wanted = request, node_of(request), wanted
+        self._offset, self._responses = offset, responses
+        self._search = _Search(request, wanted, responses)
+        #: The value of the header LOG_SOURCE.
+        self.source = "file"
+        #: Why no file was reached, or no longer. The last pieces then come from the tail in the replicated state.
+        self.missing: Missing | None = None
+
+    async def start(self, *, follow: bool) -> None:
+        if follow and self._wanted.attempt is not None:
+            self.parts = self._followed()
+        else:
+            found = await self._search.find(self._offset)
+            if isinstance(found, Missing):
+                self.missing = found if self._wanted.token else None
+                # A member tells another that the worker has answered, and has no file.
+                is_told = FORWARDED in self._request.headers and self._search.worker_lacks_file
+                self.source = (Absent.FILE if is_told else Absent.SOURCE).value
+            self.parts = self._once(found)
+        self.pieces = (part async for part in self.parts if isinstance(part, Piece) and part.data)
+
+    async def _once(self, found: AsyncIterator[Piece] | Missing) -> AsyncGenerator[Piece | Note, None]:
+        if isinstance(found, Missing):
+            for part in self._rest(found) if self.missing else ():
+                yield part
+            return
+        async for piece in found:
             yield piece
-            offset = piece.end
-        return
-    async for chunk in opened.chunks:
-        if chunk:
-            yield Piece(offset, chunk)
-        offset += len(chunk)
-    opened.missing = opened.worker.missing if opened.worker else opened.missing
+
+    async def _followed(self) -> AsyncGenerator[Piece | Note, None]:
+        tries = LAST_TRIES
+        while not is_disconnected(self._request):
+            # First check whether the attempt is live, then read. In the other order, its last output could be missed.
+            was_live, start = self._is_live(), self._offset
+            missing = found if isinstance(found := await self._search.find(start), Missing) else None
+            try:
+                if not isinstance(found, Missing):
+                    async for piece in found:
+                        self._offset = piece.end
+                        yield piece
+            except (aiohttp.ClientError, OSError):
+                missing = _BROKE_OFF
+            await self._responses.aclose()
+            if was_live and missing is not None and missing.elsewhere:
+                # No sign of life: a client then tries another node, because this one may be cut off.
+                await pause_following(self._request, self._wanted, SEARCH_S)
+            elif was_live:
+                yield Piece(self._offset, b"")
+                is_behind = self._offset - start >= OUTPUT_SEGMENT_BYTES
+                await pause_following(self._request, self._wanted, 0 if is_behind else FOLLOW_INTERVAL_S)
+            elif missing is not None and tries and self._may_return(missing):
+                tries -= 1
+                yield Piece(self._offset, b"")
+                await asyncio.sleep(SEARCH_S)
+                await pause_following(self._request, self._wanted)
+            else:
+                self.missing = missing or self._cut_short()
+                for part in self._rest(self.missing) if self.missing else ():
+                    yield part
+                return
+
+    def _is_live(self) -> bool:
+        attempt = self._wanted.attempt
+        return attempt is not None and is_live(self._node.state, self._wanted.run.id, attempt)
+
+    def _may_return(self, missing: Missing) -> bool:
+        """Return whether another try can spare the reader a note."""
+        state, attempt = self._node.state, self._wanted.attempt
+        host = attempt and (state.members.get(attempt.member) or state.workers.get(attempt.member))
+        is_online = missing is _BROKE_OFF or bool(missing.elsewhere and host and host.open)
+        return is_online and any(isinstance(part, Note) for part in self._rest(missing))
+
+    def _cut_short(self) -> Missing | None:
+        """Return a cause if the file has ended well before the tail begins, as after a full disk."""
+        attempt = self._wanted.refreshed(self._node.state).attempt
+        # In the tail of binary output, each invalid byte may be counted three times.
+        if attempt is not None and split_tail(attempt.output_tail)[0] > self._offset + 2 * OUTPUT_TAIL_BYTES_MAX:
+            return Missing("the file of the output ends early", elsewhere=False)
+        return None
+
+    def _rest(self, missing: Missing) -> list[Piece | Note]:
+        run, attempt, _ = self._wanted.refreshed(self._node.state)
+        if attempt is None:
+            return [Note(self._offset, f"... {missing.cause} ...\n".encode())]
+        return rest_from_tail(run, attempt, self._offset, missing)
 
 
 class _Search:
-    """Tries the places of one output. `responses` closes the response of another node when reading is over."""
+    """Tries the places of one output. The original comes first, because a copy may have less."""
 
-    def __init__(self, request: web.Request, wanted: Wanted, offset: int, responses: AsyncExitStack) -> None:
-        self._request, self._node = request, node_of(request)
-        self._wanted, self._run, self._offset = wanted, wanted.run, offset
-        self._responses = responses
+    def __init__(self, request: web.Request, wanted: Wanted, responses: AsyncExitStack) -> None:
+        self._request, self._node, self._wanted, self._responses = request, node_of(request), wanted, responses
         self._is_forwarded = FORWARDED in request.headers
+        self._worker_id = worker_of(self._node.state, wanted)
+        #: The member that has answered last for the node or worker that ran the attempt.
+        self._source: Member | None = None
+        self.worker_lacks_file = False
 
-    async def open(self, *, follow: bool) -> Opened:
-        node, run, attempt = self._node, self._run, self._wanted.attempt
-        if self._wanted.row is not None:
-            return await self._of_old_run(self._wanted.row)
-        if attempt is None:
-            return Opened(_one_chunk(b""), "tail")
-        if ran_on_worker(node.state, attempt):
-            return await self._of_worker(attempt, follow=follow)
-        try:
-            if forwarded := await self._from_its_node(attempt):
-                return forwarded
-            missing = Missing(f"node {node.name} has kept only the end of the output", elsewhere=False)
-        except NoAnswer as error:
-            missing = Missing(str(error), elsewhere=True)
-            if copied := await self._from_keeper(attempt):
-                return copied
-        is_followed = follow and is_live(node.state, run.id, attempt)
-        if output_path(self._request, run, attempt.token) is None and not is_followed:
-            return Opened(_one_chunk(marked_tail(attempt, missing).encode()), "tail", missing)
-        return Opened(self._read_here(attempt, missing, follow=follow))
+    async def find(self, offset: int) -> AsyncIterator[Piece] | Missing:
+        """Return the pieces from `offset` to the present end of the output, or why there are none."""
+        node, wanted = self._node, self._wanted
+        if not wanted.token:
+            return Missing("the run has no attempt", elsewhere=False)
+        if (path := node.run_log_path(wanted.run.id, wanted.token)) is not None:
+            return file_pieces(path, offset)
+        members = Members(self._request, wanted.number, offset, self._responses, is_repeated=self._source is not None)
+        found = await (self._at_worker(members, offset) if self._worker_id else self._at_its_node(members))
+        if isinstance(found, Missing) and self._request.headers.get(LOG_SOURCE) != ORIGINAL:
+            found = await self._in_copy(offset) or found
+        if isinstance(found, Missing) and wanted.attempt is None:
+            return Missing("no node that is online has kept an output of this run", elsewhere=True)
+        return found
 
-    async def _of_worker(self, attempt: Attempt, *, follow: bool) -> Opened:
-        """Open the output of an attempt on a worker. Another member gets only one piece, or why there is none."""
-        output = WorkerLog(self._request, self._run, attempt, self._offset)
-        first = await output.next_piece()
-        if self._is_forwarded:
-            return Opened(_one_chunk(b""), first.value) if isinstance(first, Absent) else Opened(_one_chunk(first))
-        source = "tail" if isinstance(first, Absent) and not follow else "file"
-        return Opened(output.chunks(first, follow=follow), source, worker=output)
-
-    async def _of_old_run(self, row: HistoryRow) -> Opened:
-        """Open the output of a run that exists only in the history, from a local file or else from another node."""
-        node = self._node
-        if (path := output_path(self._request, self._run, row.token)) is not None:
-            return Opened(_read_file(path, self._offset))
-        if (worker := worker_named(node.state, row.nodes)) is not None:
-            place = (self._request, self._run, worker.info.id, row.token, self._offset)
-            if isinstance(first := await piece_here(*place), bytes):
-                return Opened(pieces_here(*place, first))
-        others = [member for member in node.state.members.values() if member.open and member.info.name != node.name]
-        others.sort(key=lambda member: member.info.name not in row.nodes.split(","))
-        for member in () if self._is_forwarded else others:
-            with suppress(NoAnswer):
-                return await self._ask(member, accept_tail=False)
-        if not row.attempts:
-            return Opened(_one_chunk(b""), "tail")
-        missing = Missing("no node that is online has kept an output of this run", elsewhere=True)
-        return Opened(_one_chunk(f"... {missing.cause} ...\n".encode()), "tail", missing)
-
-    async def _read_here(self, attempt: Attempt, missing: Missing, *, follow: bool) -> AsyncIterator[bytes]:
-        """Yield the output from a file of this node. With `follow`, also the output that is still to come.
-
-        If there is no file with the output, yield the end of the output, which the replicated state keeps.
-        """
-        request, node, run, offset = self._request, self._node, self._run, self._offset
-        while True:
-            # First check whether the attempt is live, then read. In the other order, its last output could be missed.
-            goes_on = follow and is_live(node.state, run.id, attempt)
-            path = output_path(request, run, attempt.token)
-            while chunk := await asyncio.to_thread(read_chunk, path, offset, CHUNK_BYTES):
-                offset += len(chunk)
-                yield chunk
-            if not goes_on or is_disconnected(request):
-                if path is None and (ended_run := find_run(node.state, run.id)):
-                    ended = [each for each in ended_run.attempts if each.token == attempt.token]
-                    yield "".join(marked_tail(each, missing) for each in ended).encode()
-                return
-            try:
-                authorize_again(request)
-            except Refused as refused:  # the token was revoked: abort, so that the client sees that output is missing
-                raise ConnectionAbortedError(refused.message) from None
-            await node.wait_changed(node.state.index, FOLLOW_INTERVAL_S)
-
-    async def _from_its_node(self, attempt: Attempt) -> Opened | None:
-        """Ask the node that ran the attempt. Raises NoAnswer if this fails.
-
-        Returns None if this node must answer itself, because it ran the attempt or the request was already forwarded.
-        """
-        if self._is_forwarded:
-            return None
-        member = self._node.state.members.get(attempt.member)
+    async def _at_its_node(self, members: Members) -> AsyncIterator[Piece] | Missing:
+        node, (_, attempt, row) = self._node, self._wanted
+        named = (each for each in node.state.members.values() if row and each.info.name in row.nodes.split(","))
+        member = node.state.members.get(attempt.member) if attempt else next(named, None)
+        if self._is_forwarded or (member is not None and member.info.name == node.name):
+            return Missing(f"node {node.name} has kept only the end of the output", elsewhere=False)
         if member is None:
-            raise NoAnswer("the node that ran the attempt is no longer a member")
-        if member.info.name == self._node.name:
-            return None
-        return await self._ask(member, accept_tail=not split_tail(attempt.output_tail)[0])
-
-    async def _from_keeper(self, attempt: Attempt) -> Opened | None:
-        """Ask the nodes that may have a copy of the output. Return None if no copy is found.
-
-        No node is asked if the attempt is live or the whole output is already here (in a file or the replicated state).
-        """
-        node, run = self._node, self._run
-        if output_path(self._request, run, attempt.token) or is_live(node.state, run.id, attempt):
-            return None
-        is_cut = split_tail(attempt.output_tail)[0] or attempt.state is AttemptState.LOST
-        for member in keepers(node.state, run.id, attempt.member)[:KEEPERS_ASKED_MAX] if is_cut else ():
-            if member.info.name != node.name:
-                with suppress(NoAnswer):
-                    return await self._ask(member, accept_tail=False)
-        return None
-
-    async def _ask(self, member: Member, *, accept_tail: bool) -> Opened:
-        """Ask another node for the output. Raises NoAnswer if this fails.
-
-        Unless `accept_tail` is set, NoAnswer is also raised if the other node has kept only the end of the output.
-        """
-        request, who = self._request, f"node {member.info.name}, which ran the attempt,"
-        url = url_of(self._node, member, f"/v1/runs/{quote(request.match_info['id'], safe='')}/log")
-        query = forwarded_query(request, self._wanted.number, self._offset)
-        headers = {FORWARDED: self._node.name, **forwarded_credentials(request)}
-        certificates = request.app[CERTIFICATES]
-        tls = certificates.current.http_client if certificates else True
+            return Missing("the node that ran the attempt is no longer a member", elsewhere=True)
+        who, self._source = f"node {member.info.name}, which ran the attempt,", None
         try:
-            with tls_errors():
-                async with asyncio.timeout(PEER_ANSWER_S if member.open else LOST_ANSWER_S):
-                    response = await request.app[PEERS].get(url, params=query, headers=headers, ssl=tls)
-        except ssl.SSLError as error:
-            reason = f"TLS: {reason_of(error)}"
-            log.warning("peer_refused", extra={"origin": member.info.http, "reason": reason})
-            raise NoAnswer(f"{who} cannot be asked: {reason}") from None
-        except (aiohttp.ClientError, OSError):
-            raise NoAnswer(f"{who} does not answer") from None
-        await self._responses.enter_async_context(response)
-        if response.status != 200:
-            raise NoAnswer(f"{who} returned HTTP status {response.status}")
-        source = response.headers.get(LOG_SOURCE, "file")
-        missing = Missing(f"{who} has kept only the end of the output", elsewhere=False) if source == "tail" else None
-        if missing is not None and not accept_tail:
-            raise NoAnswer(missing.cause)
-        return Opened(response.content.iter_chunked(CHUNK_BYTES), source, missing)
+            pieces = (await members.ask(member)).pieces
+        except NoAnswer as error:
+            return Missing(f"{who} {error}", elsewhere=True)
+        self._source = member
+        return Missing(f"{who} has kept only the end of the output", False) if isinstance(pieces, Absent) else pieces
 
+    async def _at_worker(self, members: Members, offset: int) -> AsyncIterator[Piece] | Missing:
+        state, worker_id = self._node.state, self._worker_id
+        is_online = worker_id in state.workers and state.workers[worker_id].open
+        found = await WorkerOutput(self._node, worker_id, self._wanted.run.id, self._wanted.token).open(offset)
+        if found is Absent.SOURCE and is_online and not self._is_forwarded:
+            answer = await members.ask_all([self._source] if self._source else self._others(), takes_copy=False)
+            if answer is None and self._source is not None:  # the worker has moved to another voter
+                self._source = None
+                return await self._at_worker(members, offset)
+            self._source, found = (answer.member, answer.pieces) if answer else (None, found)
+        self.worker_lacks_file = found is Absent.FILE
+        if not isinstance(found, Absent):
+            return found
+        name, no_copy = name_of(state, worker_id), "and no member has sent a copy"
+        if found is Absent.FILE:
+            return Missing(f"worker {name} has not kept the output, {no_copy}", elsewhere=False)
+        how = "does not answer" if is_online else "is offline" if worker_id in state.workers else "has left"
+        return Missing(f"worker {name}, which ran the attempt, {how}, {no_copy}", elsewhere=True)
 
-async def _read_file(path: Path, offset: int) -> AsyncIterator[bytes]:
-    while chunk := await asyncio.to_thread(read_chunk, path, offset, CHUNK_BYTES):
-        offset += len(chunk)
-        yield chunk
+    async def _in_copy(self, offset: int) -> AsyncIterator[Piece] | None:
+        state = self._node.state
+        run, attempt, _ = self._wanted.refreshed(state)
+        if (path := output_path(self._request, run, self._wanted.token)) is not None:
+            return file_pieces(path, offset)
+        if self._is_forwarded or (attempt is not None and is_live(state, run.id, attempt)):
+            return None
+        asked = self._others()
+        if attempt is not None and not self._worker_id:
+            if not attempt.output_tail and attempt.state is not AttemptState.LOST:  # the attempt wrote nothing
+                return None
+            asked = [each for each in keepers(state, run.id, attempt.member)[:KEEPERS_ASKED_MAX] if each in asked]
+        members = Members(self._request, self._wanted.number, offset, self._responses)
+        answer = await members.ask_all(asked, takes_copy=True)
+        return None if answer is None or isinstance(answer.pieces, Absent) else answer.pieces
 
-
-async def _one_chunk(data: bytes) -> AsyncIterator[bytes]:
-    yield data
+    def _others(self) -> list[Member]:
+        members = [each for each in self._node.state.members.values() if each.info.role is not Role.WITNESS]
+        return [each for each in members if each.open and each.info.name != self._node.name]

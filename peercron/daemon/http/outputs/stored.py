@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import gzip
+import asyncio
+from collections.abc import AsyncIterator
+from enum import Enum
 from pathlib import Path
 from typing import NamedTuple
 
@@ -10,10 +12,14 @@ from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
-from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run
+from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.daemon.http.interfaces import OUTPUT_COPIES, node_of
-from peercron.execution.outputs.copies import SUFFIX, archive_path
+from peercron.execution.outputs.copies import SUFFIX, archive_path, read_copy
 from peercron.execution.outputs.output import split_tail
+from peercron.execution.outputs.short_form import end_of, read_any_piece
+from peercron.formats.outputs.frames import Note
+from peercron.formats.outputs.pieces import Piece, split_at_segments
 from peercron.system.host.file_status import is_file
 from peercron.units import counted
 
@@ -21,6 +27,17 @@ from peercron.units import counted
 FORWARDED = "Peercron-Forwarded"
 #: Response header that says where the text comes from: from the "file", or from the "tail" in the replicated state.
 LOG_SOURCE = "Peercron-Log"
+#: With this value of LOG_SOURCE in its request, a node asks another for the worker's own output, and not for a copy.
+ORIGINAL = "original"
+
+
+class Absent(Enum):
+    """Why there are no pieces. The value is the header LOG_SOURCE of a member's answer to another."""
+
+    #: No source was reached. From the node that ran the attempt: it has no file.
+    SOURCE = "tail"
+    #: The worker has no output of this attempt.
+    FILE = "none"
 
 
 class Missing(NamedTuple):
@@ -30,12 +47,6 @@ class Missing(NamedTuple):
     #: True: another node ran the attempt, and did not send the output. An empty output in the replicated state then
     #: does not prove that the attempt wrote nothing.
     elsewhere: bool
-
-
-def forwarded_query(request: web.Request, attempt: int, offset: int) -> dict[str, str]:
-    """Return the query with which another node is asked for an output. Nodes of every release know its parameters."""
-    kept = {name: request.query[name] for name in ("consistency", "follow") if name in request.query}
-    return {**kept, "attempt": str(attempt), "offset": str(offset)}
 
 
 def output_path(request: web.Request, run: Run, token: int) -> Path | None:
@@ -72,19 +83,51 @@ def marked_tail(attempt: Attempt, missing: Missing) -> str:
     return text
 
 
+def rest_from_tail(run: Run, attempt: Attempt, offset: int, missing: Missing) -> list[Piece | Note]:
+    """Return what the replicated state has of an output from `offset` on, after a note if a part is missing."""
+    before, text = split_tail(attempt.output_tail)
+    data, cause, note = text.encode(errors="replace"), missing.cause, ""
+    may_have_written = attempt.state in {*LIVE_ATTEMPT_STATES, AttemptState.LOST} or is_one_of_many(run)
+    if not offset and (text or not missing.elsewhere or not may_have_written):
+        note = marked_tail(attempt, missing).removesuffix(text)
+    elif not offset:
+        note = f"... the output is missing: {cause} ...\n"
+    elif text and offset < before:
+        note = (
+            f"\n... {counted(before - offset, 'byte before this is', 'bytes before this are')} missing: {cause} ...\n"
+        )
+    elif text and "\N{REPLACEMENT CHARACTER}" not in text:  # otherwise the tail has other bytes than the output
+        data = data[offset - before :]
+    else:
+        note, data = f"\n... the rest of the output is missing: {cause} ...\n", b""
+    start = max(offset, before) if data else offset
+    return [*([Note(start, note.encode())] if note else []), *split_at_segments(start, data)]
+
+
 def is_live(state: ClusterState, run_id: str, attempt: Attempt) -> bool:
     run = state.runs.get(run_id)
     return run is not None and run.live_attempt is not None and run.live_attempt.token == attempt.token
 
 
-def read_chunk(path: Path | None, offset: int, size: int) -> bytes:
-    """Return the next bytes of an output, or b"" at its end.
+async def file_pieces(path: Path, offset: int) -> AsyncIterator[Piece]:
+    """Yield the pieces of an output or a copy, from `offset` to its present end.
 
     Raises:
         FileNotFoundError: the output was removed while it was being sent.
     """
-    if path is None:
-        return b""
-    with gzip.open(path) if path.suffix == SUFFIX else path.open("rb") as file:
-        file.seek(offset)
-        return file.read(size)
+    if path.suffix == SUFFIX:
+        pieces = read_copy(path, offset)
+        while (copied := await asyncio.to_thread(next, pieces, None)) is not None:
+            yield copied
+        return
+    piece, end = await asyncio.to_thread(_first_piece, path, offset)
+    while piece.data:
+        yield piece
+        if piece.end >= end:
+            return
+        piece = await asyncio.to_thread(read_any_piece, path, piece.end)
+
+
+def _first_piece(path: Path, offset: int) -> tuple[Piece, int]:
+    piece = read_any_piece(path, offset)
+    return piece, end_of(path, piece)

@@ -1,0 +1,146 @@
+"""Reads the output of an attempt from other members: in frames, or from release 0.4 in the short form."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import ssl
+from collections.abc import AsyncIterator, Iterable
+from contextlib import AsyncExitStack, suppress
+from typing import Final, NamedTuple
+from urllib.parse import quote
+
+import aiohttp
+from aiohttp import web
+
+from peercron.core.model.members import Member
+from peercron.daemon.background.outgoing_session import url_of
+from peercron.daemon.http.auth import forwarded_credentials
+from peercron.daemon.http.interfaces import CERTIFICATES, PEERS, node_of
+from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, ORIGINAL, Absent
+from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader
+from peercron.formats.outputs.pieces import Piece
+from peercron.formats.outputs.short_form import ShortFormReader
+from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX
+from peercron.node.workers.output_reads import READ_S
+from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
+
+log = logging.getLogger(__name__)
+
+#: How long another node may take to begin its answer. A node that hangs accepts connections, but does not answer.
+PEER_ANSWER_S: Final = READ_S + 1.0
+#: Replaces PEER_ANSWER_S for a node whose session has ended, because that node is probably lost. The shorter wait
+#: leaves time to ask other nodes for a copy of the output before the client gives up.
+LOST_ANSWER_S: Final = 1.0
+#: How long another node may pause in the middle of an output.
+PAUSE_S_MAX: Final = 8.0
+
+
+class NoAnswer(Exception):
+    """Another node did not answer. The message has the words that follow its name."""
+
+
+class Answer(NamedTuple):
+    member: Member
+    #: The pieces raise OSError or aiohttp.ClientError if the member fails on the way.
+    pieces: AsyncIterator[Piece] | Absent
+    is_framed: bool = False
+
+
+class Members:
+    """Asks other members for one attempt's output from `offset` to its present end. `responses` closes their answers.
+
+    `is_repeated`: the members have answered before, so they know the attempt, and need not ask the leader.
+    """
+
+    def __init__(
+        self, request: web.Request, attempt: int, offset: int, responses: AsyncExitStack, *, is_repeated: bool = False
+    ) -> None:
+        self._request, self._offset, self._responses = request, offset, responses
+        consistency = "stale" if is_repeated else request.query.get("consistency", "linearizable")
+        self._query = {"attempt": str(attempt), "consistency": consistency}
+
+    async def ask(self, member: Member, *, takes_copy: bool = True) -> Answer:
+        """Ask one member. Raises NoAnswer."""
+        response = await self._get(member, self._offset, takes_copy=takes_copy)
+        if (source := response.headers.get(LOG_SOURCE)) in (Absent.SOURCE.value, Absent.FILE.value):
+            return Answer(member, Absent(source))
+        if response.content_type == MEDIA_TYPE:
+            return Answer(member, self._framed(response), is_framed=True)
+        return Answer(member, self._of_short_form(member, response))
+
+    async def ask_all(self, members: Iterable[Member], *, takes_copy: bool) -> Answer | None:
+        """Ask members at the same time, and return the best answer: frames, the short form, or a missing file."""
+        asked = [asyncio.ensure_future(self.ask(member, takes_copy=takes_copy)) for member in members]
+        best = None
+        try:
+            for waiting in asyncio.as_completed(asked):
+                with suppress(NoAnswer):
+                    if (answer := await waiting).is_framed or (answer.pieces is Absent.FILE and not takes_copy):
+                        return answer
+                    if answer.pieces is not Absent.SOURCE and (best is None or best.pieces is Absent.FILE):
+                        best = answer
+        finally:
+            for task in asked:
+                task.cancel()
+            await asyncio.gather(*asked, return_exceptions=True)
+        return best
+
+    async def _get(self, member: Member, offset: int, *, takes_copy: bool = True) -> aiohttp.ClientResponse:
+        request, node = self._request, node_of(self._request)
+        url = url_of(node, member, f"/v1/runs/{quote(request.match_info['id'], safe='')}/log")
+        headers = {FORWARDED: node.name, "Accept": MEDIA_TYPE, **forwarded_credentials(request)}
+        headers |= {} if takes_copy else {LOG_SOURCE: ORIGINAL}
+        certificates = request.app[CERTIFICATES]
+        tls = certificates.current.http_client if certificates else True
+        try:
+            with tls_errors():
+                async with asyncio.timeout(PEER_ANSWER_S if member.open else LOST_ANSWER_S):
+                    query = self._query | {"offset": str(offset)}
+                    response = await request.app[PEERS].get(url, params=query, headers=headers, ssl=tls)
+        except ssl.SSLError as error:
+            reason = f"TLS: {reason_of(error)}"
+            log.warning("peer_refused", extra={"origin": member.info.http, "reason": reason})
+            raise NoAnswer(f"cannot be asked: {reason}") from None
+        except (aiohttp.ClientError, OSError):
+            raise NoAnswer("does not answer") from None
+        await self._responses.enter_async_context(response)
+        if response.status != 200:
+            raise NoAnswer(f"returned HTTP status {response.status}")
+        return response
+
+    async def _framed(self, response: aiohttp.ClientResponse) -> AsyncIterator[Piece]:
+        reader = FrameReader(self._offset)
+        try:
+            while chunk := await _next_chunk(response):
+                for part in reader.feed(chunk):
+                    if isinstance(part, Piece) and part.data:
+                        yield part
+        except ValueError as error:
+            raise ConnectionAbortedError(f"a member has sent an invalid output: {error}") from None
+        if not reader.has_ended:
+            raise ConnectionAbortedError("the output broke off")
+
+    async def _of_short_form(self, member: Member, response: aiohttp.ClientResponse) -> AsyncIterator[Piece]:
+        """Read from a member of release 0.4. It sends the output of a worker in parts, of which the last is short."""
+        reader, asked_at = ShortFormReader(self._offset), self._offset
+        try:
+            while True:
+                if asked_at != reader.position:
+                    response = await self._get(member, asked_at := reader.position)
+                    if response.headers.get(LOG_SOURCE, "file") != "file" or response.content_type == MEDIA_TYPE:
+                        raise NoAnswer("has stopped sending the short form")
+                while chunk := await _next_chunk(response):
+                    for piece in reader.feed(chunk):
+                        yield piece
+                if reader.position - asked_at != OUTPUT_PIECE_BYTES_MAX:
+                    break
+        except (NoAnswer, ValueError) as error:
+            raise ConnectionAbortedError(f"node {member.info.name}: {error}") from None
+        for piece in reader.finish():
+            yield piece
+
+
+async def _next_chunk(response: aiohttp.ClientResponse) -> bytes:
+    async with asyncio.timeout(PAUSE_S_MAX):
+        return await response.content.readany()
