@@ -446,7 +446,7 @@ def test_a_plan_without_an_answer_has_changed_nothing(
 def test_logs_follow_one_run_after_another(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     followed: list[str] = []
 
-    def print_until_ended(options: object, run_id: str) -> None:
+    def print_until_ended(options: object, run_id: str, *, times: bool) -> None:
         """Print nothing, and start another run. The third call acts like Ctrl-C."""
         followed.append(run_id)
         if len(followed) == 3:
@@ -465,7 +465,7 @@ def test_logs_follow_one_run_after_another(shell: Shell, monkeypatch: pytest.Mon
 def test_following_logs_says_if_runs_are_missing(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     followed: list[str] = []
 
-    def print_until_ended(options: object, run_id: str) -> None:
+    def print_until_ended(options: object, run_id: str, *, times: bool) -> None:
         """Print nothing. The first call starts more runs than one response has, and the third acts like Ctrl-C."""
         followed.append(run_id)
         if len(followed) == 3:

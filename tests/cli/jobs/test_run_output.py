@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
 
 from peercron.cli.jobs.run_output import _print_silent_success, print_output
+from peercron.clock import ManualClock
 
 
 class _Cluster:
@@ -18,12 +20,14 @@ class _Cluster:
 
     read_params: Mapping[str, str] = {}
     for_people = True
+    clock = ManualClock()
 
     def connection(self) -> _Cluster:
         return self
 
-    def stream(self, path: str, *, params: object) -> list[bytes]:
-        return [] if path == "/v1/runs/1%2F2/log" else [path.encode() + b"\n"]
+    @contextmanager
+    def streamed(self, path: str, *_: object) -> Iterator[tuple[dict[str, str], list[bytes]]]:
+        yield {}, [] if path == "/v1/runs/1%2F2/log" else [path.encode() + b"\n"]
 
     def get(self, path: str) -> dict[str, Any]:
         shards = [{"id": f"1/2#{n}", "node": f"n{n}"} for n in range(2)]

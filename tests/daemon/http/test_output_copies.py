@@ -29,6 +29,7 @@ from peercron.daemon.http.interfaces import OUTPUT_COPIES
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem
+from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from tests.core.builders import cluster, done, info
 from tests.daemon.http.conftest import NOW_MS, Site, StartSite
 
@@ -309,7 +310,7 @@ async def test_only_complete_outputs_of_a_limited_size_are_kept(start_site: Star
     ):
         answer = await site.ask("PUT", f"/v1/outputs/{name}", data)
         assert answer.status == 400, name
-    large = io.BytesIO(bytes(2 * OUTPUT_FILE_BYTES_MAX))
+    large = io.BytesIO(bytes(PACKED_BYTES_MAX + 1))
     assert (await site.ask("PUT", "/v1/outputs/7-a%252F1.log", data=large)).status == 413
     assert not (tmp_path / "data1").exists() or copies(tmp_path) == []
     assert (await site.ask("PUT", "/v1/outputs/7-a%252F1.log", good)).json == {"bytes": len(good)}

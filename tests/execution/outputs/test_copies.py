@@ -51,7 +51,7 @@ def test_old_copies_are_removed_after_a_number_of_new_ones(tmp_path: Path, monke
 
 
 def test_a_copy_has_a_maximum_size(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(output_copies, "OUTPUT_FILE_BYTES_MAX", 10)
+    monkeypatch.setattr("peercron.formats.outputs.packing.SHORT_BYTES_MAX", 10)
     copies = OutputCopies(tmp_path, 1_000)
     copies.add("5-r%2F1.log", gzip.compress(b"x" * 10))
     for data in (gzip.compress(b"x" * 11), gzip.compress(b"x" * 10)[:-1]):

@@ -11,6 +11,7 @@ from peercron.core.model.health_results import HealthReport
 from peercron.core.queries import run_finder
 from peercron.core.queries.runs import find_run
 from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
+from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Checks, OutputPiece, UploadOutput
 from peercron.node.workers.connections import ServedWorker
 from peercron.node.workers.output_reads import OutputReads
@@ -57,8 +58,9 @@ async def test_an_upload_must_be_the_workers_own_ended_in_order_and_small():
     assert await uploads.verdict(worker, state.runs[run_on_workers(state, nodes=("w",))]) is None
     assert await uploads.verdict(worker, run, 1) is None
     piece = b"x" * OUTPUT_PIECE_BYTES_MAX
-    verdicts = [await uploads.verdict(worker, run, n * len(piece), piece, is_last=False) for n in range(5)]
-    assert (verdicts, uploads.kept) == (["done"] * 4 + [Refusal.LIMIT], [])
+    fitting = PACKED_BYTES_MAX // len(piece)
+    verdicts = [await uploads.verdict(worker, run, n * len(piece), piece, is_last=False) for n in range(fitting + 1)]
+    assert (verdicts, uploads.kept) == (["done"] * fitting + [Refusal.LIMIT], [])
     assert await uploads.verdict(worker, run, 0, b"a", is_last=False) == "done"
     assert await uploads.verdict(worker, run, 1, b"b") == "done"
     assert uploads.kept == [("w.1", run.id, run.attempts[0].token, b"ab")]

@@ -15,7 +15,8 @@ from peercron.core.commands.runs import AttemptFinished, CancelRun
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.daemon.http.interfaces import PEERS
-from peercron.daemon.http.outputs import sources
+from peercron.daemon.http.outputs import stored
+from peercron.formats.outputs.pieces import Piece
 from peercron.errors import Refused
 from peercron.execution.outputs.output import text_tail
 from peercron.formats.api.credentials import run_credential
@@ -273,16 +274,17 @@ async def test_an_output_that_is_removed_while_it_is_sent_is_not_complete(
 ) -> None:
     await site.put_job()
     run = await site.run_job()
-    output(site, run["attempts"][0]["token"], b"one\ntwo\n")
-    monkeypatch.setattr(sources, "CHUNK_BYTES", 4)
-    read_chunk = sources.read_chunk
+    first = output(site, run["attempts"][0]["token"], bytes(1 << 20))
+    (second := first.with_name(f"{first.name}.1")).write_bytes(b"more")
+    end_of = stored.end_of
 
-    def read_and_remove(path: Path, offset: int, size: int) -> bytes:
-        chunk = read_chunk(path, offset, size)
-        path.unlink(missing_ok=True)
-        return chunk
+    def measure_and_remove(path: Path, piece: Piece) -> int:
+        end = end_of(path, piece)
+        first.unlink()
+        second.unlink()
+        return end
 
-    monkeypatch.setattr(sources, "read_chunk", read_and_remove)
+    monkeypatch.setattr(stored, "end_of", measure_and_remove)
     with pytest.raises(aiohttp.ClientPayloadError):
         await site.get(url_of(run["id"], "/log"))
 
