@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import lru_cache
 from itertools import groupby
 from typing import Final
 
@@ -39,6 +40,31 @@ _LEAVING: Final = frozenset({"\v", "\f", *(f"\x1b{final}" for final in "8DEMc]PX
 #: The commands of control sequences that leave the row.
 _LEAVING_COMMANDS: Final = frozenset("ABEFHLMSTdefru")
 
+#: Separates the rows of a line in the result of `shown_lines`.
+ROW_BREAK: Final = "\v"
+_LEAVING_CLASS: Final = "".join(sorted(_LEAVING_COMMANDS))
+#: The sequences and the control characters that change no cell and do not move the cursor.
+_IDLE_SEQUENCE: Final = re.compile(
+    r"\x1b(?:\[[0-9;:]{0,256}+m"
+    rf"|\[(?![0-9;]{{0,256}}+[{_LEAVING_CLASS}G`CaDKJXP@])[0-?]{{0,256}}+(?:[ -/]{{0,8}}[@-~])?"
+    rf"|[\]PX^_][^\x07\x1b\n]{{0,{STRING_CHARS_MAX}}}+(?:\x07|\x1b\\)"
+    r"|(?![\[8DEMc\]PX^_])(?:[ -/]{0,4}[0-~])?)"
+)
+_IDLE_CONTROLS: Final = [
+    each
+    for each in map(chr, (*range(0xA0), *range(0x2028, 0x206A)))
+    if _CONTROL.match(each) and each not in "\b\t\n\v\f\r\x1b"
+]
+#: These two are applied when no idle sequence is left.
+_LEAVING_SEQUENCE: Final = re.compile(rf"\x1b(?:\[[0-9;]*+[{_LEAVING_CLASS}]|[^\[])")
+_RETURNING_SEQUENCE: Final = re.compile(r"\x1b\[[01]?G")
+_ERASE_REST: Final = "\x1b[K"
+_ERASE_ROW: Final = "\x1b[2K"
+#: All characters outside of this class take one column.
+_MAYBE_NOT_NARROW: Final = re.compile(
+    r"[^\x00-\xac\xae-\u02ff\u0390-\u03a1\u03a3-\u0482\u2010-\u2027\u2190-\u2319\u2500-\u25fc\u2713-\u2718\u2800-\u28ff\ufffd]"
+)
+
 
 def shown_line(line: str) -> str:
     r"""Return the text that a line shows. Line feeds separate its rows, if it has several.
@@ -50,6 +76,77 @@ def shown_line(line: str) -> str:
     if not _CONTROL.search(plain := _COLOUR.sub("", line)):
         return plain.rstrip(" ")
     return _played(line)
+
+
+def shown_lines(text: str, is_wanted: Callable[[str], bool]) -> str:
+    r"""Return what `shown_line` makes of each line of a text, much faster. Rows may keep the spaces at their end.
+
+    `is_wanted` gets one line or many that take long, with at least all characters that they show, except spaces. If it
+    returns false, these lines come back empty.
+
+    >>> shown_lines("\x1b[1ma\tb\r\n10 %\r20\nab\bc", lambda _: True)
+    'a       b\n20 %\nac'
+    """
+    if not is_wanted(text):
+        return "\n" * text.count("\n")
+    text = _IDLE_SEQUENCE.sub("", text)
+    for control in _IDLE_CONTROLS:
+        if control in text:
+            text = text.replace(control, "")
+    if "\x1b" in text:
+        text = _RETURNING_SEQUENCE.sub("\r", text).replace("\x1b[0K", _ERASE_REST)
+        text = _LEAVING_SEQUENCE.sub(ROW_BREAK, text)
+    text = text.replace("\f", ROW_BREAK).replace("\r\n", "\n")
+    if (plain := _without_moves_back(text)) is not None:
+        return plain
+    lines = text.split("\n")
+    shown = {line: _shown_rows(line) if is_wanted(line) else "" for line in set(lines)}
+    return "\n".join(map(shown.__getitem__, lines))
+
+
+def _is_narrow(text: str) -> bool:
+    return text.isascii() or not _MAYBE_NOT_NARROW.search(text)
+
+
+def _without_moves_back(text: str) -> str | None:
+    """Return what lines show in which the cursor is always at the end of its row. None: these are no such lines."""
+    if "\r" in text or "\b" in text or "\x1b" in (text := text.replace(_ERASE_REST, "")):
+        return None
+    if "\t" not in text:
+        return text
+    # A carriage return is where `expandtabs` begins a row.
+    return text.replace(ROW_BREAK, "\r").expandtabs(TAB_COLUMNS).replace("\r", ROW_BREAK) if _is_narrow(text) else None
+
+
+def _shown_rows(line: str) -> str:
+    """Return what a line without idle sequences shows. Progress bars take a short way."""
+    if (plain := _without_moves_back(line)) is not None:
+        return plain
+    bare = line.replace(_ERASE_REST, "").replace(f"{_ERASE_ROW}\r", "\r").replace(f"\r{_ERASE_ROW}", "\r")
+    if "\x1b" in bare or "\b" in bare or "\t" in bare or not _is_narrow(bare):
+        return _played(line).replace("\n", ROW_BREAK)
+    rows = []
+    for number, row in enumerate(line.split(ROW_BREAK)):
+        if number:  # the column is unknown until the first carriage return, so nothing is overwritten or erased
+            unplaced, _, row = row.partition("\r")  # noqa: PLW2901
+            rows.append(unplaced.replace(_ERASE_REST, "").replace(_ERASE_ROW, ""))
+        drafts = row.split("\r")
+        if len(row) > COLUMNS_MAX and max(map(len, drafts)) > COLUMNS_MAX:
+            return _played(line).replace("\n", ROW_BREAK)
+        rows.append(_overlaid(drafts))
+    return ROW_BREAK.join(rows)
+
+
+def _overlaid(drafts: list[str]) -> str:
+    """Return the row that is left when each of these texts is written over the last, from the first column on."""
+    row = ""
+    for draft in reversed(drafts):
+        if "\x1b" in draft:
+            erased, _, kept = draft.replace(_ERASE_REST, "").rpartition(_ERASE_ROW)
+            return row + (" " * len(erased.replace(_ERASE_ROW, "")) + kept)[len(row) :]
+        if len(draft) > len(row):
+            row += draft[len(row) :]
+    return row
 
 
 def coloured_line(line: str) -> tuple[list[str], list[tuple[int, str]]]:
@@ -102,6 +199,7 @@ def last_shown_line(output: str) -> str:
     return next(_rows_from_end(output), "").strip()
 
 
+@lru_cache(maxsize=8_192)
 def _columns_of(character: str) -> int:
     if unicodedata.category(character) in ("Mn", "Me", "Cf"):
         return 0

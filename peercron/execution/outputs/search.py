@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import gzip
 import os
-import zlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from peercron.execution.outputs.copies import SUFFIX
+from peercron.execution.outputs.copies import SUFFIX, read_copy
+from peercron.execution.outputs.line_blocks import Block, LineBlocks, folded
+from peercron.execution.outputs.pieces import read_pieces
+from peercron.execution.outputs.segments import parse_name
 
 #: Maximum length of a line in the results. A longer line is cut down to the part around the match.
 LINE_CHARS_MAX = 500
@@ -37,39 +38,47 @@ def attempt_of(name: str) -> tuple[int, str]:
 
 
 def find_text(folder: Path, text: str, since_s: float, wanted: Callable[[str, int], bool]) -> Iterator[Match]:
-    """Yield the lines that contain the text, from the newest output to the oldest.
+    """Yield the lines that contain the text in any case, from the newest output to the oldest.
 
     Outputs that were last written before `since_s` are skipped. `wanted` gets run id and token of an attempt, and tells
     whether to search its output.
     """
-    files = []
+    written_s: dict[str, float] = {}
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
         for entry in entries:
-            if attempt_of(entry.name)[0] >= 0:
+            name = parsed[0] if (parsed := parse_name(entry.name)) else entry.name
+            if attempt_of(name)[0] >= 0:
                 with suppress(FileNotFoundError):  # the file was just removed
-                    files.append((entry.stat().st_mtime, entry.path))
-    sought = text.encode()
-    for _, path in sorted((file for file in files if file[0] >= since_s), reverse=True):
-        token, run_id = attempt_of(os.path.basename(path))
+                    written_s[name] = max(written_s.get(name, 0.0), entry.stat().st_mtime)
+    for _, name in sorted(((at_s, name) for name, at_s in written_s.items() if at_s >= since_s), reverse=True):
+        token, run_id = attempt_of(name)
         if wanted(run_id, token):
-            for line in _lines(_content(path), sought):
+            for line in _lines(_blocks(folder / name), folded(text)):
                 yield Match(run_id, token, line)
 
 
-def _content(path: str) -> bytes:
-    try:
-        with gzip.open(path) if path.endswith(SUFFIX) else open(path, "rb") as file:
-            return file.read()
-    except (OSError, EOFError, zlib.error):  # the file was just removed, or the host lost power while it was written
-        return b""
+def _blocks(path: Path) -> Iterator[Block]:
+    blocks = LineBlocks(0)
+    with suppress(OSError):  # the file was just removed, or the host lost power while it was written
+        for piece in read_copy(path) if path.name.endswith(SUFFIX) else read_pieces(path):
+            if piece.offset != blocks.end:
+                yield from blocks.finish()
+                blocks = LineBlocks(piece.offset)
+            yield from blocks.feed(piece.data)
+    yield from blocks.finish()
 
 
-def _lines(data: bytes, sought: bytes) -> Iterator[str]:
+def _lines(blocks: Iterator[Block], sought: str) -> Iterator[str]:
     """Yield each line that contains `sought`, once. A long line is cut down to the part around the match."""
-    at = data.find(sought)
-    while at >= 0:
-        start, end = data.rfind(b"\n", 0, at) + 1, data.find(b"\n", at)
-        end = len(data) if end < 0 else end
-        cut = max(start, at + len(sought) - LINE_CHARS_MAX)
-        yield data[cut : min(end, cut + LINE_CHARS_MAX)].decode(errors="replace")
-        at = data.find(sought, end)
+    before, is_found = "", False  # both are about the line that the last block has left open
+    for block in blocks:
+        written = before + block.data.decode(errors="replace")
+        text = folded(written) + "\n"
+        at = text.find(sought, text.find("\n") if is_found else 0)
+        is_found = block.is_open and (is_found or at >= 0)
+        while at >= 0:
+            start, end = text.rfind("\n", 0, at) + 1, text.find("\n", at)
+            cut = max(start, at + len(sought) - LINE_CHARS_MAX)
+            yield written[cut : min(end, cut + LINE_CHARS_MAX)]
+            at = text.find(sought, end)
+        before = written[-LINE_CHARS_MAX:] if block.is_open else ""

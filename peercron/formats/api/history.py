@@ -364,7 +364,7 @@ class CopyQuery(Query):
 class SearchQuery(Query):
     """Which lines to find.
 
-    text: the exact text to find
+    text: the text to find; it is no pattern, and case does not matter
     limit: maximum number of lines
     job: only jobs with this name; * stands for any text
     """

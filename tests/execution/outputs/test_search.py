@@ -70,3 +70,11 @@ def test_files_that_cannot_be_read_do_not_end_the_search(tmp_path: Path) -> None
     (tmp_path / "2-a%2F2.log.gz").write_bytes(gzip.compress(b"key in a copy")[:-9])
     (tmp_path / "3-a%2F3.log").write_bytes(b"key")
     assert list(find_text(tmp_path, "key", 0.0, lambda *_: True)) == [("a/3", 3, "key")]
+
+
+def test_all_segments_are_searched_in_any_case_if_the_newest_is_recent(tmp_path: Path) -> None:
+    (tmp_path / "1-a%2F1.log").write_bytes(b"Key\n".ljust(1 << 20, b"k"))
+    (tmp_path / "1-a%2F1.log.9").write_bytes("ey\nÜ KEY".encode())
+    os.utime(tmp_path / "1-a%2F1.log", (1, 1))
+    assert [match.line for match in find_text(tmp_path, "key", 8.0, lambda *_: True)] == ["Key", "Ü KEY"]
+    assert [match.line for match in find_text(tmp_path, "ü", 8.0, lambda *_: True)] == ["Ü KEY"]

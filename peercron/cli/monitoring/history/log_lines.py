@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
 PAGE_LINES: Final = 1_000
 _RANGE: Final = re.compile(r"([1-9][0-9]{0,11})(-([1-9][0-9]{0,11})?)?")
 
+#: Returns the text that stands before a line with this time.
+Stamp = Callable[[int | None], str]
+
 
 def line_range(text: str) -> range:
     """Return the numbers that --lines names.
@@ -34,33 +38,47 @@ def line_range(text: str) -> range:
     raise click.BadParameter(f"{text!r}: must be like 38, 30-40 or 30-; the first line is 1", param_hint="--lines")
 
 
-def print_lines(options: Options, run_id: str, attempt: int, numbers: range) -> int:
+def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, stamp: Stamp | None = None) -> int:
     """Print these lines as they were written. Return the exit code."""
     line = numbers.start
     while True:
         limit = min(PAGE_LINES, numbers.stop - line)
-        page: LogLines = options.get(run_path(run_id, "/log/lines"), attempt=attempt, line=line, limit=limit)
+        page: LogLines = options.get(run_path(run_id, "/log/lines"), attempt=attempt, line=line, limit=limit, gaps=1)
         if page["missing"]:
             print_line(f"the lines cannot be counted: {page['missing']}", err=True)
             return DEGRADED
         if numbers.start > page["total"]:
             print_line(f"the output has no line {numbers.start}: it ends at line {page['total']}", err=True)
             return NOT_FOUND
-        sys.stdout.buffer.write("".join(f"{each}\n" for each in page["lines"]).encode())
-        attempt, line = page["attempt"], line + len(page["lines"])
+        rows, gap = [], page.get("gap")
+        for position, text in enumerate(page["lines"]):  # a node of release 0.4 sends no numbers and no times
+            number = page["numbers"][position] if "numbers" in page else line
+            if gap and (number > line or numbers.start < number == gap["line"]):
+                rows.append(f"... {gap['bytes']} bytes dropped ...")
+            if number < numbers.stop:
+                rows.append((stamp(page["times"][position] if "times" in page else None) if stamp else "") + text)
+            line = number + 1
+            if line >= numbers.stop:
+                break
+        sys.stdout.buffer.write("".join(f"{row}\n" for row in rows).encode())
+        attempt = page["attempt"]
         if line >= numbers.stop or line > page["total"]:
             return OK
 
 
-def print_matches(options: Options, run_id: str, attempt: int, numbers: range, text: str) -> int:
+def print_matches(
+    options: Options, run_id: str, attempt: int, numbers: range, text: str, *, stamp: Stamp | None = None
+) -> int:
     """Print those of these lines that have the text, each after its number. Return the exit code."""
     line, path = numbers.start, run_path(run_id, "/log/matches")
     while True:
-        page: LogMatches = options.get(path, attempt=attempt, text=text, line=line, limit=PAGE_LINES, excerpts=1)
+        page: LogMatches = options.get(
+            path, attempt=attempt, text=text, line=line, limit=PAGE_LINES, excerpts=1, gaps=1, onward=1
+        )
         matches = [each for each in page["lines"] if line <= each["line"] < numbers.stop]
         for match in matches:
             for row in match.get("text", "").split("\n"):
-                print_data_line(f"{match['line']}:{row}")
+                print_data_line(f"{match['line']}:{stamp(match.get('time_ms')) if stamp else ''}{row}")
             attempt, line = page["attempt"], match["line"] + 1
         if page["missing"]:
             print_line(f"incomplete: {page['missing']}; the numbers count only the lines that are known", err=True)

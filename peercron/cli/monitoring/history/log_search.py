@@ -39,7 +39,7 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
     """Find TEXT in the output of all runs.
 
     All nodes search the outputs that they have kept. Matches are sorted by slot, newest first. TEXT is plain text, not
-    a pattern.
+    a pattern, and case does not matter.
 
     Exit codes: 0 found, 3 not found, 5 a node could not be searched.
     """

@@ -1,12 +1,16 @@
-"""Reads the whole output of an attempt, and remembers it briefly for a reader who scrolls, searches or follows.
+"""Indexes the output of an attempt, and remembers the index briefly for a reader who scrolls, searches or follows.
 
-An output has at most OUTPUT_FILE_BYTES_MAX. So its holder only has to send bytes, as every release does.
+The holder of an output only has to send bytes, as every release does.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import Final, NamedTuple
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
 
 import aiohttp
 from aiohttp import web
@@ -14,55 +18,116 @@ from aiohttp import web
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, AttemptState
 from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.daemon.http.interfaces import CLOCK
+from peercron.daemon.http.outputs.line_index import HELD_SEGMENTS, LineIndex, Segment, joined
 from peercron.daemon.http.outputs.sources import Wanted, open_output
 from peercron.daemon.http.outputs.stored import Missing, is_cut
 from peercron.execution.outputs.output import split_tail
+from peercron.execution.outputs.pieces import Piece
 
-#: A node remembers this many outputs, each for this long.
+T = TypeVar("T")
+
+#: A node remembers this many outputs, each for this long after its last use.
 OUTPUTS_MAX: Final = 16
 KEPT_S: Final = 30.0
 #: How long a source may pause in the middle of an output.
 CHUNK_S: Final = 8.0
+#: A read begins anew this often because a segment was dropped. Then it takes only the segments that the index holds.
+TRIES_MAX: Final = 3
+
+_BROKEN: Final = Missing("the output broke off while it was read", elsewhere=True)
 
 
-class WholeOutput(NamedTuple):
+class KeptOutput(NamedTuple):
     """All that can be had of an output now."""
 
-    data: bytes
+    index: LineIndex
+    #: Yields the output from an offset on.
+    pieces: Callable[[int], AsyncGenerator[Piece, None]]
     #: True: the attempt is over, so the output no longer grows.
     has_ended: bool
-    #: Why `data` is only the end of the output, or nothing of it. Empty: it is all.
+    #: Why this is only the end of the output, or nothing of it. Empty: it is all.
     missing: str = ""
+
+    async def load(self, segment: Segment) -> Piece:
+        """Fetch the bytes of a segment."""
+        whole: Piece | None = None
+        async with aclosing(self.pieces(segment.offset)) as pieces:
+            async for piece in pieces:
+                if piece.offset > (segment.offset if whole is None else whole.end):
+                    if not segment.offset:
+                        break
+                    raise _Dropped(piece.offset)
+                whole = piece if whole is None else joined(whole, piece)
+                if whole.end >= segment.end:
+                    return whole
+        raise _OutOfReach(_BROKEN)
+
+
+class _OutOfReach(Exception):
+    def __init__(self, missing: Missing) -> None:
+        self.missing = missing
+
+
+class _Dropped(Exception):
+    """The source no longer has a segment of the index. Its bytes go on at `offset`."""
+
+    def __init__(self, offset: int) -> None:
+        self.offset = offset
+
+
+@dataclass(slots=True)
+class _Known:
+    index: LineIndex = field(default_factory=LineIndex)
+    used_s: float = 0.0
+    #: True: the index has all that the attempt will ever write.
+    is_final: bool = False
+    updating: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class RecentOutputs:
-    """The outputs that were read last, by run id and fencing token."""
+    """The indexes of the outputs that were read last, by run id and fencing token."""
 
     def __init__(self) -> None:
-        #: The values also have the time at which the output was read from its start. The oldest comes first.
-        self._outputs: dict[tuple[str, int], tuple[WholeOutput, float]] = {}
+        #: The least recently used comes first.
+        self._outputs: dict[tuple[str, int], _Known] = {}
         #: Searches take turns, because each thread that computes delays the event loop.
         self.searching = asyncio.Lock()
 
-    async def read(self, request: web.Request, wanted: Wanted) -> WholeOutput:
-        """Return the output. Of one that grows, only the new bytes are fetched."""
-        key, now_s = (wanted.run.id, wanted.token), request.app[CLOCK].monotonic()
-        self._outputs = {key: each for key, each in self._outputs.items() if now_s - each[1] < KEPT_S}
-        known, since_s = self._outputs.get(key, (None, now_s))
-        if known is not None and known.has_ended:
-            return known
-        if known is None or _has_ended(wanted):  # after a full disk, the end of an attempt overwrites its last bytes
-            known, since_s = WholeOutput(b"", has_ended=False), now_s
-        rest = await _fetch(request, wanted, len(known.data))
-        if isinstance(rest, Missing):
-            return _from_tail(wanted, rest)
-        output = WholeOutput(known.data + rest, _has_ended(wanted))
-        # The process of a lost attempt may still write, and a run without an attempt may still get one.
-        if wanted.token and (wanted.attempt is None or wanted.attempt.state is not AttemptState.LOST):
-            self._outputs[key] = (output, since_s)
+    async def read(self, request: web.Request, wanted: Wanted, reader: Callable[[KeptOutput], Awaitable[T]]) -> T:
+        """Return what `reader` makes of the output. It is called again if the output changes under it."""
+        known = self._known(wanted, request.app[CLOCK].monotonic())
+        output = KeptOutput(known.index, partial(_pieces, request, wanted), _has_ended(wanted))
+        try:
+            async with known.updating:
+                if not known.is_final:
+                    await _update(output)
+                    # The process of a lost attempt may still write.
+                    is_lost = wanted.attempt is not None and wanted.attempt.state is AttemptState.LOST
+                    known.is_final = output.has_ended and not is_lost
+            for _ in range(TRIES_MAX):
+                try:
+                    return await reader(output)
+                except _Dropped as dropped:
+                    known.index.drop_before(dropped.offset)
+            known.index.drop_before(known.index.size)
+            return await reader(output)
+        except _OutOfReach as error:
+            return await reader(_from_tail(wanted, error.missing))
+        finally:
+            known.used_s = request.app[CLOCK].monotonic()
+
+    def _known(self, wanted: Wanted, now_s: float) -> _Known:
+        self._outputs = {
+            key: each for key, each in self._outputs.items() if now_s - each.used_s < KEPT_S or each.updating.locked()
+        }
+        key = (wanted.run.id, wanted.token)
+        known = self._outputs.pop(key, None) or _Known()
+        known.used_s = now_s
+        if wanted.token:  # a run without an attempt may still get one
+            self._outputs[key] = known
         if len(self._outputs) > OUTPUTS_MAX:
             del self._outputs[next(iter(self._outputs))]
-        return output
+        return known
 
 
 RECENT_OUTPUTS: web.AppKey[RecentOutputs] = web.AppKey("recent_outputs", RecentOutputs)
@@ -74,24 +139,57 @@ def _has_ended(wanted: Wanted) -> bool:
     return wanted.attempt.state not in LIVE_ATTEMPT_STATES
 
 
-async def _fetch(request: web.Request, wanted: Wanted, offset: int) -> bytes | Missing:
-    """Return the file of an output from `offset` on, or why it cannot be read."""
-    chunks = []
+async def _update(output: KeptOutput) -> None:
+    """Add the new bytes to the index, and learn what the source has dropped."""
+    index = output.index
+    newest = index.segments[-1].offset if index.segments else None
+    # After a full disk, the end of an attempt overwrites its last bytes.
+    start = newest if output.has_ended and newest is not None else index.size
+    async with aclosing(output.pieces(start)) as pieces:
+        async for piece in pieces:
+            if piece.offset == newest:
+                index.replace_newest(piece)
+            else:
+                index.add(piece)
+    if newest is not None and index.segments[-1].offset > newest and len(index.segments) > 1 + HELD_SEGMENTS:
+        async with aclosing(output.pieces(index.segments[1].offset)) as pieces:
+            if (oldest := await anext(pieces, None)) is not None:
+                index.drop_before(oldest.offset)
+
+
+async def _pieces(request: web.Request, wanted: Wanted, offset: int) -> AsyncGenerator[Piece, None]:
+    """Yield the pieces of the files of an output, but never its replicated tail. Raises _OutOfReach."""
+    doubtful: Piece | None = None
     try:
         async with open_output(request, wanted, offset) as opened:
-            while (chunk := await asyncio.wait_for(anext(opened.chunks, None), CHUNK_S)) is not None:
-                chunks.append(chunk)
+            while True:
+                async with asyncio.timeout(CHUNK_S):
+                    piece = await anext(opened.pieces, None)
+                if piece is None and opened.missing is not None:
+                    raise _OutOfReach(opened.missing)
+                if doubtful is not None:
+                    yield doubtful
+                if piece is None:
+                    return
+                doubtful = None if piece.times else piece  # only its end tells whether a source has sent the tail
+                if doubtful is None:
+                    yield piece
     except (aiohttp.ClientError, OSError):
-        return Missing("the output broke off while it was read", elsewhere=True)
-    return (opened.worker.missing if opened.worker else opened.missing) or b"".join(chunks)
+        raise _OutOfReach(_BROKEN) from None
 
 
-def _from_tail(wanted: Wanted, missing: Missing) -> WholeOutput:
+def _from_tail(wanted: Wanted, missing: Missing) -> KeptOutput:
     """Return what the replicated state has of an output. For a short output, that is all of it."""
-    attempt, has_ended = wanted.attempt, _has_ended(wanted)
+    attempt, has_ended, index = wanted.attempt, _has_ended(wanted), LineIndex()
+
+    async def pieces(_: int) -> AsyncGenerator[Piece, None]:
+        for piece in index.held.values():
+            yield piece
+
     if attempt is None:
-        return WholeOutput(b"", has_ended, missing.cause)
-    text = split_tail(attempt.output_tail)[1]
+        return KeptOutput(index, pieces, has_ended, missing.cause)
+    if text := split_tail(attempt.output_tail)[1]:
+        index.add(Piece(0, text.encode(errors="replace")))
     has_no_tail = not text and (not has_ended or attempt.state is AttemptState.LOST or is_one_of_many(wanted.run))
     is_whole = not is_cut(attempt) and not (has_no_tail and missing.elsewhere)
-    return WholeOutput(text.encode(errors="replace"), has_ended, "" if is_whole else missing.cause)
+    return KeptOutput(index, pieces, has_ended, "" if is_whole else missing.cause)

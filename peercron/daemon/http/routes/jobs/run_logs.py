@@ -1,50 +1,23 @@
-"""Routes of run logs: the output of an attempt as a stream, by line number, and the matches of a text in it."""
+"""Routes of run logs: the output of an attempt by line number, and the matches of a text in it."""
 
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Final
 
-import aiohttp
 from aiohttp import web
 
 from peercron.core.model.runs import AttemptState
-from peercron.daemon.http.endpoints import serves, serves_response
-from peercron.daemon.http.outputs import lines
-from peercron.daemon.http.outputs.recent import RECENT_OUTPUTS
-from peercron.daemon.http.outputs.sources import Wanted, find_attempt, open_output
-from peercron.daemon.http.outputs.stored import LOG_SOURCE
-from peercron.execution.constants import OUTPUT_HEAD_BYTES_MAX
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.outputs.lines import NumberedLines
+from peercron.daemon.http.outputs.matches import find_in
+from peercron.daemon.http.outputs.recent import RECENT_OUTPUTS, KeptOutput
+from peercron.daemon.http.outputs.sources import Wanted, find_attempt
 from peercron.formats.api import run_logs as api
-from peercron.formats.api.runs import READ_LOG, LogQuery
 
 #: The outcomes of an attempt whose output has an error line.
 _FAILURES: Final = frozenset({AttemptState.FAILED.value, AttemptState.TIMED_OUT.value})
-
-
-@serves_response(READ_LOG)
-async def run_log(request: web.Request, query: LogQuery) -> web.StreamResponse:
-    """Read the output of a run as text. ?attempt=n selects an attempt; the default is the newest one.
-
-    With ?follow=1 the response continues until the attempt ends. If only the end of the output is left, the first line
-    says how much is missing, and why.
-    """
-    wanted = await find_attempt(request, query.attempt, wait=query.follow)
-    async with open_output(request, wanted, query.offset, follow=query.follow) as opened:
-        response = web.StreamResponse(headers={"Content-Type": "text/plain; charset=utf-8", LOG_SOURCE: opened.source})
-        await response.prepare(request)
-        if request.method == "HEAD":  # no body, because the client would read it as the start of the next response
-            return response
-        try:
-            async for chunk in opened.chunks:
-                await response.write(chunk)
-        except (aiohttp.ClientError, OSError):
-            # The status has already been sent. Aborting the connection is the only way to show that output is missing.
-            if request.transport is not None:
-                request.transport.abort()
-            return response
-    await response.write_eof()
-    return response
 
 
 @serves(api.READ_LINES)
@@ -54,22 +27,29 @@ async def read_lines(request: web.Request, query: api.LinesQuery) -> api.LogLine
     To follow an output, ask again from its last line on, until `ended` is true.
     """
     wanted = await find_attempt(request, query.attempt)
-    data, has_ended, missing = await request.app[RECENT_OUTPUTS].read(request, wanted)
-    total = lines.count_lines(data)
-    error_line = await asyncio.to_thread(lines.error_line_number, data) if _has_failed(wanted) else None
-    line = min(query.line, total + 1) or error_line or max(total, 1)
-    page = lines.page_around(data, line, before=query.before, limit=query.limit, has_ended=has_ended)
+    return await request.app[RECENT_OUTPUTS].read(request, wanted, partial(_lines, wanted, query))
+
+
+async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> api.LogLines:
+    lines = NumberedLines(output.index, output.load, counts_dropped=query.gaps)
+    is_full = not output.has_ended and output.index.is_frozen
+    error_line = await lines.error_line() if _has_failed(wanted) else None
+    line = min(query.line, lines.total + 1) or error_line or max(lines.total, 1)
+    page = await lines.page(line, before=query.before, limit=query.limit, has_ended=output.has_ended)
     return {
         "attempt": wanted.number,
         "first": page.first,
-        "lines": page.lines,
+        "lines": [each.text for each in page.lines],
+        "numbers": [each.number for each in page.lines],
+        "times": [each.time_ms for each in page.lines],
+        "gap": lines.gap,
         "style": page.style,
-        "total": total,
-        "bytes": len(data),
-        "ended": has_ended,
-        "full": not has_ended and len(data) >= OUTPUT_HEAD_BYTES_MAX,
+        "total": lines.total,
+        "bytes": lines.size,
+        "ended": output.has_ended,
+        "full": is_full,
         "error_line": error_line,
-        "missing": missing,
+        "missing": output.missing,
     }
 
 
@@ -80,19 +60,21 @@ async def find_matches(request: web.Request, query: api.MatchesQuery) -> api.Log
     The text is searched as a terminal shows it: without escape sequences, and without what was overwritten.
     """
     wanted = await find_attempt(request, query.attempt)
-    data, _, missing = await request.app[RECENT_OUTPUTS].read(request, wanted)
-    async with request.app[RECENT_OUTPUTS].searching:
-        found = await asyncio.to_thread(
-            lines.find_matches, data, query.text, line=query.line, limit=query.limit, excerpts=query.excerpts
-        )
+    recent = request.app[RECENT_OUTPUTS]
+    return await recent.read(request, wanted, partial(_matches, wanted, query, recent.searching))
+
+
+async def _matches(wanted: Wanted, query: api.MatchesQuery, turn: asyncio.Lock, output: KeptOutput) -> api.LogMatches:
+    lines = NumberedLines(output.index, output.load, counts_dropped=query.gaps)
+    found = await find_in(lines, output.pieces, query, turn)
     return {
         "attempt": wanted.number,
-        "count": found.total,
+        "count": found.count,
         "before": found.before,
         "lines": found.lines,
-        "parts": found.parts,
-        "total": lines.count_lines(data),
-        "missing": missing,
+        "parts": sorted(found.parts),
+        "total": lines.total,
+        "missing": output.missing,
     }
 
 

@@ -1,15 +1,23 @@
 """The output of an attempt is read by line number and searched, wherever it is."""
 
 import random
+import re
+from itertools import pairwise
 from urllib.parse import quote
 
 import pytest
 
 from peercron.core.commands.members import ExpireSession
 from peercron.core.limits import RUNS_KEPT_PER_JOB
+from peercron.core.terminal_text import shown_line
 from peercron.daemon.background.output_sender import OutputSender
 from peercron.daemon.http.outputs import lines, recent
+from peercron.daemon.http.outputs.line_index import LineIndex
+from peercron.daemon.http.outputs.matches import Matches
+from peercron.execution.outputs import line_blocks
 from peercron.execution.outputs.output import Output, text_tail
+from peercron.execution.outputs.pieces import Piece, as_text, read_pieces
+from peercron.formats.api.run_logs import MAP_PARTS, MatchesQuery
 from tests.daemon.http.test_output_copies import OUTPUT, ended_attempt, two_sites
 
 
@@ -41,6 +49,9 @@ async def test_every_node_reads_any_line(start_site, tmp_path):
             "attempt": 1,
             "first": 37,
             "lines": ["line 36", "line 37", "line 38"],
+            "numbers": [37, 38, 39],
+            "times": [None] * 3,
+            "gap": None,
             "style": "",
             "total": 5_003,
             "bytes": len(OUTPUT) + 26,
@@ -56,7 +67,16 @@ async def test_every_node_reads_any_line(start_site, tmp_path):
     assert (await other.get(f"{log}/lines?limit=1001")).status == 400
 
 
-def test_a_page_is_a_slice_of_all_lines(monkeypatch):
+def numbered(data, chance):
+    """Return the lines of an output that was read in random pieces, and these pieces."""
+    cuts = sorted({0, len(data), *(chance.randint(0, len(data)) for _ in range(3))})
+    pieces, index = [Piece(start, data[start:end]) for start, end in pairwise(cuts)], LineIndex()
+    for piece in pieces:
+        index.add(piece)
+    return lines.NumberedLines(index, None, counts_dropped=True), pieces
+
+
+async def test_a_page_is_a_slice_of_all_lines(monkeypatch):
     monkeypatch.setattr(lines, "_BLOCK_BYTES", 7)
     chance = random.Random(1)
     for _ in range(2_000):
@@ -64,8 +84,60 @@ def test_a_page_is_a_slice_of_all_lines(monkeypatch):
         every = data.decode().splitlines()
         line, before, limit = chance.randint(1, len(every) + 1), chance.randrange(4), chance.randrange(4)
         first = max(1, line - before)
-        page = lines.page_around(data, line, before=before, limit=limit, has_ended=True)
-        assert (page.first, page.lines) == (first, every[first - 1 : line - 1 + limit]), (data, line)
+        page = await numbered(data, chance)[0].page(line, before=before, limit=limit, has_ended=True)
+        assert (page.first, [each.text for each in page.lines]) == (first, every[first - 1 : line - 1 + limit])
+
+
+def test_the_search_of_blocks_finds_what_a_search_of_each_shown_line_finds(monkeypatch):
+    monkeypatch.setattr(line_blocks, "BLOCK_BYTES", 40)
+    chance = random.Random(2)
+    words = [
+        "a",
+        "B",
+        "ab",
+        " ",
+        "Σ",
+        "ς",
+        "日",
+        "e\u0301",
+        "[",
+        "m",
+        "\n",
+        "\r",
+        "\t",
+        "\b",
+        "\v",
+        "\x07",
+        "\x1b",
+        "b" * 600,
+    ]
+    sequences = ["[31m", "[K", "[2K", "[1K", "[G", "[2G", "[A", "[3C", "[D", "[?25l", "]0;a", "\\", "(B", "M", "[3"]
+    tokens = words + [f"\x1b{each}" for each in sequences]
+    for _ in range(4_000):
+        written = "".join(chance.choices(["a", "B", "\n", *chance.sample(tokens, 6)], k=chance.randrange(50)))
+        text, line = chance.choice(["a", "Ab", "aa", "a ", "  b", "σ", "日", "m"]), chance.randint(1, 5)
+        shown = enumerate(map(shown_line, written.split("\n")), start=1)
+        counts = [(number, len(re.findall(re.escape(text), each, re.IGNORECASE))) for number, each in shown]
+        earlier, later = ([(n, count) for n, count in counts if count and (n < line) == side] for side in (True, False))
+        numbering, pieces = numbered(written.encode(), chance)
+        found = Matches(numbering, MatchesQuery(text=text, line=line, limit=2, excerpts=True))
+        for piece in pieces:
+            found.feed(piece)
+        found.finish()
+        assert [(each["line"], each["count"]) for each in found.lines] == earlier[-2:] + later[:2], (written, text)
+        assert (found.count, found.before) == (sum(n for _, n in counts), sum(n for _, n in earlier[:-2]))
+        assert found.parts == {(number - 1) * MAP_PARTS // numbering.total for number, _ in earlier + later}
+
+
+async def test_a_line_of_several_mib_is_searched_whole_and_shows_both_ends(site):
+    _, log, path = await started(site)
+    output = Output(str(path))
+    output.write(b"start" + b"needle, " * 500_000 + b"end\nNeedle")
+    output.finish()
+    found = await picked(site, f"{log}/matches?text=needle, n", "count", "lines")
+    assert found == (250_000, [{"line": 1, "count": 250_000}])
+    ((line,),) = await picked(site, f"{log}/lines?limit=1", "lines")
+    assert (line[:5], line[-3:], line.count("2951433 bytes of this line are not shown")) == ("start", "end", 1)
 
 
 async def test_a_page_of_long_lines_is_short_but_never_empty(site):
@@ -90,13 +162,24 @@ async def test_a_growing_output_is_read_without_loss_or_doubling(start_site, tmp
 
 async def test_an_output_that_is_cut_in_the_middle_says_so(site):
     run_id, log, path = await started(site)
-    output = Output(str(path))
-    output.write(OUTPUT * 30)
-    assert await picked(site, f"{log}/lines", "full") == (True,)
+    output, count = Output(str(path), 3 << 20, site.clock), 0
+    for _ in range(3):  # each round drops segments, and each line has 64 bytes
+        site.clock.advance(1)
+        output.write(b"".join(b"%063d\n" % number for number in range(count + 1, count + 70_001)))
+        count += 70_000
+        page = (await site.get(f"{log}/lines?gaps=1&line=16385&before=1&limit=1")).json
+        dropped = (count // 16_384 - 3) * 16_384
+        assert page["gap"] == {"line": 16_385 + dropped, "lines": dropped, "bytes": 64 * dropped}
+        assert [int(each) for each in page["lines"]] == page["numbers"] == [16_384, 16_385 + dropped]
+        assert (page["total"], page["full"], page["times"][1]) == (count, False, site.clock.wall_ms())
+        (found,) = await picked(site, f"{log}/matches?gaps=1&excerpts=1&text={count:09}", "lines")
+        assert found == [{"line": count, "count": 1, "text": f"{count:063}", "time_ms": site.clock.wall_ms()}]
     output.finish()
     await site.node.finish_attempt(run_id, output.tail(), exit_code=1)
-    assert await picked(site, f"{log}/lines?line=0", "lines", "full") == (["line 4999"], False)
-    assert await picked(site, f"{log}/matches?text=bytes dropped", "count") == (1,)
+    assert await picked(site, f"{log}/lines?gaps=1&line=0", "numbers", "error_line") == ([count], count)
+    text = b"".join(as_text(read_pieces(path))).decode().splitlines()
+    assert await picked(site, f"{log}/lines?line=16384&limit=4", "lines", "total") == (text[16_383:16_387], len(text))
+    assert await picked(site, f"{log}/matches?text=bytes dropped", "lines") == ([{"line": 16_386, "count": 1}],)
 
 
 async def test_an_output_out_of_reach_is_not_called_whole(start_site, tmp_path):
