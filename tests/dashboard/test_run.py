@@ -191,6 +191,25 @@ async def test_the_page_shows_every_character_that_a_terminal_shows(cluster, pag
         assert not output.on_terminal - printable_characters("".join(await page.look(TEXTS))), seed
 
 
+async def test_a_long_log_is_live_marks_its_gap_and_shows_times(cluster, page, tmp_path):
+    lines = "seq -f %063g"  # 64 bytes each, so 16,384 in a MiB
+    shell = f"{lines} 100000; {until_exists(tmp_path / 'go')}; {lines} 100001 400000; echo FATAL disk full; exit 1"
+    run_id = start(cluster, "talkative", shell)
+    await open_run(page, cluster.nodes[0], run_id)
+    await sees(page, 100_000)
+    (tmp_path / "go").touch()
+    await page.says(".log .bad", "FATAL disk full")
+    await sees(page, 400_001)
+    await open_run(page, cluster.nodes[0], run_id, "?line=20000")
+    await page.says(".log .gap", "Dropped here: 8.4 MB, 131,072 lines")
+    await sees(page, 147_457)
+    await page.click("button", "Show times")
+    await page.wait(
+        """/^\\d\\d:\\d\\d:\\d\\d$/.test(document.querySelector('[data-line="147457"] time')?.textContent)"""
+    )
+    assert await barriers(page) == []
+
+
 async def test_attempts_and_a_waiting_run(cluster, page):
     retry = {"max": 1, "base": "100ms"}
     await open_run(page, cluster.nodes[0], ended(cluster, "twice", "echo try $PEERCRON_ATTEMPT; exit 1", retry=retry))

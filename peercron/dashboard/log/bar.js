@@ -1,4 +1,4 @@
-// The bar above a log: the search, and the buttons for the error line, wrapping and the download.
+// The bar above a log: the search, and the buttons for the error line, times, wrapping and the download.
 
 import { h } from "../lib/dom.js";
 import { counted, numberText } from "../lib/text.js";
@@ -34,6 +34,7 @@ export function drawBar(log) {
         icon("bad", "bad"),
         errorLabel,
       ),
+    action("Show times", () => log.toggleTimes(), { icon: "jobs", class: "square quiet", props: { "aria-pressed": log.showsTimes } }),
     action("Wrap lines", () => log.toggleWrap(), { icon: "wrap", class: quiet, props: { "aria-pressed": log.wraps } }),
     action("Download", () => log.download(), { icon: "save", class: quiet, disabled: !window.lines.length }),
   ];

@@ -2,6 +2,7 @@
 
 import { classes, h } from "../lib/dom.js";
 import { numberText } from "../lib/text.js";
+import { exactMoment, timeOfDay } from "../lib/time.js";
 import { textOf } from "./parser.js";
 
 /**
@@ -11,6 +12,7 @@ import { textOf } from "./parser.js";
  * @property {string | null} link the address of the line; null: its number is unknown
  * @property {boolean} isError
  * @property {boolean} isChosen
+ * @property {boolean} showsTime
  * @property {boolean} isExpanded true: also a long line is shown whole
  * @property {RegExp | undefined} pattern of the search
  * @property {number} currentMatch the position of the current match in this line; -1: it is elsewhere
@@ -27,7 +29,7 @@ const MARKS_MAX = 500;
  * @param {Look} look
  * @param {{choose: (number: number) => void, expand: (number: number) => void}} actions
  */
-export function drawLine({ number, spans }, look, { choose, expand }) {
+export function drawLine({ number, spans, time }, look, { choose, expand }) {
   const text = textOf(spans);
   const matches = matchesIn(text, look);
   const isClipped =
@@ -48,6 +50,7 @@ export function drawLine({ number, spans }, look, { choose, expand }) {
     "p",
     { class: classes(look.isError && "bad", look.isChosen && "chosen"), "data-line": number },
     look.link && h("a", { href: look.link, tabindex: -1, onclick }, number),
+    look.showsTime && h("time", { title: time === null ? "The time is unknown" : exactMoment(time) }, time === null ? "–" : timeOfDay(time, true)),
     h("span", {}, marked(coloured, matches, end), isClipped && rest()),
   );
 }

@@ -5,7 +5,8 @@
 import { OutputParser } from "./parser.js";
 
 /**
- * @typedef {{number: number, spans: import("./parser.js").Span[], size: number}} Line `size`: its length as written
+ * @typedef {{number: number, spans: import("./parser.js").Span[], size: number, time: number | null, gap: Api.LogGap | null}} Line
+ *   `size`: its length as written; `gap`: the gap that ended at this line when the line was read
  * @typedef {(range: import("./requests.js").Range, signal?: AbortSignal) => Promise<Api.LogLines>} ReadLines
  */
 
@@ -21,13 +22,14 @@ const LINES_MIN = PAGE_LINES + 100;
  * @param {Api.LogLines} page
  * @returns {Line[]}
  */
-function parse({ first, lines, style, total, ended }) {
+function parse({ numbers, times, gap, lines, style, total, ended }) {
   const parser = new OutputParser();
   parser.write(style);
   return lines.map((text, index) => {
-    const mayGrow = !ended && first + index === total;
+    const number = numbers[index];
+    const mayGrow = !ended && number === total;
     const [spans = parser.openLine()] = parser.write(mayGrow ? text : `${text}\n`);
-    return { number: first + index, spans, size: text.length };
+    return { number, spans, size: text.length, time: times[index], gap: gap?.line === number ? gap : null };
   });
 }
 

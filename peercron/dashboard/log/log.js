@@ -16,7 +16,7 @@ import { drawBar } from "./bar.js";
 import { drawLine } from "./line.js";
 import { LINES_MAX } from "./line_window.js";
 import { drawMap, lineOfClick, MAP_HEIGHT, MAP_WIDTH } from "./map.js";
-import { bottomNote, topNote, withoutLines } from "./notes.js";
+import { bottomNote, gapNote, topNote, withoutLines } from "./notes.js";
 import { Reader } from "./reader.js";
 import { LogRequests } from "./requests.js";
 import { Viewport } from "./viewport.js";
@@ -27,7 +27,7 @@ const RETRY_MS = 5000;
 const TYPING_MS = 150;
 const SKELETON_MS = 300;
 /** A line number beyond the end of any output. */
-const END = 1e9;
+const END = 1e14;
 const PLACES_KEPT = 100;
 
 /** The first visible line of logs that were left, by entry of the history. Back returns there. @type {Map<string, number>} */
@@ -37,6 +37,7 @@ export class Log {
   /** The text in the search field. */
   typed = "";
   wraps = true;
+  showsTimes = false;
   /** How the attempt has ended, such as "exit code 1". */
   outcome = "";
   /** The keys of the log, for `View.keys`. */
@@ -60,7 +61,7 @@ export class Log {
     viewBox: `0 0 ${MAP_WIDTH} ${MAP_HEIGHT}`,
     preserveAspectRatio: "none",
     "aria-hidden": true,
-    onclick: (event) => this.#goTo(lineOfClick(event, this.reader.window.output?.total ?? 1)),
+    onclick: (event) => this.#goTo(lineOfClick(event, this.reader.window.output)),
   });
   #body = h("div", { class: "log-body" }, this.#viewport.element, this.#map);
   #poller = new Poller(
@@ -189,6 +190,11 @@ export class Log {
     this.#redraw();
   }
 
+  toggleTimes() {
+    this.showsTimes = !this.showsTimes;
+    this.#redraw();
+  }
+
   download() {
     const name = `${this.#run.replace(/[/#]/g, "-")}-attempt-${this.reader.window.output?.attempt}.log`;
     return act(async () => {
@@ -251,7 +257,8 @@ export class Log {
     else if (step && !event.ctrlKey && !event.metaKey && !event.altKey) {
       const { first, last } = this.#viewport.visibleLines();
       const { chosen, window } = this.reader;
-      const line = first <= chosen && chosen <= last ? chosen + step : step > 0 ? first : last;
+      const next = window.lines[window.lines.findIndex(({ number }) => number === chosen) + step]?.number;
+      const line = first <= chosen && chosen <= last ? (next ?? chosen + step) : step > 0 ? first : last;
       this.reader.chosen = Math.max(1, Math.min(line, window.output?.total ?? 1));
       this.#goTo(this.reader.chosen);
     } else return;
@@ -284,7 +291,7 @@ export class Log {
     }
     this.#drawLines();
     if (!this.#viewport.isShown || !window.output) return;
-    if (target && window.first <= target.line && target.line <= window.last) {
+    if (target && window.lines.some(({ number }) => number === target.line)) {
       this.reader.target = null;
       this.#viewport.reveal(target.line, target.place);
       this.#viewport.noteScrolling(!window.hasLater);
@@ -310,9 +317,10 @@ export class Log {
     };
     const isNumbered = !window.output?.missing;
     const pattern = search?.found ? search.pattern : undefined;
-    const lines = window.lines.map((line) => {
+    const lines = window.lines.map((line, index) => {
       const look = {
         isError: line.number === window.output?.error_line,
+        showsTime: this.showsTimes,
         isChosen: line.number === chosen,
         isExpanded: expanded.has(line.number),
         currentMatch: line.number === current?.line ? current.nth : -1,
@@ -320,7 +328,7 @@ export class Log {
       const stamp = [line.size, line.spans.length, isNumbered, pattern, ...Object.values(look)].join();
       const make = () =>
         drawLine(line, { ...look, pattern, link: isNumbered ? this.linkTo(line.number) : null }, actions);
-      return memo(`${this.#shownAt} ${line.number}`, stamp, make);
+      return [gapNote(window.lines[index - 1], line), memo(`${this.#shownAt} ${line.number}`, stamp, make)];
     });
     this.#viewport.draw([topNote(this, visible.first), lines, bottomNote(this, visible.last)]);
     if (this.#viewport.isShown) this.#firstVisible = visible.first;
@@ -339,5 +347,5 @@ export class Log {
 }
 
 function lineParam() {
-  return /^\d{1,9}$/.test(param("line")) ? Number(param("line")) : 0;
+  return /^\d{1,14}$/.test(param("line")) ? Number(param("line")) : 0;
 }

@@ -1,7 +1,7 @@
 // What a log says above and below its lines, or instead of them. "End of the output" stands only where that is certain.
 
 import { classes, h } from "../lib/dom.js";
-import { capitalized, numberText } from "../lib/text.js";
+import { capitalized, counted, numberText, sizeText } from "../lib/text.js";
 import { button } from "../parts/buttons.js";
 import { empty } from "../parts/states.js";
 import { icon } from "../parts/status.js";
@@ -41,6 +41,18 @@ export function topNote(log, firstVisible) {
   }
   if (firstVisible <= 1) return null;
   return note("top", loadingText(1, firstVisible - 1), { sticks: true, step: ["Go to start", () => log.goToStart()] });
+}
+
+/**
+ * Draw the note between two lines, if output was dropped there. The node gives the size only of its whole gap.
+ * @param {import("./line_window.js").Line | undefined} previous
+ * @param {import("./line_window.js").Line} line
+ */
+export function gapNote(previous, { number, gap }) {
+  const count = previous ? number - previous.number - 1 : 0;
+  if (!previous || (!count && gap?.lines !== 0)) return null;
+  const sizes = [gap?.lines === count && sizeText(gap.bytes), count && counted(count, "line")].filter(Boolean);
+  return note(`gap before-${number}`, `Dropped here: ${sizes.join(", ")}`, { sign: icon("warn", "warn") });
 }
 
 /** Draw the note below the lines. @param {Log} log @param {number} lastVisible */

@@ -109,13 +109,14 @@ export class Reader {
     await this.#reach(signal);
   }
 
-  /** Hold the line of the target. If the output has no such line, its last line becomes the target. */
+  /** Hold the line of the target. If it is not kept, the next line becomes the target, or else the last. */
   async #reach(/** @type {AbortSignal} */ signal) {
     const { window, target } = this;
-    if (!target || (window.first <= target.line && target.line <= window.last)) return;
+    if (!target || window.lines.some(({ number }) => number === target.line)) return;
     await window.moveTo(target.line, signal);
     if (window.outage || !window.lines.length) return;
-    target.line = Math.min(target.line || window.output?.error_line || window.last, window.last);
+    const wanted = target.line || window.output?.error_line || window.last;
+    target.line = window.lines.find(({ number }) => number >= wanted)?.number ?? window.last;
   }
 
   /** Tasks run one after the other, so that each response meets the lines for which it was asked. */

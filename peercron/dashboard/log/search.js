@@ -33,18 +33,21 @@ export class Search {
    * @param {AbortSignal} [signal]
    */
   async start(line, signal) {
-    const found = await this.#find(this.text, line, signal);
+    this.#choose(await this.#find(this.text, line, signal), line, 0);
+  }
+
+  /** @param {Api.LogMatches} found @param {number} line @param {number} nth */
+  #choose(found, line, nth) {
     const earlier = found.lines.reduce((sum, match) => sum + (match.line < line ? match.count : 0), found.before);
-    [this.found, this.index] = [found, Math.max(0, Math.min(earlier, found.count - 1))];
+    [this.found, this.index] = [found, Math.max(0, Math.min(earlier + nth, found.count - 1))];
   }
 
   /** Count again, because the output has grown. @param {AbortSignal} [signal] */
   async refresh(signal) {
-    const line = this.current?.line ?? 1;
+    const { line = 1, nth = 0 } = this.current ?? {};
     const found = await this.#find(this.text, line, signal);
     if (found.missing && !this.found?.missing) return; // the lines in the page stay, too
-    this.found = found;
-    if (!this.current) await this.start(line, signal);
+    this.#choose(found, line, nth); // earlier matches may have been dropped
   }
 
   /**

@@ -8,6 +8,7 @@ import { quoted } from "../lib/text.js";
 import { HOUR } from "../lib/time.js";
 import { Log } from "../log/log.js";
 import { OutputParser, textOf } from "../log/parser.js";
+import { patternOf } from "../log/search.js";
 import { searchField } from "../parts/fields.js";
 import { foot, head, notice, page } from "../parts/layout.js";
 import { empty, loaded } from "../parts/states.js";
@@ -47,7 +48,7 @@ function search() {
       const start = empty({
         icon: "log",
         title: "Find a text in the logs of all runs",
-        text: "It must match exactly.",
+        text: "Case does not matter.",
       });
       return [
         runsHeader("logs"),
@@ -79,8 +80,8 @@ function results(text, { lines, more, unsearched }) {
           "code",
           {},
           shown(line)
-            .split(text)
-            .map((rest, index) => [index > 0 && h("mark", {}, text), rest]),
+            .split(new RegExp(`(${patternOf(text).source})`, "iu"))
+            .map((each, index) => (index % 2 ? h("mark", {}, each) : each)),
         ),
     ],
     ["Node", ({ node }) => node, "nowrap"],
