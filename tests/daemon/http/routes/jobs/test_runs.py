@@ -16,10 +16,10 @@ from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.daemon.http.interfaces import PEERS
 from peercron.daemon.http.outputs import stored
-from peercron.formats.outputs.pieces import Piece
 from peercron.errors import Refused
 from peercron.execution.outputs.output import text_tail
 from peercron.formats.api.credentials import run_credential
+from peercron.formats.outputs.pieces import Piece
 from tests.client.refused_addresses import REFUSING
 from tests.core.builders import run_row
 from tests.daemon.http.conftest import NOW_MS, Answer, Site, StartSite
