@@ -43,7 +43,7 @@ found.finish()
 assert found.count == 1""",
 )
 _RELEASE = _TIMED.format(
-    "from peercron.daemon.http.outputs.lines import find_matches",
+    "from peercron.http.outputs.lines import find_matches",
     f"find_matches(open(path, 'rb').read({MIB}), text, line=1, limit=100, excerpts=False)",
 )
 

@@ -34,7 +34,11 @@ export function drawBar(log) {
         icon("bad", "bad"),
         errorLabel,
       ),
-    action("Show times", () => log.toggleTimes(), { icon: "jobs", class: "square quiet", props: { "aria-pressed": log.showsTimes } }),
+    action("Show times", () => log.toggleTimes(), {
+      icon: "jobs",
+      class: "square quiet",
+      props: { "aria-pressed": log.showsTimes },
+    }),
     action("Wrap lines", () => log.toggleWrap(), { icon: "wrap", class: quiet, props: { "aria-pressed": log.wraps } }),
     action("Download", () => log.download(), { icon: "save", class: quiet, disabled: !window.lines.length }),
   ];

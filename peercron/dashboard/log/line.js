@@ -50,7 +50,12 @@ export function drawLine({ number, spans, time }, look, { choose, expand }) {
     "p",
     { class: classes(look.isError && "bad", look.isChosen && "chosen"), "data-line": number },
     look.link && h("a", { href: look.link, tabindex: -1, onclick }, number),
-    look.showsTime && h("time", { title: time === null ? "The time is unknown" : exactMoment(time) }, time === null ? "–" : timeOfDay(time, true)),
+    look.showsTime &&
+      h(
+        "time",
+        { title: time === null ? "The time is unknown" : exactMoment(time) },
+        time === null ? "–" : timeOfDay(time, true),
+      ),
     h("span", {}, marked(coloured, matches, end), isClipped && rest()),
   );
 }

@@ -29,7 +29,19 @@ class Node {
     const { ended, missing } = this;
     const bytes = missing ? all.join("").length : this.text.length;
     const lines = all.slice(first - 1, at - 1 + limit);
-    return { numbers: lines.map((_, index) => first + index), times: lines.map(() => null), gap: null, first, lines, style: "", total: all.length, bytes, ended, missing, error_line: null };
+    return {
+      numbers: lines.map((_, index) => first + index),
+      times: lines.map(() => null),
+      gap: null,
+      first,
+      lines,
+      style: "",
+      total: all.length,
+      bytes,
+      ended,
+      missing,
+      error_line: null,
+    };
   }
 
   async matches(text, line) {
