@@ -30,7 +30,12 @@ KINDS = {
     "one line": "{} user fetched 17 records, ",
     "cursor moves": "{} user\x1b[3D fetched\b\b\x1b[5C 17\x1b[2P records\n",
 }
-_TIMED = "import sys, time; path, text = sys.argv[1:]\n{}\nstart = time.process_time()\n{}\nprint(time.process_time() - start)"
+_TIMED = """import sys, time
+path, text = sys.argv[1:]
+{}
+start = time.process_time()
+{}
+print(time.process_time() - start)"""
 _THIS = _TIMED.format(
     """from peercron.daemon.http.outputs import line_index, lines, matches
 from peercron.formats.api.run_logs import MatchesQuery

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable
+from itertools import count, repeat
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -51,12 +52,13 @@ def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, 
             print_line(f"the output has no line {numbers.start}: it ends at line {page['total']}", err=True)
             return NOT_FOUND
         rows, gap = [], page.get("gap")
-        for position, text in enumerate(page["lines"]):  # a node of release 0.4 sends no numbers and no times
-            number = page["numbers"][position] if "numbers" in page else line
+        # A node of release 0.4 sends no numbers and no times.
+        numbered = zip(page.get("numbers", count(line)), page.get("times", repeat(None)), page["lines"], strict=False)
+        for number, time_ms, text in numbered:
             if gap and (number > line or numbers.start < number == gap["line"]):
                 rows.append(f"... {gap['bytes']} bytes dropped ...")
             if number < numbers.stop:
-                rows.append((stamp(page["times"][position] if "times" in page else None) if stamp else "") + text)
+                rows.append((stamp(time_ms) if stamp else "") + text)
             line = number + 1
             if line >= numbers.stop:
                 break

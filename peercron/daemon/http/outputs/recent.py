@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 import aiohttp
 from aiohttp import web
@@ -37,7 +37,8 @@ TRIES_MAX: Final = 3
 _BROKEN: Final = Missing("the output broke off while it was read", elsewhere=True)
 
 
-class KeptOutput(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class KeptOutput:
     """All that can be had of an output now."""
 
     index: LineIndex
