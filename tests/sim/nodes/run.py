@@ -269,6 +269,10 @@ class Simulation:
             return
         if self.work.epilogue_s:
             time.run(self.work.epilogue_s)
+        # A backfill waits while its job is paused, so it must have ended before.
+        if not self._until(self._repairs_have_ended, DRAIN_S + self.work.longest_s):
+            cluster.violation("no progress", f"backfills and retries do not end: {self._standing()}")
+            return
         end_s = time.now_s
         self._pause_all()
         if cluster.findings:
@@ -308,6 +312,12 @@ class Simulation:
     def _serving(self) -> bool:
         """Return whether all nodes are ready."""
         return all(host.process is not None and host.process.serves for host in self.cluster.hosts.values())
+
+    def _repairs_have_ended(self) -> bool:
+        states = [host.node.machine.state for host in self.cluster.hosts.values() if host.node is not None]
+        return not any(
+            state.runs[run_id].is_repair for state in states for ids in state.live_runs.values() for run_id in ids
+        )
 
     def _idle(self) -> bool:
         hosts = self.cluster.hosts.values()
