@@ -103,7 +103,7 @@ async def test_a_failed_mail_is_a_fault_until_the_next_mail_of_its_job_is_sent(t
     async def try_mail(*_):
         return Tried
 
-    async def read(_):
+    async def read(_unsent, _form):
         return b"text"
 
     monkeypatch.setattr(output_mail, "try_mail", try_mail)
