@@ -96,6 +96,9 @@ class Host(WorkerDependencies):
     def data_dir(self) -> LockedDirectory:
         return JoinedDirectory(self.settings.data_dir)
 
+    def disk_fault(self, data_dir: Path, *, tries_writing: bool) -> str:
+        return ""  # most of these workers have no directory
+
     def executor(self, data_dir: Path, on_started: OnStarted, on_finished: OnFinished) -> Executor:
         self.attempts = Attempts(data_dir, self._held, on_started, on_finished)
         return cast("Executor", self.attempts)
