@@ -109,6 +109,8 @@ def test_a_stuck_reader_blocks_neither_the_node_nor_its_jobs_nor_its_exit(tmp_pa
     finally:
         cluster.close()
     numbers = [int(each["line"]) for each in records(first + node.log_text(), job="default/flood")]
-    (report,) = records(node.log_text(), "job_output_dropped", job="default/flood")
+    # On a busy machine, the first process drops and reports lines before the pipe is full.
+    reports = records(first + node.log_text(), "job_output_dropped", job="default/flood")
     assert numbers == sorted(set(numbers))
-    assert (report["lines"], report["bytes"]) == (count - len(numbers), (count - len(numbers)) * 1_000)
+    reported = tuple(sum(report[key] for report in reports) for key in ("lines", "bytes"))
+    assert reported == (count - len(numbers), (count - len(numbers)) * 1_000)
