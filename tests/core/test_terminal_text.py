@@ -1,13 +1,17 @@
 """The error line of a run is the text that a terminal shows. The tests of the dashboard compare with an emulator."""
 
+import random
+
 import pytest
 
 from peercron.core.terminal_text import (
     COLUMNS_MAX,
+    ROW_BREAK,
     coloured_line,
     last_shown_line,
     printed_text,
     shown_line,
+    shown_lines,
 )
 
 OUTPUTS = [
@@ -76,3 +80,39 @@ def test_colours_do_not_change_the_text_of_a_row_that_ends_with_spaces(line, sho
 
 def test_the_printed_text_keeps_what_was_overwritten():
     assert printed_text("\x1b[31m10 %\r\x1b[K20\b\x07 %\tdone\x1b]0;title\x07\n") == "10 %\r20 %\tdone\n"
+
+
+PARTS = [
+    "ab",
+    "cdef",
+    " ",
+    "\t",
+    "\r",
+    "\b",
+    "\x07",
+    "\f",
+    "日本",
+    "\x1b[31m",
+    "\x1b[K",
+    "\x1b[2K",
+    "\x1b[1A",
+    "\x1b[G",
+]
+
+
+def rows(line, separator):
+    return [row.rstrip(" ") for row in line.split(separator) if row.strip(" ")]
+
+
+def test_many_lines_at_once_show_the_same_as_each_alone():
+    rng = random.Random(0)
+    texts = [["x" * (COLUMNS_MAX + 1) + "\rab"]]
+    texts += [["".join(rng.choices(PARTS, k=rng.randint(0, 6))) for _ in range(2)] for _ in range(2_000)]
+    for lines in texts:
+        shown = shown_lines("\n".join(lines), lambda _: True).split("\n")
+        assert [rows(each, ROW_BREAK) for each in shown] == [rows(shown_line(each), "\n") for each in lines], lines
+
+
+def test_lines_that_are_not_wanted_come_back_empty():
+    assert shown_lines("a\rb\nc\rd", lambda _: False) == "\n"
+    assert shown_lines("a\rb\nc\rd", lambda text: "d" in text) == "\nd"

@@ -3,9 +3,11 @@
 import re
 from dataclasses import replace
 
-from peercron.core.model.policies import Mode
+import pytest
+
+from peercron.core.model.policies import Keep, Mode
 from peercron.core.reconciler.assignments import AttemptRows
-from peercron.core.reconciler.spec_builder import build_spec, shard_env
+from peercron.core.reconciler.spec_builder import _output_bytes_max, build_spec, shard_env
 from tests.core.builders import NOW, SECOND, attempt_of, cluster, definition, fired, only_run, place, put
 
 
@@ -55,3 +57,11 @@ def test_only_a_shard_of_a_parallel_run_learns_its_index():
     shard, parallel = replace(run, parent=run.id, shard=2, shards=5), definition(mode=Mode.PARALLEL)
     assert shard_env(shard, parallel) == {"PEERCRON_SHARD_INDEX": "2", "PEERCRON_SHARD_COUNT": "5"}
     assert shard_env(run, parallel) == shard_env(shard, definition(mode=Mode.CONTEND)) == {}
+
+
+@pytest.mark.parametrize(
+    ("of_job", "of_attempt", "kept"), [(0, 0, 0), (4, 0, 4), (64, 0, 0), (0, 32, 32), (20, 32, 20), (64, 32, 32)]
+)
+def test_an_attempt_keeps_no_more_output_than_its_job_does_in_all(of_job, of_attempt, kept):
+    keep = Keep(output_bytes_max=of_job << 20, attempt_output_bytes_max=of_attempt << 20)
+    assert _output_bytes_max(keep) == kept << 20
