@@ -58,7 +58,7 @@ class Gauges:
 
 @dataclass(slots=True)
 class LogDrops:
-    """What the log of this process has dropped since its start, because it was read too slowly (--log-job-output)."""
+    """Counts the lines that this process has dropped because its log was read too slowly (--log-job-output)."""
 
     job_lines: int = 0
     job_bytes: int = 0
