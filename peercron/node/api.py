@@ -129,6 +129,9 @@ class NodeApi:
     async def wait_changed(self, index: int, timeout_s: float) -> None:
         await self._node.state_waiters.wait_beyond(index, timeout_s)
 
+    async def outlast_member_leases(self) -> None:
+        await self._node.outlast_member_leases()
+
     async def wait_for(self, resource: Resource, timeout_s: float) -> bool:
         return await self._node.state_waiters.wait_for_change(resource, timeout_s)
 

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from peercron.consensus.driver import Driver
+from peercron.consensus.log_entry import CONFIGURATION
 from peercron.consensus.proposer import Proposer
 from peercron.consensus.raft import verify_kernel
 from peercron.consensus.step_output import Output
@@ -279,6 +280,8 @@ class Node:
         if application and application.processes.is_closed:
             self.planner.is_held = self._reconciler.stopping = self.slices.stopping = True  # it only stores calls
         await self.supervisor.start()
+        if self._is_just_recovered():
+            await self.outlast_member_leases()
         self._reconciler.inherit()
         self.slices.start()
         journal = self.driver.replica.journal
@@ -299,6 +302,20 @@ class Node:
             self._count_processes,
         ):
             self._tasks.start(duty())
+
+    def _is_just_recovered(self) -> bool:
+        """Return whether the log ends with a recovery, so that the new cluster has never had a leader."""
+        replica = self.driver.replica
+        is_recovered = replica.configuration.recoveries != self.machine.state.recoveries
+        return is_recovered and any(command[:1] == CONFIGURATION for command, _, _ in replica.unapplied[-1:])
+
+    async def outlast_member_leases(self) -> None:
+        """Wait until the guardians of an old cluster have killed the attempts that need a member's lease.
+
+        After a recovery or a restore, the cluster may not know these attempts, and would start their runs again.
+        """
+        log.info("awaiting_old_leases", extra={"ms": self.settings.timers.lease_ms})
+        await asyncio.sleep(self.settings.timers.lease_ms / 1000)
 
     async def listen(self, host: str) -> None:
         """Accept connections of members at one more address of this host. Raises OSError if it cannot listen there."""

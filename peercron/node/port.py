@@ -128,6 +128,10 @@ class NodePort(Protocol):
         """Wait until `state.index` is greater than `index`, or until the timeout."""
         ...
 
+    async def outlast_member_leases(self) -> None:
+        """Wait until each lease that a member has now, in any cluster with this node's timeouts, has run out."""
+        ...
+
     async def wait_for(self, resource: Resource, timeout_s: float) -> bool:
         """Wait for a change of the resource (kind, namespace, name) and return True; return False at the timeout.
 

@@ -100,6 +100,7 @@ async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: boo
     try:
         for number, part in enumerate(parts):  # one at a time, so that a member reads only one part in a turn
             await _propose_with_retries(node, StageSnapshot(restore_id, number, part))
+        await node.outlast_member_leases()  # the cluster of the snapshot may have ended just now
         if force:
             await _end_runs(node, restore_id)
         done = await _adopt(node, AdoptSnapshot(restore_id, len(parts), upload.digest, force), by)

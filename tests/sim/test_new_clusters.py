@@ -8,6 +8,7 @@ import pytest
 
 from peercron.core.commands.members import ConfirmDown, DrainMember
 from peercron.core.commands.runs import RunJob
+from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
@@ -86,7 +87,7 @@ def attempt_has_aged_since_the_snapshot(how: str) -> TwoWorkers:
         scene.lose_voters()
         recover(survivor)
         survivor.start()
-        scene.run(5)
+        scene.run(7)
     scene.until(lambda: len(scene.cluster.ran) == 2, 400)
     assert scene.states(run_id)[0] == "lost"
     return scene
@@ -109,7 +110,7 @@ def attempt_has_begun_after_the_snapshot(how: str) -> TwoWorkers:
         scene.lose_voters()
         recover(survivor)
         survivor.start()
-        scene.run(5)
+        scene.run(7)
     scene.ask(scene.leader, write(DrainMember(scene.spare.process.worker.id, False)))
     scene.ask(scene.leader, write(DrainMember(scene.host.process.worker.id)))
     scene.run(LEASE_S - 10)
@@ -177,6 +178,31 @@ def test_no_attempt_starts_beside_one_of_the_old_cluster(play, how) -> None:
 def test_each_rule_is_needed(play, rule, broken) -> None:
     with patch(f"peercron.core.{rule}", broken):
         assert play("recover").overlaps
+
+
+@pytest.mark.parametrize("how", ["recover", "restore"])
+def test_no_attempt_starts_while_the_guardian_of_an_old_member_holds_one(how) -> None:
+    """Only the member's process is killed, and the new cluster is there at once. It does not know the attempt."""
+    scene = TwoWorkers()
+    scene.put_job(Definition("job", EveryTrigger(200_000), IGNORES_TERM))
+    upload, survivor = scene.ask(scene.leader, save), scene.others[0]
+    survivor.kill()
+    scene.until(lambda: scene.cluster.ran, 210)
+    scene.run(2)
+    for host in scene.cluster.up:
+        host.kill()
+    scene.cluster.alive.clear()
+    if how == "recover":
+        recover(survivor)
+        survivor.start()
+    else:
+        scene.cluster.forget_log(after=0)
+        survivor.disk, scene.cluster.addresses = SimDisk(scene.cluster.rng), (survivor.address,)
+        survivor.start()
+        scene.until(lambda: survivor.node and survivor.node.machine.state.level == LEVEL, 5)
+        scene.ask(survivor, lambda node: restore_snapshot(node, upload, force=False))
+    scene.until(lambda: len(scene.cluster.ran) == 2, 30)
+    assert scene.overlaps == []
 
 
 def test_after_a_restore_the_attempt_of_an_old_member_waits_for_confirm_down_but_other_jobs_do_not() -> None:

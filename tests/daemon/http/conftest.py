@@ -128,6 +128,9 @@ class FakeNode:
         if not self.has_leader:
             raise NoLeader
 
+    async def outlast_member_leases(self) -> None:
+        pass
+
     async def wait_changed(self, index: int, timeout_s: float) -> None:
         if self.state.index <= index:
             self.waiting.set()
