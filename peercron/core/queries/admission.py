@@ -29,8 +29,9 @@ def success_of(state: ClusterState, run: Run) -> str:
     """Return the id of a run that has done the work of this new run, or "" if none has."""
     if run.origin:
         ended = [each for each in state.ended_runs.get(run.job_uid, ()) if slot_ms_of(each) == run.slot_ms]
-        alike = [unpack_run(run.job_uid, run.job_key, each) for each in reversed(ended)]
-        kept = next((each.id for each in alike if each.state is RunState.SUCCEEDED and is_same_work(each, run)), "")
+        successes = [each for each in reversed(ended) if has_outcome(each, RunState.SUCCEEDED)]
+        alike = (unpack_run(run.job_uid, run.job_key, each) for each in successes)
+        kept = next((each.id for each in alike if is_same_work(each, run)), "")
         return kept or _success_of_origin(state, run)
     return next(_successes(state, run), "")
 
@@ -221,6 +222,8 @@ def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
     on whose flow stays before the slot anyway.
     """
     live = live_runs(state, job.uid)
+    if job.uid not in state.live_flows and not holds_backfills(state, job):
+        return live
     free = [run for run in live if not waits_for_flow(state, run) and not waits_for_resume(state, job, run)]
     waiting = next((run for run in live if not run.is_repair and waits_for_flow(state, run)), None)
     if waiting is None:
@@ -252,6 +255,8 @@ def runs_in_turn(state: ClusterState, job: Job) -> list[str]:
     node, a pool or a lock, so that the repairs fill none of these queues.
     """
     runs = unblocked_runs(state, job)
+    if len(runs) == 1:  # as in each step of a retried flow, which one command creates
+        return [runs[0].id] if not runs[0].done_by or is_under_way(runs[0]) else []
     under_way = [run for run in runs if is_under_way(run)]
     fresh = [run for run in runs if not is_under_way(run) and not run.done_by]
     taken = {run.slot_ms for run in under_way}
