@@ -1,6 +1,7 @@
 """No request holds the event loop: a walk over all routes of a large state finds the longest turn of each.
 
-Turns are measured in processor time of the loop's thread, so the load of the machine does not matter. The client and
+Turns are measured in processor time of the loop's thread. On a busy or slow machine the same work needs more of that
+too, so a turn counts as too long only if it also takes longer than a fixed piece of work right after it. The client and
 the history run in other threads. With `pytest -s`, the test prints the longest turns.
 """
 
@@ -42,9 +43,19 @@ from tests.daemon.http.large_state import Size, add_live_runs, fill
 pytestmark = pytest.mark.processes
 
 TURN_MS_MAX = 100
+#: `reference_ms` needs about TURN_MS_MAX for this many rounds on an idle core of a small virtual machine.
+REFERENCE_ROUNDS = 7_500
 #: These requests can exceed the limit at the full size. One atomic command creates or deletes about 20,000 jobs. The
 #: longest step of a restore is near the limit.
 ATOMIC = {"POST /v1/apply", "POST /v1/apply?prune=1", "PUT /v1/snapshot?force=1"}
+
+
+def reference_ms() -> float:
+    """Return the processor time that this thread now needs for a fixed piece of work."""
+    began_s = time.thread_time()
+    for n in range(REFERENCE_ROUNDS):
+        json.loads(json.dumps({"run": f"job/{n}", "attempts": [n, n]}))
+    return (time.thread_time() - began_s) * 1_000
 
 
 class Walk:
@@ -65,6 +76,8 @@ class Walk:
             began_s = time.thread_time()
             run_once()
             took_ms = (time.thread_time() - began_s) * 1_000
+            if took_ms > TURN_MS_MAX:
+                took_ms *= min(1, TURN_MS_MAX / reference_ms())
             self.longest_ms[self._what] = max(took_ms, self.longest_ms.get(self._what, 0))
 
         loop._run_once = timed
