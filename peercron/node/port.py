@@ -128,6 +128,10 @@ class NodePort(Protocol):
         """Wait until `state.index` is greater than `index`, or until the timeout."""
         ...
 
+    async def outlast_member_leases(self) -> None:
+        """Wait until each lease that a member has now, in any cluster with this node's timeouts, has run out."""
+        ...
+
     async def wait_for(self, resource: Resource, timeout_s: float) -> bool:
         """Wait for a change of the resource (kind, namespace, name) and return True; return False at the timeout.
 
@@ -178,8 +182,10 @@ class NodePort(Protocol):
         """Authenticate the worker on a new connection, and serve it until either side closes the connection."""
         ...
 
-    async def read_worker_output(self, worker_id: str, run_id: str, token: int, offset: int) -> OutputPiece | None:
-        """Ask a worker for a piece of an output. None: this node does not serve it, or got no answer in time."""
+    async def read_worker_output(
+        self, worker_id: str, run_id: str, token: int, offset: int, true_offset: int | None = None
+    ) -> OutputPiece | None:
+        """Send a `ReadOutput` to a worker. None: this node does not serve it, or got no answer in time."""
         ...
 
     def keep_worker_outputs(self, keeper: OutputKeeper) -> None:

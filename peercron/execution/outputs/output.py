@@ -27,13 +27,13 @@ assert SEARCHED_BYTES_MAX <= OUTPUT_END_BYTES_MAX, "the error line is searched i
 
 
 class Output:
-    """The output of one attempt, of which `bytes_max` are kept. Its first file is created with the first byte.
+    """The output of one attempt, of which `bytes_max` are kept (0: the default). The first byte creates its file.
 
     If a file cannot be written, the job goes on: `error` then holds the reason, and the tail is still available.
     """
 
-    def __init__(self, path: str, bytes_max: int = ATTEMPT_OUTPUT_BYTES, clock: Clock | None = None) -> None:
-        self._writer = SegmentWriter(path, bytes_max)
+    def __init__(self, path: str, bytes_max: int = 0, clock: Clock | None = None) -> None:
+        self._writer = SegmentWriter(path, bytes_max or ATTEMPT_OUTPUT_BYTES)
         self._clock = clock or SystemClock()
         self._end = bytearray()
         self._size = 0
@@ -49,8 +49,11 @@ class Output:
 
     def _keep(self, chunk: bytes) -> None:
         self._size += len(chunk)
-        self._end += chunk
-        del self._end[:-SEARCHED_BYTES_MAX]
+        if len(chunk) >= SEARCHED_BYTES_MAX:  # a buffer that grows and shrinks would fault its pages in each time
+            self._end[:] = memoryview(chunk)[-SEARCHED_BYTES_MAX:]
+        else:
+            self._end += chunk
+            del self._end[:-SEARCHED_BYTES_MAX]
         if chunk and not self.error:
             try:
                 self._writer.write(chunk, self._clock.wall_ms())

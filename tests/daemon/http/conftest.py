@@ -128,6 +128,9 @@ class FakeNode:
         if not self.has_leader:
             raise NoLeader
 
+    async def outlast_member_leases(self) -> None:
+        pass
+
     async def wait_changed(self, index: int, timeout_s: float) -> None:
         if self.state.index <= index:
             self.waiting.set()
@@ -191,7 +194,7 @@ class FakeNode:
     async def serve_worker(self, connection, origin) -> None:
         connection.close()
 
-    async def read_worker_output(self, worker_id, run_id, token, offset):
+    async def read_worker_output(self, worker_id, run_id, token, offset, true_offset=None):
         return None
 
     def keep_worker_outputs(self, keeper):
