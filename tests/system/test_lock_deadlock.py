@@ -8,7 +8,8 @@ from pathlib import Path
 from tests.system.lock_deadlock_jobs import ACQUIRED, CYCLE, ROOT, shell
 from tests.system.processes import Cluster, cluster_in, wait_for
 
-AT_ONCE_MS = 1_000
+#: The time of the shell's request includes the start of Python. Each request would wait for 30 s.
+AT_ONCE_MS = {"context": 1_000, "script": 1_000, "shell": 10_000}
 
 
 def test_the_newest_lock_request_of_a_deadlock_is_refused_at_once(tmp_path: Path) -> None:
@@ -52,7 +53,7 @@ def close_cycle(cluster: Cluster, folder: Path, newest: str) -> int:
     assert [results[name][2] for name in others] == [ACQUIRED] * 2, results
     took_ms, _, result = results[newest]
     assert "deadlock" in result or "waits for circle/" in result, results
-    assert int(took_ms) < AT_ONCE_MS, results
+    assert int(took_ms) < AT_ONCE_MS[newest], results
     wait_for(lambda: all(cluster.runs(name)[0]["state"] == "succeeded" for name in CYCLE), "the runs to end")
     return int(took_ms)
 

@@ -6,6 +6,8 @@ import math
 import statistics
 from pathlib import Path
 
+import pytest
+
 from tests.system.mode_timing import (
     QUORUMS,
     TOGETHER_LOADED_MS,
@@ -17,6 +19,9 @@ from tests.system.mode_timing import (
     start_together,
 )
 from tests.system.processes import cluster_in
+
+# A stopped node must be continued within its lease, and other tests could delay that.
+pytestmark = pytest.mark.alone
 
 
 def test_the_next_contender_starts_within_the_lease_and_a_second_after_the_holder_dies(tmp_path: Path) -> None:
