@@ -103,6 +103,7 @@ nav:
       - reference/http.md
       - reference/metrics.md
       - python-reference.md
+      - reference/python-api.md
       - benchmarks.md
       - changes.md
   - Develop:

@@ -1,4 +1,4 @@
-"""Writes four pages under docs/reference from the code: commands, settings, HTTP routes and metrics.
+"""Writes five pages under docs/reference from the code: commands, settings, HTTP routes, metrics and the Python API.
 
 Run `python -m tests.style.write_reference` after a change of any of them.
 """
@@ -33,6 +33,7 @@ from peercron.system.config.settings import load
 from tests.daemon.http.conftest import NOW_MS, FakeNode
 from tests.daemon.http.openapi_check import DOCUMENT
 from tests.style.project_tools import ROOT
+from tests.style.python_api_page import python_api
 
 _GENERATED = "<!-- `python -m tests.style.write_reference` writes this page from the code. -->\n"
 #: In help texts of click, these words stand for a number in a range.
@@ -326,6 +327,7 @@ def metrics() -> Iterator[str]:
 def pages() -> dict[str, str]:
     """Return path -> text of each page."""
     parts = {"commands": command_line(), "settings": settings(), "http": http(), "metrics": metrics()}
+    parts["python-api"] = python_api()
     return {f"docs/reference/{name}.md": "\n".join([_GENERATED, *each]) for name, each in parts.items()}
 
 

@@ -3,8 +3,9 @@
     python -m tests.system.page_examples docs/tutorial.md    # prints what each command really gives
 
 The commands of a page share one shell and one new directory. They reach three new nodes n1 to n3 without jobs, unless
-the page has the comment `<!-- examples: demo -->` or `<!-- examples: no cluster -->`. A command must exit with 0, or as
-its comment says: `# exits with 5`. With `# until Ctrl-C`, it runs on beside the later commands. A command that only
+the page has the comment `<!-- examples: demo -->` or `<!-- examples: no cluster -->`. With
+`<!-- examples: application -->`, they find the node that a program of the page starts. A command must exit with 0, or
+as its comment says: `# exits with 5`. With `# until Ctrl-C`, it runs on beside the later commands. A command that only
 reads is repeated until it gives the output that is shown, as a reader would repeat it. Where a command has
 the id of a run from an earlier output, the real id takes its place.
 """
@@ -164,7 +165,9 @@ def follow(page: str, folder: Path, patience_s: float = COMMAND_S) -> Iterator[O
     """Yield what each command of a page gives."""
     with contextlib.ExitStack() as stack:
         ports, environment = {}, {"PEERCRON_ADDR": "http://127.0.0.1:8400"}
-        if "<!-- examples: no cluster -->" not in PAGES[page]:
+        if "<!-- examples: application -->" in PAGES[page]:
+            environment = {}
+        elif "<!-- examples: no cluster -->" not in PAGES[page]:
             ports = stack.enter_context((_demo if "<!-- examples: demo -->" in PAGES[page] else _three_nodes)(folder))
         terminal = stack.enter_context(contextlib.closing(Terminal(folder, ports, environment)))
         for block in code_blocks(page):

@@ -20,6 +20,7 @@ from peercron.client import SyncClient
 from peercron.errors import PeercronError
 from tests.reserved_ports import free_ports
 from tests.style.docs_pages import code_blocks
+from tests.style.shown_output import is_shown
 from tests.system.applications import App, free_addresses
 from tests.system.processes import wait_for
 
@@ -164,6 +165,8 @@ def test_the_django_project_runs_its_jobs_and_tests(application, tmp_path: Path)
     assert "Ran 1 test" in project.run("django", "test", "--pythonpath", ".")
     with project.server("gunicorn", "--preload", "--bind", f"127.0.0.1:{project.port}"):
         wait_for(lambda: project.jobs() == {"delete-expired-sessions", "django-default"}, "the jobs", START_S)
+        (shown,) = code_blocks(project.page, "text")
+        assert is_shown(listed := project.run("peercron", "job", "list"), shown.text), listed
         task = project.json("/register?name=ann&email=ann@shop.example")["task"]
         sent_to = wait_for(lambda: project.json(f"/progress?task={task}")["sent_to"], "the task's result", START_S)
         assert sent_to == "ann@shop.example"
@@ -196,6 +199,8 @@ def test_the_fastapi_application_runs_its_jobs_and_tests(application, folder: st
         assert shop.output("send-receipt") == "1 receipts for order 7\n"
         if folder == "docs":
             wait_for(lambda: "in refresh_prices\n    raise RuntimeError(" in shop.log, "the traceback", START_S)
+            (shown,) = code_blocks(shop.page, "text")
+            assert is_shown(shop.log, f"...\n{shown.text}...\n"), shop.log
 
 
 def test_ten_lines_lead_from_pip_install_to_a_traceback_in_the_log(application) -> None:
@@ -214,7 +219,7 @@ def test_ten_lines_lead_from_pip_install_to_a_traceback_in_the_log(application) 
 
 
 def test_a_call_right_after_the_start_returns_its_result(application) -> None:
-    app = application("docs/python.md")
+    app = application("docs/calls.md")
     with app.process("mail.py") as process:
         assert process.wait(START_S) == 0
     assert app.log.endswith("to ann@shop.example: Hello\n5 characters sent\n")
@@ -234,15 +239,17 @@ def test_the_first_program_of_0_3_0_works_unchanged_and_makes_four_calls_at_once
 
 
 @pytest.mark.parametrize(
-    ("folder", "clients_page", "classes"),
-    [("docs", "python-reference.md", "search_jobs"), (OLD, "python.md", "shop_jobs")],
+    ("pages", "classes", "functions"),
+    [
+        (("docs/python.md", "docs/python-tests.md", "docs/python-reference.md"), "search_jobs", "report_jobs"),
+        ((f"{OLD}/python.md",), "shop_jobs", "mail_jobs"),
+    ],
 )
-def test_the_clients_of_the_python_pages_use_jobs_on_a_plain_node(application, folder, clients_page, classes) -> None:
-    app = application(f"{folder}/python.md")
+def test_the_clients_of_the_python_pages_use_jobs_on_a_plain_node(application, pages, classes, functions) -> None:
+    *_, app = [application(page) for page in pages]
     assert "2 passed" in app.run("pytest", "-q", "-p", "no:cacheprovider")
-    app = application(f"{folder}/{clients_page}")
     app.environ["PEERCRON_PEERS"] = app.environ["PEERCRON_PEERS"].partition(",")[0]
-    with app.process("-m", "peercron", "--import", classes, "--import", "mail_jobs", "--data-dir", "shop-node"):
+    with app.process("-m", "peercron", "--import", classes, "--import", functions, "--data-dir", "shop-node"):
         wait_for(lambda: {"thumbnails", "daily-report"} <= app.jobs(), "the jobs", START_S)
         app.run("peercron", "job", "run", "daily-report", "--param", "day=tue", "--param", "copies=2")
         assert app.output("daily-report") == "2 reports of tue\n"
