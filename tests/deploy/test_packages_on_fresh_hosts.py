@@ -6,13 +6,11 @@ Each host boots systemd in namespaces of its own. Their bridge is in a further o
 # ruff: noqa: T201 - `pytest -s` shows the session
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 import shlex
 import shutil
 import ssl
-import subprocess
 import sys
 import zipfile
 from collections.abc import Iterator
@@ -22,23 +20,16 @@ from pathlib import Path
 import pytest
 import trustme
 
-from tests.deploy.systemd_host import Host, boot, execute, require_hosts
-from tests.polling import until
+from tests.deploy.lan import Lan, check, running
+from tests.deploy.systemd_host import Host, boot, require_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.exhaustive, pytest.mark.timeout(1800)]
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-ADDRESSES = {"a": "192.0.2.1", "b": "192.0.2.2", "c": "192.0.2.3", "w": "192.0.2.4"}
 #: The shell turns the command into the output, so neither text contains the other.
 COMMAND, OUTPUT = "echo wkqzjx-plain-words | tr a-z A-Z", "WKQZJX-PLAIN-WORDS"
 LONG_RUN = "echo >> /tmp/starts; sleep 120; until [ -e /tmp/upgraded ]; do sleep 1; done; peercron version"
 BUILDS = "ls -d /usr/lib/peercron/[0-9]*"
-
-
-def check(*command: str | Path) -> str:
-    done = execute(command)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 @pytest.fixture(scope="module")
@@ -63,32 +54,14 @@ def builds(debian, tmp_path_factory) -> list[Path]:
     return folders
 
 
-@contextmanager
-def running(*command: str | Path, ready: str, log: Path) -> Iterator[int]:
-    """Start a program, wait until it has printed `ready`, and return its id."""
-    with log.open("wb") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
-        try:
-            asyncio.run(until(lambda: ready in log.read_text()))
-            yield process.pid
-        finally:
-            process.terminate()
-
-
 class Network:
     def __init__(self, stack: ExitStack, debian: Path, folder: Path) -> None:
         self._stack, self._debian, self._folder = stack, debian, folder
-        script = "ip link add lan up type bridge && echo ready && exec sleep 3600"
-        pid = stack.enter_context(running("unshare", "--net", "sh", "-c", script, ready="ready", log=folder / "lan"))
-        self._enter = ("nsenter", "--target", str(pid), "--net")
+        self._lan = Lan(stack, folder)
 
     def add_host(self, name: str) -> Host:
         host = self._stack.enter_context(boot("fresh_host.sh", self._folder / name, self._debian, name))
-        cable = ("type", "veth", "peer", "name", "eth0", "netns", str(host.pid))
-        check(*self._enter, "ip", "link", "add", f"to-{name}", "up", "master", "lan", *cable)
-        # Debian's installer gives the host's own name this address.
-        names = {"localhost": "127.0.0.1", **ADDRESSES, name: "127.0.1.1"}
-        host.run("cat > /etc/hosts", "".join(f"{address} {each}\n" for each, address in names.items()))
-        host.run(f"ip address add {ADDRESSES[name]}/24 dev eth0 && ip link set eth0 up")
+        self._lan.connect(host, name)
         host.run("useradd --create-home ops && echo 'ops ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/ops")
         assert host.run("find /usr /opt ! -type d -regex '.*/python[0-9.]*'") == ""
         return host
@@ -96,7 +69,7 @@ class Network:
     @contextmanager
     def capture(self) -> Iterator[None]:
         tcpdump = ("tcpdump", "-i", "lan", "-n", "--immediate-mode", "-B", "65536", "-Z", "root")
-        command = (*self._enter, *tcpdump, "-w", self._folder / "lan.pcap", "tcp port 7400 or tcp port 8400")
+        command = (*self._lan.enter, *tcpdump, "-w", self._folder / "lan.pcap", "tcp port 7400 or tcp port 8400")
         with running(*command, ready="listening on", log=self._folder / "tcpdump"):
             yield
         assert "\n0 packets dropped by kernel" in (self._folder / "tcpdump").read_text()
@@ -127,7 +100,8 @@ def enter(host: Host, line: str, text: str = "") -> str:
 
 def manual(pattern: str) -> str:
     """Return the first command of the manual that matches, without its comment."""
-    lines = re.findall(r"(?m)^(sudo .*?)(?: +#.*)?$", (REPOSITORY / "docs" / "install.md").read_text())
+    page = (REPOSITORY / "docs" / "install.md").read_text()
+    lines = re.findall(r"(?m)^(?:[a-z,]+\$ )?(sudo .*?)(?: +#.*)?$", page)
     return next(line for line in lines if re.fullmatch(pattern, line))
 
 
@@ -194,7 +168,7 @@ def checksums(host: Host, folder: str) -> str:
 
 
 def test_four_hosts_run_jobs_over_tls_and_keep_their_runs_and_data(network: Network, builds: list[Path]) -> None:
-    hosts = {name: network.add_host(name) for name in ADDRESSES}
+    hosts = {name: network.add_host(name) for name in "abcw"}
     a, b, _, w = hosts.values()
     for host in hosts.values():
         install_deb(host, builds[0])

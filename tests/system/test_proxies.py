@@ -19,6 +19,8 @@ from peercron import SyncClient
 from peercron.formats.api.credentials import digest_of, fresh_token
 from tests.dashboard.browser import CHROMIUM, browser
 from tests.reserved_ports import free_ports
+from tests.style.docs_pages import CodeBlock, code_blocks
+from tests.style.shown_output import is_shown
 from tests.system.http_client import HttpClient
 from tests.system.processes import START_S, cluster_in, wait_for
 from tests.system.proxy_servers import NGINX, TINYPROXY, nginx, tinyproxy
@@ -69,6 +71,9 @@ def test_the_command_line_and_the_client_work_behind_nginx(tmp_path: Path) -> No
                     with client.lock("door", wait="10s"):
                         assert first_line(url, "run", "logs", "-f", run["id"]) == "first line\n"
                     assert json.loads(first_line(url, "events", "-f", "-o", "json"))["kind"]
+            ((command, shown),) = CodeBlock("console", code_blocks("docs/proxies.md", "text")[0].text).transcript
+            words = command.replace("https://shop.example/cron", urls[-1]).split()
+            assert is_shown(subprocess.check_output([sys.executable, "-m", *words], text=True), shown)
             with closing(HttpClient("127.0.0.1", list(servers)[-1], START_S)) as curl:
                 assert curl.request("GET", "/cron/v1/jobs/ops%2Ftalker-0?consistency=stale").status == 200
 

@@ -59,6 +59,10 @@ def listening(host: Host) -> set[str]:
     return {line.split()[3] for line in lines}
 
 
+def test_the_page_on_installing_has_the_same_commands() -> None:
+    assert SECTION in [block.text for block in code_blocks("docs/install.md", "sh")]
+
+
 def test_the_section_three_hosts_works_as_written(network: Network, tmp_path: Path) -> None:
     secret, node, *client = SECTION.splitlines()
     subprocess.run(["bash", "-c", secret], cwd=tmp_path, check=True)

@@ -96,7 +96,7 @@ def test_three_commands_give_a_job_on_five_workers_that_survives_their_faults(ho
         hosts.spawn(host, f"w{number}", start_worker)
     hosts.run(add_job.replace("./rotate-logs", f"'echo $PEERCRON_NODE >> {tmp_path}/rotated'"))
     hosts.wait_for_workers()
-    hosts.run("peercron job run rotate --wait 1m")
+    hosts.run("peercron job run rotate --follow --wait 1m")
     assert sorted(set(hosts.lines("rotated"))) == ["w0", "w1", "w2", "w3", "w4"]
 
     common = f"--workers web --cwd {tmp_path}"

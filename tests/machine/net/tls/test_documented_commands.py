@@ -1,4 +1,4 @@
-"""The commands in docs/access.md make certificates that members accept from each other."""
+"""The commands in docs/reference/cluster-rules.md make certificates that members accept from each other."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ pytestmark = pytest.mark.processes
 
 
 def test_the_documented_commands_make_certificates_that_members_accept(tmp_path: Path) -> None:
-    script = next(block.text for block in code_blocks("docs/access.md", "sh") if "openssl req" in block.text)
+    blocks = code_blocks("docs/reference/cluster-rules.md", "sh")
+    script = next(block.text for block in blocks if "openssl req" in block.text)
     subprocess.run(["bash", "-euc", script], cwd=tmp_path, check=True, capture_output=True)
     for node in "abc":
         cert, key, ca = (tmp_path / name for name in (f"{node}.pem", f"{node}.key", "ca.pem"))
