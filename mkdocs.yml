@@ -91,6 +91,7 @@ nav:
       - Exact rules:
           - reference/schedule-rules.md
           - reference/run-rules.md
+          - reference/output-rules.md
           - reference/file-rules.md
           - reference/flow-rules.md
           - reference/mode-rules.md

@@ -1,4 +1,4 @@
-"""The slots of a job as docs/jobs.md describes them. Uses cronsim and zoneinfo, and no code of peercron."""
+"""The slots of a job as docs/schedules.md describes them. Uses cronsim and zoneinfo, and no code of peercron."""
 
 from __future__ import annotations
 

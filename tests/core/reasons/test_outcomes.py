@@ -114,7 +114,7 @@ def test_a_derived_code_does_not_take_the_name_of_another_reason():
 
 
 def test_the_manual_lists_every_code():
-    page = (Path(__file__).parents[3] / "docs" / "jobs.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/run-rules.md").read_text()
     section = page.partition("## Why an attempt ended")[2].partition("\n## ")[0]
     codes = {code for patterns in PATTERNS.values() for code in patterns} | PATTERNS.keys()
     assert codes <= set(re.findall(r"`(\w+)`", section))
