@@ -2,7 +2,7 @@
 
 If you change results on purpose, and the level is not released yet, run `python -m tests.core.golden`. In a released
 level, a rule cannot change. Add the new rule to the next level instead, and choose between the rules by `state.level`.
-The files in `golden` have the results of level 3, and those in `golden/level_4` the results of level 4.
+The files in `golden` have the results of level 3, and those in `golden/level_N` the results of level N.
 """
 
 from __future__ import annotations
@@ -18,17 +18,20 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.apply.audit import apply_for
+from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import COMMANDS as DECLARED
 from peercron.core.commands import Command
+from peercron.core.commands.snapshot_restore import StopAwaitingWorkers
 from peercron.core.feature_level import SINCE
 from peercron.core.limits import UNCLAIMED_JOB_KEPT_MS
+from peercron.core.model.members import Configuration
 from tests.core import builders
 from tests.core.cluster_at_limits import BusyCluster, lower_limits
 from tests.core.random_alerts import some_alert_command
 from tests.core.random_application_jobs import some_command_with_applications
-from tests.core.random_commands import some_command
+from tests.core.random_commands import some_command, some_command_with_files
 from tests.core.random_joins import some_command_with_joins
 from tests.core.random_long_runs import some_command_with_long_runs
 from tests.core.random_revisions import some_command_with_revisions
@@ -65,6 +68,21 @@ GENERATORS_OF_4: dict[str, tuple[tuple[Generator, ...], Iterable[int]]] = {
     "schedules.txt": ((some_command_with_schedules,), range(3)),
     "workers.txt": ((some_command_with_workers,), range(5)),
 }
+
+
+def _recovery_or_end_of_its_wait(dice: Random, state: ClusterState) -> Command:
+    if dice.random() < 0.1:
+        configure(state, Configuration(tuple(state.seats.values()), state.recoveries + 1))
+        return some_command_with_workers(dice, state)
+    return StopAwaitingWorkers(state.generation)
+
+
+GENERATORS_OF_5 = GENERATORS_OF_4 | {
+    "files.txt": ((some_command_with_files,), range(3)),
+    "recoveries.txt": ((*[some_command_with_workers] * 5, _recovery_or_end_of_its_wait), range(3)),
+}
+#: Feature level -> its generators.
+GENERATORS = {4: GENERATORS_OF_4, 5: GENERATORS_OF_5}
 #: The senders of these commands. A revision stores its author.
 SENDERS = ("", "root", "token ops", "token deploy")
 
@@ -125,12 +143,12 @@ def results_of_busy_clusters() -> Iterator[str]:
             yield f"seed {seed}, {line}"
 
 
-def commands_of_level_4(name: str, seed: int) -> Iterator[tuple[ClusterState, Command, Verdict]]:
-    """Apply the random commands of a file in `level_4`. Yields each with its result, and with the state after it."""
-    generators, dice, now_ms = GENERATORS_OF_4[name][0], Random(seed), builders.NOW
+def commands_of_level(level: int, name: str, seed: int) -> Iterator[tuple[ClusterState, Command, Verdict]]:
+    """Apply the random commands of a level's file. Yields each with its result, and with the state after it."""
+    generators, dice, now_ms = GENERATORS[level][name][0], Random(seed), builders.NOW
     has_workers = some_command_with_workers in generators
     state = with_workers("p", "q", "r", runs_max=1) if has_workers else builders.cluster("a", "b")
-    assert state.level == 4
+    assert state.level == level
     for step in range(STEPS):
         now_ms += dice.choice((0, 0, 1, 400, 1_000, 5_000, dice.choice((1, 1, 1, 4_000_000))))
         if some_command_with_applications in generators and step % 100 == 80:
@@ -139,29 +157,33 @@ def commands_of_level_4(name: str, seed: int) -> Iterator[tuple[ClusterState, Co
         yield state, command, apply_for(state, dice.choice(SENDERS), command, partial(apply, state, command, now_ms))
 
 
-def results_of_generators(name: str) -> Iterator[str]:
-    for seed in GENERATORS_OF_4[name][1]:
+def results_of_generators(level: int, name: str) -> Iterator[str]:
+    for seed in GENERATORS[level][name][1]:
         results = Results()
-        for applied in commands_of_level_4(name, seed):
+        for applied in commands_of_level(level, name, seed):
             results.add(*applied)
         yield from [f"seed {seed}, command {line}" for line in results.lines]
 
 
-#: File in `level_4` -> the function that computes it. The names of those with low limits begin with "low_limits".
-LEVEL_4: dict[str, Callable[[], Iterator[str]]] = {
-    **{name: partial(results_of_generators, name) for name in GENERATORS_OF_4},
-    **{name: partial(results_of_cluster, scene, turns=300) for name, scene in CLUSTERS.items()},
-    LIMITS: partial(results_of_cluster, BusyCluster, turns=BUSY_TURNS),
-    "low_limits_of_revisions.txt": partial(results_of_generators, "revisions.txt"),
-}
+def files_of_level(level: int) -> dict[str, Callable[[], Iterator[str]]]:
+    """Return file -> the function that computes it. The names of those with low limits begin with "low_limits"."""
+    return {
+        **{name: partial(results_of_generators, level, name) for name in GENERATORS[level]},
+        **{name: partial(results_of_cluster, scene, turns=300) for name, scene in CLUSTERS.items()},
+        LIMITS: partial(results_of_cluster, BusyCluster, turns=BUSY_TURNS),
+        "low_limits_of_revisions.txt": partial(results_of_generators, level, "revisions.txt"),
+    }
 
 
-def results_of_level_4(name: str) -> list[str]:
+FILES_OF_LEVELS = [(level, name) for level in GENERATORS for name in files_of_level(level)]
+
+
+def results_of_level(level: int, name: str) -> list[str]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(builders, "LEVEL", 4)
+        patch.setattr(builders, "LEVEL", level)
         if name.startswith("low_limits"):
             lower_limits(patch)
-        return list(LEVEL_4[name]())
+        return list(files_of_level(level)[name]())
 
 
 def golden(name: str) -> list[str]:
@@ -190,18 +212,19 @@ def test_users_who_reach_the_limits_get_the_same_results_as_before(monkeypatch: 
     assert first_difference(results_of_busy_clusters(), golden(LIMITS)) == ""
 
 
-@pytest.mark.parametrize("name", LEVEL_4)
-def test_level_4_has_the_same_results_as_before(name: str) -> None:
-    assert first_difference(iter(results_of_level_4(name)), golden(f"level_4/{name}")) == ""
+@pytest.mark.parametrize(("level", "name"), FILES_OF_LEVELS)
+def test_a_later_level_has_the_same_results_as_before(level: int, name: str) -> None:
+    assert first_difference(iter(results_of_level(level, name)), golden(f"level_{level}/{name}")) == ""
 
 
-def test_each_command_that_came_with_level_4_succeeds_in_its_results(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(builders, "LEVEL", 4)
+@pytest.mark.parametrize("level", GENERATORS)
+def test_each_command_that_came_with_a_level_succeeds_in_its_results(level, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(builders, "LEVEL", level)
     succeeded = {
         type(command)
-        for name, (_, seeds) in GENERATORS_OF_4.items()
+        for name, (_, seeds) in GENERATORS[level].items()
         for seed in seeds
-        for _, command, verdict in commands_of_level_4(name, seed)
+        for _, command, verdict in commands_of_level(level, name, seed)
         if isinstance(verdict, Done)
     }
-    assert [kind.__name__ for kind in DECLARED if SINCE.get(kind) == 4 and kind not in succeeded] == []
+    assert [kind.__name__ for kind in DECLARED if SINCE.get(kind) == level and kind not in succeeded] == []

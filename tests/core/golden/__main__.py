@@ -26,5 +26,5 @@ for name, scene in results.CLUSTERS.items():
 with pytest.MonkeyPatch.context() as patch:
     lower_limits(patch)
     write(results.LIMITS, results.results_of_busy_clusters())
-for name in results.LEVEL_4:
-    write(f"level_4/{name}", iter(results.results_of_level_4(name)))
+for level, name in results.FILES_OF_LEVELS:
+    write(f"level_{level}/{name}", iter(results.results_of_level(level, name)))
