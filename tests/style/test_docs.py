@@ -99,7 +99,7 @@ def test_the_command_line_accepts_every_call_in_the_docs(
     words = shlex.split(call)
     for word in words:
         if re.fullmatch(r"[\w-]+\.\w+", word):
-            Path(word).touch()  # some arguments must be files that exist
+            Path(word).write_text("true\n")  # some arguments must be files with content
     command: click.Command = cli
     context = click.Context(cli, **cli.context_settings)
     if any(words[0] in option.opts for option in cli.params):
@@ -116,10 +116,14 @@ def test_the_command_line_accepts_every_call_in_the_docs(
 
 
 @pytest.mark.parametrize("page", PAGES)
-def test_every_job_file_is_valid(page: str) -> None:
+def test_every_job_file_is_valid(page: str, tmp_path: Path) -> None:
+    for block in code_blocks(page, "python"):
+        if block.file_name:
+            (tmp_path / Path(block.file_name).name).write_text(block.text, encoding="utf-8")
     documents = [tomllib.loads(block.text) for block in code_blocks(page, "toml")]
     for document in documents:
         if "jobs" in document:
+            assert not insert_script_files(document, str(tmp_path))
             assert read_document(document).specs
 
 
