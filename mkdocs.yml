@@ -101,10 +101,10 @@ nav:
           - reference/cluster-rules.md
       - reference/commands.md
       - reference/settings.md
-      - reference/http.md
+      - HTTP: reference/http.md
       - reference/metrics.md
       - python-reference.md
-      - reference/python-api.md
+      - Python API: reference/python-api.md
       - benchmarks.md
       - changes.md
   - Develop:
