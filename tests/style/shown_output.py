@@ -16,9 +16,9 @@ _VARYING = re.compile(
         rf"{_DAY}\d\d:\d\d(?::\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:\d\d)?|(?= UTC))",
         r"(?:\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?\d{4}-\d\d-\d\d \d\d:\d\d",
         RUN_ID.pattern,
+        r"\b[0-9a-f]{12,}\b",  # before durations, because an id may begin like one: 7552d9c0…
         rf"[+-]?\b{_DURATION}(?: ?{_DURATION})*",
         r"\b\d{10,}\b",
-        r"\b[0-9a-f]{12,}\b",
         r"\bpcr_[\w.-]+",
         r"\bn[1-3]\b",
     ))

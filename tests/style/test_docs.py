@@ -59,7 +59,7 @@ def _simple_commands(line: str) -> Iterator[list[str]]:
     tokens.whitespace_split = True
     words: list[str] = []
     for token in tokens:
-        if not set(token) <= set("();<>|&"):
+        if not token or not set(token) <= set("();<>|&"):
             words.append(token)
             continue
         yield words[:-1] if ">" in token and words[-1:] == ["2"] else words
