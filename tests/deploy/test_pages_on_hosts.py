@@ -11,9 +11,8 @@ from __future__ import annotations
 import re
 import shlex
 import sys
-import time
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -23,7 +22,7 @@ from tests.deploy.systemd_host import Host, boot, require_hosts
 from tests.style.docs_pages import code_blocks
 from tests.style.project_tools import ROOT
 from tests.system.page_examples import Outcome
-from tests.system.processes import wait_for
+from tests.system.processes import WaitTimedOut, wait_for
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]
 
@@ -72,13 +71,16 @@ class Site:
 
     def _enter(self, host: Host, command: str, shown: str) -> Outcome:
         pasted = "".join(text for option, text in self._copied.items() if option in command)
-        deadline = time.monotonic() + PATIENCE_S
-        while True:
+        tries: list[Outcome] = []
+
+        def is_final() -> bool:
             done = host.attempt(f"cd /root/work && bash -o pipefail -c {shlex.quote(command)}", pasted)
-            outcome = Outcome(command, shown, done.stdout, done.returncode)
-            if outcome.is_as_shown or not _ONLY_READS.match(command) or time.monotonic() > deadline:
-                break
-            time.sleep(0.5)
+            tries.append(Outcome(command, shown, done.stdout, done.returncode))
+            return tries[-1].is_as_shown or not _ONLY_READS.match(command)
+
+        with suppress(WaitTimedOut):
+            wait_for(is_final, command, PATIENCE_S)
+        outcome = tries[-1]
         if "cat /etc/peercron/secret" in command:
             self._copied["--secret-file -"] = outcome.output
         if token := re.match(r"pcr_\S+", outcome.output):
@@ -104,7 +106,10 @@ def test_production_gives_a_closed_cluster_with_alerts_metrics_and_backups(site:
         wait_for(lambda: " /ping/peercron " in log.read_text(), "a call to the watcher", 90)
     for name in "abc":
         site.host(name).run("peercron snapshot inspect /backup/hourly.snapshot")
-    assert site.host("b").attempt("peercron --addr a:8400 --token-file /var/lib/peercron/first.token status").returncode
+    site.host("a").run("test -s /var/lib/peercron/first.token")
+    for header in ("", '-H "Authorization: Bearer $(cat /var/lib/peercron/first.token)"'):
+        curl = f"curl -s --cacert /root/work/peercron-ca.pem -o /dev/null -w '%{{http_code}}' {header}"
+        assert site.host("a").run(f"{curl} https://b:8400/v1/jobs") == "401"
 
 
 def test_a_cluster_is_installed_and_upgraded_and_its_dead_voter_is_replaced(site: Site) -> None:
