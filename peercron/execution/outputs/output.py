@@ -102,6 +102,8 @@ def text_tail(data: bytes, before: int = 0, limit: int = OUTPUT_TAIL_BYTES_MAX) 
     '... 2998 bytes before this ...\nxx'
     """
     text = data[: limit + 1].decode(errors="replace")
+    if _CUT.match(text):  # the job has written such a line itself, and readers must not take its number for an offset
+        text = _CUT_LINE.format(0) + text
     if not before and len(text.encode()) <= limit:
         return text
     room = limit - _CUT_LINE_BYTES_MAX

@@ -250,3 +250,11 @@ async def test_a_record_is_removed_when_its_attempt_ends(node: Harness) -> None:
     node.supervisor.stop(*key, "enough")
     await node.result(key)
     await until(lambda: not list((node.data_dir / "attempts").iterdir()))
+
+
+@pytest.mark.parametrize("count", [0, 999_999, 10**30])
+@pytest.mark.parametrize("rest", ["", "done\n", "... among them: error\ndone\n"])
+def test_an_output_that_begins_like_a_cut_tail_gets_a_true_tail(count: int, rest: str, tmp_path: Path) -> None:
+    data = f"... {count} bytes before this ...\n{rest}".encode()
+    before, text = split_tail(written(tmp_path / "a.log", data).tail())
+    assert (before, text.encode()) == (0, data)
