@@ -33,6 +33,10 @@ class StampedLines:
         self._stamp = stamp
         self._is_at_line_start = True
 
+    def end(self) -> bytes:
+        """Return a line feed if the last line has none, so that the first time of another output begins a line."""
+        return b"" if self._is_at_line_start else b"\n"
+
     def text_of(self, part: Piece | Note) -> bytes:
         if isinstance(part, Note):
             self._is_at_line_start = True

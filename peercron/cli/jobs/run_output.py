@@ -13,7 +13,7 @@ from functools import partial
 from types import FrameType
 from typing import TYPE_CHECKING, NoReturn, TypeVar
 
-from peercron.cli.errors import DEGRADED, FAILED, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
+from peercron.cli.errors import DEGRADED, FAILED, NOT_FOUND, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
 from peercron.cli.jobs.line_times import StampedLines, stamp_of
 from peercron.cli.jobs.run_shards import LABEL_WIDTH, summary_lines, summary_of_large
 from peercron.cli.options import Options
@@ -70,9 +70,9 @@ def run_exit_code(run: RunView) -> int:
     return min(code, RUN_STATUS_MAX) if code and code > 0 else FAILED
 
 
-def _print_until_ended(options: Options, run_id: str, *, times: bool = False) -> tuple[RunView, bool]:
-    """Return the ended run, and whether all of its output was in reach."""
-    printed, is_whole = 0, True
+def _print_until_ended(options: Options, run_id: str, *, times: bool = False, printed: int = 0) -> tuple[RunView, bool]:
+    """Print the attempts after the first `printed`. Return the ended run, and whether all of them were in reach."""
+    is_whole = True
     run, index = _read(options, run_id)
     while True:
         for attempt in run["attempts"][printed:]:
@@ -109,37 +109,68 @@ def print_output(
 ) -> bool:
     """Print the output of a run to stdout, byte for byte. Returns whether all of it was in reach.
 
-    If the run has failed and has no output, print the reason for the failure to stderr.
+    With `follow` and without `attempt`, later attempts are printed too. If the run has failed and has no output, print
+    the reason for the failure to stderr.
     """
-    reader = OutputReader(_followed_attempt(options, run_id, attempt) if follow else attempt or 0, follow=follow)
-    if _print_attempt(options, run_id, reader, follow=follow, times=times) or attempt is not None:
+    started = _started(options, run_id) if follow else None
+    # A follower names its attempt, so that each node sends the same one.
+    number = attempt or (started["attempts"][-1]["n"] if started and started["attempts"] else 0)
+    reader = OutputReader(number, follow=follow)
+    has_printed = _print_attempt(options, run_id, reader, follow=follow, times=times)
+    if attempt is not None:
         return not reader.is_incomplete
-    run: RunView = options.get(run_path(run_id))
-    is_whole = _print_shards(options, run, follow=follow, times=times)
-    if options.for_people:
+    if started and started["finished_at"] is None:
+        run, is_whole = _print_until_ended(options, run_id, times=times, printed=number)
+    elif has_printed:
+        return not reader.is_incomplete
+    else:
+        run = options.get(run_path(run_id))
+        is_whole = _print_shards(options, run, follow=follow, times=times)
+    if options.for_people and not has_printed:
         _print_failure(run)
-    return is_whole
+    return is_whole and not reader.is_incomplete
 
 
-def _followed_attempt(options: Options, run_id: str, attempt: int | None) -> int:
-    """Return the number of the attempt, so that each node sends the same one. Wait for the first. 0: none is known."""
+def print_selected(options: Options, run_id: str, print_one: Callable[[str], int]) -> int:
+    """Call `print_one` with the id of the run, or with that of each of its shards. Return the exit code of them all."""
+    run: RunView = options.get(run_path(run_id))
+    if run["attempts"] or not run.get("shards"):
+        return print_one(run_id)
+    if summary_of_large(run):
+        problem = f"run {run_id} has too many shards to read them all"
+        print_line(f"{problem}; name one of them: peercron run shards {run_id}", err=True)
+        return NOT_FOUND
+    codes = set()
+    for shard in run["shards"]:
+        print_line(f"--- {shard['id']}  {shard['node']}", err=True)
+        codes.add(print_one(shard["id"]))
+        sys.stdout.flush()
+    return DEGRADED if DEGRADED in codes else OK if OK in codes else NOT_FOUND
+
+
+def _started(options: Options, run_id: str) -> RunView:
+    """Return the run as soon as it has an attempt, or has ended."""
     run: RunView = options.get(run_path(run_id))
     index = "0"
     while not run["attempts"] and run["finished_at"] is None:
         if summary_of_large(run):
             time.sleep(LARGE_POLL_S)  # noqa: TID251 - the command line has no event loop
         run, index = _read(options, run_id, index=index, wait=f"{WAIT_S}s")
-    return attempt or (run["attempts"][-1]["n"] if run["attempts"] else 0)
+    return run
 
 
 def _print_attempt(options: Options, run_id: str, reader: OutputReader, *, follow: bool, times: bool) -> bool:
     """Print the output of one attempt, and return whether there was any."""
-    as_text, has_printed = StampedLines(stamp_of(options)).text_of if times else text_of, False
+    stamped = StampedLines(stamp_of(options)) if times else None
+    as_text, has_printed = stamped.text_of if stamped else text_of, False
     patience = Patience(GIVE_UP_S) if follow else None
     for part in read_output(options.connection(), run_path(run_id, "/log"), reader, options.read_params, patience):
         sys.stdout.buffer.write(as_text(part))
         sys.stdout.buffer.flush()
         has_printed = True
+    if stamped:
+        sys.stdout.buffer.write(stamped.end())
+        sys.stdout.buffer.flush()
     if follow and reader.is_incomplete:
         print_line(f"the output of run {run_id} is incomplete: a line in it says what is missing, and why", err=True)
     return has_printed

@@ -251,7 +251,7 @@ def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep
     With --follow: 4 no node has answered for five minutes, 5 a part of the output is out of reach.
     """
     from peercron.cli.jobs.line_times import stamp_of
-    from peercron.cli.jobs.run_output import print_output
+    from peercron.cli.jobs.run_output import print_output, print_selected
     from peercron.cli.monitoring.history.log_lines import line_range, print_lines, print_matches
 
     if lines is None and grep is None:
@@ -261,9 +261,13 @@ def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep
         raise click.UsageError("--follow cannot be combined with --lines or --grep")
     numbers = line_range("1-" if lines is None else lines)
     stamp = stamp_of(options_of()) if times else None
-    if grep is None:
-        return print_lines(options_of(), run_id, attempt or 0, numbers, stamp=stamp)
-    return print_matches(options_of(), run_id, attempt or 0, numbers, grep, stamp=stamp)
+
+    def print_one(one_id: str) -> int:
+        if grep is None:
+            return print_lines(options_of(), one_id, attempt or 0, numbers, stamp=stamp)
+        return print_matches(options_of(), one_id, attempt or 0, numbers, grep, stamp=stamp)
+
+    return print_selected(options_of(), run_id, print_one) if attempt is None else print_one(run_id)
 
 
 @run.command()
