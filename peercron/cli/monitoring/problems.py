@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final, TypedDict
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypedDict
 
 from peercron.cli.output import Column, in_zone, short_name
 from peercron.cli.terminal.job_output import plain_reason
@@ -19,6 +19,17 @@ if TYPE_CHECKING:
 VERDICTS: Final = {"attention": "needs attention", "no_leader": "no leader", "not_planning": "plans no slots"}
 #: The notes with which a node ends the reason of a problem.
 _NOTES: Final = re.compile(r"(; a later slot succeeded)?(; runs again now)?\Z")
+
+
+class Unavailable(NamedTuple):
+    """The node has not sent its problems, so there may be any."""
+
+    #: A line for users that says why.
+    text: str
+
+
+#: The result of `fetch_problems`. None: the node has no list of problems, as in release 0.3.0.
+Fetched: TypeAlias = "Problems | Unavailable | None"
 
 
 class ProblemRow(TypedDict):
@@ -39,16 +50,17 @@ COLUMNS: Final[tuple[Column[ProblemRow], ...]] = (
 )
 
 
-def fetch_problems(connection: Connection) -> Problems | None:
-    """Return the problems as the answering node sees them. None: it cannot tell, as in release 0.3.0."""
+def fetch_problems(connection: Connection) -> Fetched:
+    """Return the problems as the answering node sees them, or why the request has failed."""
     try:
         problems: Problems = connection.request("GET", "/v1/problems", params={"consistency": "stale"}).json
-    except PeercronError:
-        return None
+    except PeercronError as error:
+        text = f"cannot list the problems: {error.message}; try again, or run `peercron doctor`"
+        return None if error.code == "not_found" else Unavailable(text)
     return problems
 
 
-def verdict_text(cluster: Status, problems: Problems | None) -> str:
+def verdict_text(cluster: Status, problems: Fetched) -> str:
     """Return the verdict in words. A node of release 0.4.0 sends none, so it is derived from the rest."""
     if cluster["leader"] is None:
         return VERDICTS["no_leader"]
@@ -56,10 +68,12 @@ def verdict_text(cluster: Status, problems: Problems | None) -> str:
         return VERDICTS["not_planning"]
     if not cluster.get("healthy") or "workers_awaited" in cluster.get("note_codes", ()):
         return "degraded"
-    if problems is not None and "verdict" in problems:
+    if isinstance(problems, dict) and "verdict" in problems:
         return VERDICTS.get(problems["verdict"], problems["verdict"])
     if "workers" in cluster and cluster["workers"]["counts"]["lost"]:
         return "degraded"
+    if isinstance(problems, Unavailable):
+        return "problems unknown"
     return VERDICTS["attention"] if problems is not None and problems["problems"] else "healthy"
 
 
@@ -69,9 +83,9 @@ def why_text(reason: str, error_line: str) -> str:
     return plain_reason(": ".join(filter(None, [in_zone(first), error_line])) + reason[len(first) :]) or "–"
 
 
-def problem_rows(problems: Problems | None) -> list[ProblemRow]:
+def problem_rows(problems: Fetched) -> list[ProblemRow]:
     """Return a row for each job that a problem names, or for its subject. The most urgent come first."""
-    return [row for group in (problems["problems"] if problems is not None else ()) for row in _rows_of(group)]
+    return [row for group in (problems["problems"] if isinstance(problems, dict) else ()) for row in _rows_of(group)]
 
 
 def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
@@ -88,9 +102,9 @@ def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
     ]
 
 
-def left_out_text(problems: Problems | None, shown: int) -> str:
+def left_out_text(problems: Fetched, shown: int) -> str:
     """Return a line about the problems after the first `shown` rows, or "" if there are none."""
-    if problems is None:
+    if not isinstance(problems, dict):
         return ""
     sizes = [1 if group["kind"] == "disconnected" else max(1, group["job_count"]) for group in problems["problems"]]
     left = sum(sizes) + problems["more"] - shown

@@ -63,6 +63,8 @@ def status() -> int:
         print_table(options, (rows,), problem_list.COLUMNS)
         if more := problem_list.left_out_text(problems, len(rows)):
             print_message(options, more)
+    if isinstance(problems, problem_list.Unavailable):
+        print_message(options, f"\n{problems.text}")
     for note in cluster.get("notes", ()):
         print_message(options, f"\nnote: {in_zone(note)}")
     return _status_code(cluster)

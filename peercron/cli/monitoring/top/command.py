@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.errors import OK
-from peercron.cli.monitoring.problems import fetch_problems
+from peercron.cli.monitoring.problems import Fetched, fetch_problems
 from peercron.cli.options import Options, common, duration, options_of
 from peercron.cli.output import in_zone, print_record, short_name, terminal_width, uses_colors
 from peercron.cli.route_paths import job_path, resource_path
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from peercron.formats.api.jobs import Explanation
     from peercron.formats.api.members import MemberView
     from peercron.formats.api.overview import JobSummaries, JobSummary, Overview
-    from peercron.formats.api.problems import Problems
 
 PATH = "/v1/overview"
 JOBS = "/v1/overview/jobs"
@@ -121,8 +120,8 @@ class OverviewSource:
             raise
         return answer["jobs"]
 
-    def fetch_problems(self) -> Problems | None:
-        """Return the problems from the node that has answered last, or None if it does not send them in time."""
+    def fetch_problems(self) -> Fetched:
+        """Return the problems from the node that has answered last, or why it has not sent them."""
         return fetch_problems(self._connection(self.addresses[0]))
 
     def _fetch_from(self, address: str, rows: int) -> Overview:
@@ -142,7 +141,7 @@ class OverviewSource:
         self.addresses += [address for address in found if address not in self.addresses]
 
 
-def _print_once(options: Options, address: str, overview: Overview, problems: Problems | None) -> None:
+def _print_once(options: Options, address: str, overview: Overview, problems: Fetched) -> None:
     from rich.console import Console
 
     from peercron.cli.monitoring.top.screen import draw
@@ -164,7 +163,7 @@ class _Poller(Thread):
         #: The result of the last successful fetch: the address of the node, and the overview that it sent.
         self.latest: tuple[str, Overview] | None = None
         self.jobs: list[JobSummary] = []
-        self.problems: Problems | None = None
+        self.problems: Fetched = None
         self._next_jobs_s = 0.0
         #: Why the last fetch failed, or "" if it succeeded.
         self.error = ""
@@ -178,7 +177,7 @@ class _Poller(Thread):
                 began_s = self._clock.monotonic()
                 if began_s >= self._next_jobs_s:
                     self.jobs = self._source.fetch_jobs()
-                    self.problems = self._source.fetch_problems() or self.problems
+                    self.problems = self._source.fetch_problems()
                     took_s = self._clock.monotonic() - began_s
                     self._next_jobs_s = began_s + took_s / JOBS_SHARE
             except PeercronError as error:

@@ -24,10 +24,10 @@ from peercron.system.text.credentials import shown_address
 from peercron.units import counted, parse_instant_ms
 
 if TYPE_CHECKING:
+    from peercron.cli.monitoring.problems import Fetched
     from peercron.formats.api.locks import LockView
     from peercron.formats.api.members import MemberView
     from peercron.formats.api.overview import ComingSlot, JobSummary, Overview
-    from peercron.formats.api.problems import Problems
     from peercron.formats.api.queues import QueueView
     from peercron.formats.api.streams import EventView
 
@@ -52,7 +52,7 @@ def draw_view(
     error: str,
     width: int,
     height: int,
-    problems: Problems | None = None,
+    problems: Fetched = None,
 ) -> RenderableType:
     """Draw the live screen. The arguments are as for `draw_to_fit`."""
     if view.shows_keys:
@@ -64,7 +64,7 @@ def draw_view(
 
 
 def draw_to_fit(
-    latest: tuple[str, Overview] | None, error: str, width: int, height: int, problems: Problems | None = None
+    latest: tuple[str, Overview] | None, error: str, width: int, height: int, problems: Fetched = None
 ) -> RenderableType:
     """Draw the screen for a terminal of this size.
 
@@ -73,7 +73,7 @@ def draw_to_fit(
         error: why the overview is outdated, or "" if it is current.
         width: width of the terminal, in characters.
         height: height of the terminal, in lines.
-        problems: the list of problems, if the node has sent one.
+        problems: the list of problems, or why the node has not sent it.
     """
     warning = _line(f"no new data: {error}; retrying", "bold red") if error else None
     if latest is None:
@@ -101,7 +101,7 @@ def draw_jobs(
     error: str,
     width: int,
     height: int,
-    problems: Problems | None = None,
+    problems: Fetched = None,
 ) -> RenderableType:
     """Draw the list of jobs, or the text that is shown instead of the list, for a terminal of this size."""
     if latest is None:
@@ -176,7 +176,7 @@ def draw(
     rows: int,
     width: int = 0,
     groups_max: int = GROUPS_SHOWN,
-    problems: Problems | None = None,
+    problems: Fetched = None,
     live_lines: Sequence[Text] | None = None,
 ) -> RenderableType:
     """Draw the header, and tables of at most `rows` rows. `width` is that of the terminal, or 0 if there is none.
@@ -215,8 +215,10 @@ def draw(
     return Group(*parts)
 
 
-def _problems(problems: Problems | None, width: int, lines_max: int) -> list[Text]:
+def _problems(problems: Fetched, width: int, lines_max: int) -> list[Text]:
     """Draw the most urgent problems in at most `lines_max` lines, with the error line and the repair of each."""
+    if isinstance(problems, problem_list.Unavailable):
+        return [*_unavailable(problems, width), Text()][:lines_max]
     lines, shown = list[Text](), 0
     for row in problem_list.problem_rows(problems):
         more = _problem_lines(row, width)
@@ -228,8 +230,10 @@ def _problems(problems: Problems | None, width: int, lines_max: int) -> list[Tex
     return [*lines, Text()] if 0 < len(lines) < lines_max else []
 
 
-def _problems_without_job(jobs: JobList, problems: Problems | None, width: int, lines_max: int) -> list[Text]:
+def _problems_without_job(jobs: JobList, problems: Fetched, width: int, lines_max: int) -> list[Text]:
     """Draw the problems that the list of jobs does not show, such as lost nodes, in at most `lines_max` lines."""
+    if isinstance(problems, problem_list.Unavailable):
+        return _unavailable(problems, width)[:lines_max]
     keys = {job["key"] for job in jobs.rows}
     rows = [row for row in problem_list.problem_rows(problems) if row["subject"] not in keys]
     lines = list[Text]()
@@ -240,6 +244,11 @@ def _problems_without_job(jobs: JobList, problems: Problems | None, width: int, 
             return [*lines, last if place or left > 1 else more[0]][:lines_max]
         lines += more
     return lines
+
+
+def _unavailable(problems: problem_list.Unavailable, width: int) -> list[Text]:
+    text = printable(problems.text)
+    return [Text(line, style="yellow") for line in (wrap(text, width) if width else [text])]
 
 
 def _problem_lines(row: problem_list.ProblemRow, width: int) -> list[Text]:
@@ -253,14 +262,14 @@ def _repair_lines(row: problem_list.ProblemRow, width: int) -> list[Text]:
     return [Text(part) for part in (wrap(command, width, 4) if width else [command])] if row["command"] else []
 
 
-def _repair_of_selected(jobs: JobList, problems: Problems | None, width: int) -> list[Text]:
+def _repair_of_selected(jobs: JobList, problems: Fetched, width: int) -> list[Text]:
     """Draw the repair of the most urgent problem of the selected job."""
     keys = [job["key"] for job in jobs.found[jobs.place() :][:1]]
     row = next((row for row in problem_list.problem_rows(problems) if row["subject"] in keys), None)
     return _repair_lines(row, width) if row is not None else []
 
 
-def _head(address: str, overview: Overview, width: int, problems: Problems | None) -> list[RenderableType]:
+def _head(address: str, overview: Overview, width: int, problems: Fetched) -> list[RenderableType]:
     status = overview["status"]
     health = problem_list.verdict_text(status, problems)
     leader, term = f"   leader {status['leader'] or '–'}", f"   term {status.get('term', '–')}"
