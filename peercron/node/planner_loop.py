@@ -159,7 +159,7 @@ class PlannerLoop:
         self._seen_index = self._machine.state.index
         self._cancel_timer()
         if self._processes is not None:
-            planner.follow_application(self._now_ms(), is_absent=not self._processes.serving)
+            planner.follow_application(is_absent=not self._processes.serving)
         due_ms = planner.next_due_ms()
         if due_ms is not None and due_ms <= self._now_ms():
             if not self._propose_due(planner):

@@ -119,7 +119,8 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
         ledger.record_slot(state, job.uid, run_id, due[0], RunState.SKIPPED, why, flow=None)
         due = due[1:]
     gap = Gap(cursor.gap_walked, cursor.gap_fired, command.later)
-    missed = misses(due, gap=gap, misfire=job.definition.misfire, period_ms=command.period_ms, now_ms=state.now_ms)
+    judged_ms = command.held_since_ms or state.now_ms
+    missed = misses(due, gap=gap, misfire=job.definition.misfire, period_ms=command.period_ms, now_ms=judged_ms)
     if is_leaderless(job.definition):  # the backlog is from before an edit, and only the nodes can start runs now
         missed = (coded("due_at_edit"),) * len(due)
     for slot_ms in command.slots:

@@ -176,6 +176,9 @@ class Fire(Command):
     backlog: Backlog | None = since(5, default=None)
     #: The slots that the edit at the end of `backlog` has cost the job; see `schedule.dropped_slots`.
     dropped: tuple[int, ...] = since(5, default=())
+    #: Since when the slots have waited for a process of the application; see `planner.held_slots`. This wait does not
+    #: count towards the misfire window. 0: they have not waited.
+    held_since_ms: int = since(5, default=0)
 
     @property
     def included_slots(self) -> list[int]:

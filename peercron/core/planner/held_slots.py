@@ -7,20 +7,31 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import MisfirePolicy, Overlap
 from peercron.core.model.task_kinds import ClassTask
+from peercron.core.placement.eligibility import is_candidate, may_run
 
-#: A shorter misfire window could end during a reload of the application.
+#: From this feature level on, the wait for a process does not count towards the misfire window.
+HELD_SINCE_LEVEL: Final = 5
+#: Below that level, a shorter misfire window could end during a reload of the application.
 WINDOW_MS_MIN: Final = 60_000
 
 
-def waits_for_application(definition: Definition) -> bool:
-    """Return whether the job needs an attached process, and gets no fewer runs if its slots wait for one."""
+def waits_for_application(definition: Definition, level: int) -> bool:
+    """Return whether the job needs an attached process, and a run that waits for one would displace its latest slot."""
     misfire = definition.misfire
     return (
         isinstance(definition.task, ClassTask)
-        and definition.overlap is Overlap.FORBID
+        and definition.overlap in (Overlap.FORBID, Overlap.QUEUE_ONE)
         and misfire.policy is MisfirePolicy.LATEST
-        and not 0 < misfire.window_ms < WINDOW_MS_MIN
+        and (level >= HELD_SINCE_LEVEL or not 0 < misfire.window_ms < WINDOW_MS_MIN)
     )
+
+
+def lacks_process(state: ClusterState, definition: Definition) -> bool:
+    """Return whether no member may run the job, and one of its candidates is online without an attached process."""
+    members = state.members.values()
+    is_awaited = any(each.open and not each.processes and is_candidate(state, definition, each) for each in members)
+    return is_awaited and not any(may_run(state, each, definition) for each in members)

@@ -12,7 +12,7 @@ from itertools import islice
 from peercron.core import placement
 from peercron.core.apply.due_slots import PAST_SLOTS_LEVEL
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Refusal, Refused, Verdict
+from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.cluster_pause import ResumeCluster
 from peercron.core.commands.jobs import Fire, ResumeJob
@@ -45,7 +45,7 @@ from peercron.core.placement.shard_actions import (
 from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.planner.cursors import backlog_fire, is_pending, next_fire
-from peercron.core.planner.held_slots import waits_for_application
+from peercron.core.planner.held_slots import HELD_SINCE_LEVEL, lacks_process, waits_for_application
 from peercron.core.planner.joins import JoinPlanner
 from peercron.core.planner.lock_grants import LockPlanner
 from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
@@ -120,10 +120,10 @@ class Planner:
         #: Runs in `_placing` that may have become ready after their PlaceRun was proposed. If this PlaceRun is refused
         #: as NOT_READY, the planner proposes another one.
         self._unblocked: dict[str, None] = {}
-        #: Jobs whose due slots wait for a process of the application. None: no slot has to wait.
-        self._held: dict[str, None] | None = None
-        #: When slots last stopped waiting. Earlier ones count as due during a downtime.
-        self._released_ms = 0
+        #: Job uid -> since when its due slots wait for a process of the application. It stays until they are fired.
+        self._held: dict[str, int] = {}
+        #: True: this node is the only one, and has no process of its application. The state shows that only later.
+        self._lacks_process = False
         self._restores = RestorePlanner(state)
         self._slices = SlicePlanner(state)
         self._pauses = PausePlanner(state)
@@ -144,13 +144,12 @@ class Planner:
         self._locks.close()
         self._queues.close()
 
-    def follow_application(self, now_ms: int, *, is_absent: bool) -> None:
+    def follow_application(self, *, is_absent: bool) -> None:
         """Hold slots while the only node has no process of its application; see `held_slots`."""
-        if is_absent and len(self._state.members) == 1 and not self._state.workers:
-            self._held = self._held or {}
-        elif self._held is not None:
+        lacks = is_absent and len(self._state.members) == 1 and not self._state.workers
+        if self._lacks_process and not lacks:
             self._unseen_jobs.extend(self._held)
-            self._held, self._released_ms = None, now_ms
+        self._lacks_process = lacks
 
     def plan(self, now_ms: int) -> list[Command]:
         """Return the commands to propose now.
@@ -187,6 +186,7 @@ class Planner:
         if self._roster_revision != self._state.roster_revision:
             self._roster_revision = self._state.roster_revision
             self._unseen_runs = _runs_to_examine(self._state)
+            self._unseen_jobs.extend(self._held)
             self._queues.examine_all()
 
     def settle(self, command: Command, verdict: Verdict | None) -> None:
@@ -278,6 +278,8 @@ class Planner:
         self._due.drop(uid)
         self._uncomputed.drop(uid)
         self.problems.pop(uid, None)
+        if job is None:
+            self._held.pop(uid, None)
         if cursor is not None and cursor.backlogs:
             self._uncomputed.put(uid, AT_ONCE)
         if job is not None and is_leaderless(job.definition):
@@ -329,8 +331,9 @@ class Planner:
         job, cursor, calendars = self._state.jobs[uid], self._state.cursors[uid], self._state.calendars
         # A calendar that was changed under this leader may have moved a slot into the time before it.
         is_moved = cursor.calendars_index > self._first_index and self._state.level >= PAST_SLOTS_LEVEL
-        may_wait = waits_for_application(job.definition) and not cursor.backlogs
-        since_ms = 0 if is_moved else max(self._leading_since_ms, self._released_ms if may_wait else 0)
+        may_wait = waits_for_application(job.definition, self._state.level) and not cursor.backlogs
+        # Slots that have waited for a process count as due during a downtime.
+        since_ms = 0 if is_moved else self._now_ms if uid in self._held else self._leading_since_ms
         try:
             if cursor.backlogs:
                 job, fire = backlog_fire(job, cursor, leading_since_ms=since_ms, calendars=calendars)
@@ -346,9 +349,11 @@ class Planner:
         except Exception as error:  # noqa: BLE001 nothing has changed, and a bug that concerns one job must not stop the others
             reason = f"internal error: {type(error).__name__}: {error}"
         else:
-            if self._held is not None and may_wait and fire.slots:
-                self._held[uid] = None
+            if may_wait and fire.slots and (self._lacks_process or lacks_process(self._state, job.definition)):
+                self._held.setdefault(uid, self._now_ms)
                 return None
+            if uid in self._held and self._state.level >= HELD_SINCE_LEVEL:
+                fire = replace(fire, held_since_ms=self._held[uid])
             self._firing[uid] = fire
             return fire
         self._rest_job(uid, REST_MS, reason)
@@ -462,6 +467,8 @@ class Planner:
         return (run.not_before_ms if run_id in self._state.unplaced else run.barrier_by_ms) or at_once
 
     def _settle_fire(self, command: Fire, rest_ms: int, verdict: Verdict | None) -> None:
+        if isinstance(verdict, Done) and not command.later and command.backlog is None:
+            self._held.pop(command.job_uid, None)
         if self._firing.get(command.job_uid) != command:
             return
         del self._firing[command.job_uid]
