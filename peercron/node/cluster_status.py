@@ -167,6 +167,10 @@ class ClusterStatus:
         seat = self._driver.replica.configuration.seat(member)
         return seat.name if seat is not None else member
 
+    def knows_name(self, member: str) -> bool:
+        """Return whether the member has told its name. Until then, a founder has a name made from its address."""
+        return member in self._state().members
+
     def reached(self) -> dict[str, bool]:
         """Return for each connected member whether it has answered since this node became the leader."""
         kernel = self._driver.replica.kernel

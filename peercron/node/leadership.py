@@ -25,6 +25,8 @@ HANDOVER_S: Final = 1.0
 #: A node without a leader logs a warning after WARN_AFTER_S, and again every WARN_EVERY_S.
 WARN_AFTER_S: Final = 3.0
 WARN_EVERY_S: Final = 30.0
+#: A new leader is logged once it has told its name, with its first session. The line waits at most this long for that.
+NAME_WAIT_S: Final = 2.0
 
 
 class Leadership:
@@ -40,7 +42,8 @@ class Leadership:
         proposer: sends pending proposals again when the leader changes.
         planner, sessions, leases: the duties of a leader.
         status: names of members, and which of them are reachable.
-        elected: called with the name of each new leader.
+        changed: called at once when there is a new leader.
+        elected: called with the name of each new leader; see NAME_WAIT_S.
     """
 
     def __init__(
@@ -54,11 +57,14 @@ class Leadership:
         sessions: NodeSessions,
         leases: Leases,
         status: ClusterStatus,
+        changed: Callable[[], None],
         elected: Callable[[str], None],
     ) -> None:
         self._driver, self._clock, self._proposer = driver, clock, proposer
         self._planner, self._sessions, self._leases, self._status = planner, sessions, leases, status
-        self._elected = elected
+        self._on_change, self._elected = changed, elected
+        #: The leader that is not logged yet, its term, and until when the line waits for its name (monotonic seconds).
+        self._unannounced: tuple[str | None, int, float] | None = None
         #: The current term, if this node is the leader and has committed an entry in this term. Otherwise None.
         self._term: int | None = None
         self._wait_s = 2 * timers.election_max_ms / 1000
@@ -86,6 +92,7 @@ class Leadership:
         kernel = self._driver.replica.kernel
         if kernel.leader != self.leader:
             self._change_leader(kernel.leader)
+        self._announce(waits=True)
         term = kernel.term if kernel.noop_applied else None
         is_new = term != self._term
         if is_new:
@@ -213,12 +220,25 @@ class Leadership:
         self.leader = leader
         self.changes += 1
         self._changed.set()
-        term = self._driver.replica.kernel.term
-        log.info("leader_changed", extra={"leader": self._status.name_of(leader), "term": term})
+        self._announce(waits=False)
+        self._unannounced = leader, self._driver.replica.kernel.term, self._clock.monotonic() + NAME_WAIT_S
+        self._announce(waits=True)
         if leader is not None:
-            self._elected(self._status.name_of(leader) or leader)
+            self._on_change()
             self._proposer.resend(self._clock.monotonic())
             self._driver.schedule_turn()
+
+    def _announce(self, *, waits: bool) -> None:
+        """Log the last change of leader, unless that is done. `waits`: put it off while the name may still come."""
+        if self._unannounced is None:
+            return
+        leader, term, until_s = self._unannounced
+        if waits and leader is not None and not self._status.knows_name(leader) and self._clock.monotonic() < until_s:
+            return
+        self._unannounced, name = None, self._status.name_of(leader)
+        log.info("leader_changed", extra={"leader": name, "term": term})
+        if name is not None:
+            self._elected(name)
 
     async def _until(self, condition: Callable[[], bool], timeout_s: float) -> bool:
         """Wait until the condition is true. Return False if the time is up first."""

@@ -258,12 +258,12 @@ class Node:
             sessions=self.sessions,
             leases=self.leases,
             status=self.status,
+            changed=self._leader_requests.repeat,
             elected=self._leader_elected,
         )
 
     def _leader_elected(self, name: str) -> None:
-        """Send unanswered requests to the new leader, and add the election to this node's history."""
-        self._leader_requests.repeat()
+        """Add the election to this node's history."""
         if (unwritten := self.machine.state.unwritten) is not None:
             unwritten.append(Incident(self.clock.wall_ms(), "leader", "elected", name))
 

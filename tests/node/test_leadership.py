@@ -52,6 +52,8 @@ class Stage:
         self.at, self.clock, self.sent = at, ManualClock(monotonic=100.0), 0
         #: The names of the elected leaders.
         self.elected: list[str] = []
+        #: The members that have not told their names.
+        self.nameless: set[str] = set()
         #: When pending proposals were sent again.
         self.resent_s: list[float] = []
         self.all_duties = {name: Duty() for name in ("planner", "sessions", "leases")}
@@ -59,6 +61,7 @@ class Stage:
         status: Any = SimpleNamespace(
             send=self._send,
             name_of=lambda member: member and member.upper(),
+            knows_name=lambda member: member not in self.nameless,
             reached=self.reached.copy,
             obstacles=dict,
             seats=at.replica.configuration.seats,
@@ -74,6 +77,7 @@ class Stage:
             proposer=proposer,
             **duties,
             status=status,
+            changed=lambda: None,
             elected=self.elected.append,
         )
 
@@ -308,3 +312,15 @@ def test_without_a_leader_and_to_the_leader_nothing_is_transferred() -> None:
     took_s, error = measured(lambda: stage.leadership.transfer("B"))
     assert (took_s, type(error)) == (0.0, NoLeader)
     assert (stage.at.replica.transfers, stage.at.replica.mails) == ([], [])
+
+
+def test_a_leader_that_does_not_tell_its_name_is_announced_after_two_seconds_or_before_the_next_one() -> None:
+    stage = Stage(driver("a", "b", "c"))
+    stage.nameless = {"b", "c"}
+    stage.elect("b")
+    assert (stage.elected, stage.resent_s) == ([], [100.0]), "only the announcement waits"
+    stage.elect("c")
+    assert stage.elected == ["B"]
+    stage.clock.advance(2)
+    stage.leadership.after_turn()
+    assert stage.elected == ["B", "C"]

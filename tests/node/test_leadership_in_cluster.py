@@ -149,3 +149,20 @@ def test_a_leader_whose_clock_becomes_wrong_passes_leadership_on(caplog: pytest.
     quiet.run(20)
     events = [record.message for record in caplog.records if record.message in ("clock_wrong", "clock_right")]
     assert events == ["clock_wrong", "clock_right"]
+
+
+class NamedFounders(QuietCluster):
+    """The founders have other names than those that come from their addresses."""
+
+    def prepare(self) -> None:
+        for host in self.cluster.hosts.values():
+            host.node_name = f"named-{host.name}"
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_the_first_log_lines_of_founders_have_the_leaders_own_name(caplog: pytest.LogCaptureFixture, members) -> None:
+    with caplog.at_level("INFO"):
+        name = NamedFounders(members).leader.node_name
+    assert [vars(each)["leader"] for each in caplog.records if each.msg == "leader_changed"] == [name] * members
+    changes = [vars(each)["seats"] for each in caplog.records if each.msg == "members_changing"]
+    assert [f"{name} voter" in seats for seats in changes] == [True] * members, changes

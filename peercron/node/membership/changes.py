@@ -39,12 +39,19 @@ class MembershipChanges:
         state: returns the replicated state.
         resign: starts to hand leadership to another member.
         requests: where the handlers are registered.
+        own_name: returns the name of this node, which its seat may not have yet.
     """
 
     def __init__(
-        self, driver: Driver, state: Callable[[], ClusterState], resign: Callable[[], None], requests: LeaderRequests
+        self,
+        driver: Driver,
+        state: Callable[[], ClusterState],
+        resign: Callable[[], None],
+        requests: LeaderRequests,
+        *,
+        own_name: Callable[[], str],
     ) -> None:
-        self._driver, self._state, self._resign = driver, state, resign
+        self._driver, self._state, self._resign, self._own_name = driver, state, resign, own_name
         self._changing = asyncio.Lock()
         self._reconfigured = asyncio.Event()
         requests.handle("admit", self.admit)
@@ -170,8 +177,9 @@ class MembershipChanges:
 
     def _name_of(self, seat: Seat) -> str:
         """Return the member's current name. Its seat can have an older name until the leader changes the seat."""
-        row = self._state().members.get(seat.id)
-        return row.info.name if row is not None else seat.name
+        if (row := self._state().members.get(seat.id)) is not None:
+            return row.info.name
+        return self._own_name() if seat.id == self._driver.replica.me else seat.name
 
     # Methods that carry out a change.
 
@@ -200,10 +208,8 @@ class MembershipChanges:
         if why is not None:
             raise Refused("not_ready", why)
         why = replica.change(seats)
-        log.info(
-            "members_changing",
-            extra={"seats": ", ".join(f"{s.name} {s.role}" for s in seats), "waits_for": why or "its commit"},
-        )
+        named = ", ".join(f"{self._name_of(s) if s in before.seats else s.name} {s.role}" for s in seats)
+        log.info("members_changing", extra={"seats": named, "waits_for": why or "its commit"})
         self._driver.schedule_turn()
 
     async def _wait(self) -> None:

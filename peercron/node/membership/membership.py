@@ -49,8 +49,8 @@ class Membership:
         session_reported: Callable[[int], None],
     ) -> None:
         self._driver, self._clock = driver, clock
-        changes = MembershipChanges(driver, state, resign, requests)
-        self.own = OwnMembership(
+        changes = MembershipChanges(driver, state, resign, requests, own_name=lambda: self.own.name)
+        self.own: OwnMembership = OwnMembership(
             settings=settings,
             identity=identity,
             driver=driver,

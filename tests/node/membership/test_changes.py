@@ -33,7 +33,7 @@ def changes_of(at: Driver, state: ClusterState | None = None, resigned: list[boo
     state, resigned = state or ClusterState(), resigned if resigned is not None else []
     consensus: Any = at
     requests = LeaderRequests(consensus, SystemClock())
-    return MembershipChanges(consensus, lambda: state, lambda: resigned.append(True), requests)
+    return MembershipChanges(consensus, lambda: state, lambda: resigned.append(True), requests, own_name=lambda: "A")
 
 
 async def refusal(work: Any) -> str:
@@ -59,7 +59,7 @@ async def test_the_leader_carries_out_the_requests_of_other_nodes() -> None:
     at = driver("a", "b", "c", "d")
     consensus: Any = at
     requests = LeaderRequests(consensus, SystemClock())
-    MembershipChanges(consensus, ClusterState, lambda: None, requests)
+    MembershipChanges(consensus, ClusterState, lambda: None, requests, own_name=lambda: "A")
     await requests.ask("remove", "d", 5.0)
     await requests.ask("admit", newcomer(), 5.0)
     await requests.ask("reseat", ("", "a2:7400", ""), 5.0)
