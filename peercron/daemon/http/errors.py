@@ -190,7 +190,10 @@ def tls_required_response(url: str) -> bytes:
             "type": "urn:peercron:problem:bad_request",
             "title": "Bad Request",
             "status": 400,
-            "detail": f"this node uses TLS: its address begins with https://, as in {url}",
+            "detail": (
+                f"this node uses TLS: its address begins with https://, as in {url} (a run that began before TLS was "
+                "turned on keeps its old PEERCRON_URL and cannot use the cluster: start it again)"
+            ),
             "code": "bad_request",
             "retryable": False,
             "errors": [],

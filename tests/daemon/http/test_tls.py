@@ -13,6 +13,7 @@ from peercron.client import Client
 from peercron.client.request_encoding import authorization
 from peercron.errors import ConfigError, Refused, Unreachable
 from peercron.formats.api.credentials import root_credential, split_pin, with_pin
+from peercron.jobs.cluster_client import ClusterClient
 from peercron.system.net.tls.authority import Authority as DerivedAuthority
 from peercron.system.net.tls.authority import pin_of
 from tests.client.frame_connections import frames_to, requests_of
@@ -104,6 +105,17 @@ async def test_the_error_for_a_request_without_tls_says_to_use_https(
     async with Client(plain) as client:
         with pytest.raises(Refused, match="this node uses TLS: its address begins with https://"):
             await client.state.put("a", 1)
+
+
+async def test_a_run_that_began_before_tls_is_told_what_helps(
+    start_site: StartSite, certificate: dict[str, str]
+) -> None:
+    site = await start_site("n1", **certificate)
+    plain = site.url.replace("https:", "http:")
+    variables = {"URL": plain, "TOKEN": "t", "RUN_ID": "5-0/m7", "FENCING_TOKEN": "7", "NODE": "n1"}
+    run = ClusterClient({f"PEERCRON_{name}": value for name, value in variables.items()}, "", waits_for_cluster=True)
+    with pytest.raises(Refused, match=r"a run that began before TLS was turned on .* PEERCRON_URL.*start it again"):
+        await run.checkpoint("1")
 
 
 async def test_a_client_is_told_how_to_trust_the_certificate(
