@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+import logging
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import replace
 from datetime import date, datetime, timedelta
@@ -18,6 +19,8 @@ from peercron.jobs.job_class import Job, name_of
 from peercron.jobs.keys import JobKeys, OnceKeys
 from peercron.jobs.name_clashes import FUNCTIONS, queue_key
 from peercron.system.text.json_conversion import from_json, to_json
+from peercron.system.text.lost_subclasses import lost_subclasses
+from peercron.system.text.pydantic_models import is_model
 from peercron.system.text.type_hints import evaluated, signature_of
 from peercron.units import Duration
 
@@ -37,6 +40,8 @@ VALUES: Final = (str, int, float, bool, bytes, list, dict, tuple, set, date, dat
 #: Kinds of parameters that cannot be passed by keyword. A function with such a parameter is called with the context as
 #: its only argument.
 _WITHOUT_NAME: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.POSITIONAL_ONLY)
+
+log = logging.getLogger(__name__)
 
 
 class ArgumentError(TypeError):
@@ -189,7 +194,8 @@ class CallableClass(type):
         This method works anywhere a `Client` works, and in a LocalCluster.
 
         Raises:
-            TypeError: the job has no queue, or the function does not take these arguments.
+            TypeError: the job has no queue, the function does not take these arguments, or a model would arrive as
+                its base class.
             ValueError: the arguments are longer than ITEM_VARIABLE_BYTES_MAX as JSON.
             ConfigError: another function has the same name or queue, and would get the call.
         """
@@ -268,6 +274,7 @@ class CallerWithOptions:
     def _arguments(self, args: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
         arguments = _bind(self._kind._function, args, named)  # noqa: SLF001 - hidden from users, not from this module
         check_size(self._kind.__name__, arguments)
+        _check_classes(self._kind._function, arguments)  # noqa: SLF001
         return arguments
 
 
@@ -391,6 +398,8 @@ def _decorator(**keys: object) -> Decorator:
     def make_class(function: Run) -> Any:
         if isinstance(function, type) or not hasattr(function, "__qualname__"):
             raise TypeError(f"{function!r} is not a function: write only one decorator of peercron, above a `def`")
+        if isinstance(params := keys.get("params"), Mapping):
+            _check_classes(function, params)
         own = {"__module__": function.__module__, "__qualname__": function.__qualname__, "__doc__": function.__doc__}
         run = {"run": staticmethod(with_arguments(function)), "_function": staticmethod(function)}
         kind: Any = CallableClass(function.__name__, (FunctionJob,), own | _without_retries(keys) | run)
@@ -424,6 +433,24 @@ def _bind(function: Run, args: tuple[object, ...], named: dict[str, object]) -> 
         if parameter.kind is parameter.VAR_KEYWORD:
             found |= found.pop(parameter.name, {})
     return found
+
+
+def _check_classes(function: Run, arguments: Mapping[str, object]) -> None:
+    """Raise TypeError if a model would arrive as its base class. Warn of a dataclass, which release 0.4.0 accepted."""
+    parameters = {each.name: each for each in _parameters(function)}
+    further = next((each for each in parameters.values() if each.kind is each.VAR_KEYWORD), None)
+    for name, value in arguments.items():
+        if isinstance(value, str | int | float | None) or (parameter := parameters.get(name, further)) is None:
+            continue
+        for own, base in lost_subclasses(value, _type_of(function, parameter)):
+            message = (
+                f"{function.__name__}: {name}: {own.__name__} would arrive as its base class {base.__name__}, because "
+                f"the annotation decides the class; write `{base.__name__} | {own.__name__}` there if their fields "
+                f"differ, or pass a {base.__name__}"
+            )
+            if is_model(own):
+                raise TypeError(message)
+            log.warning("%s", message)
 
 
 def with_arguments(function: Run) -> Run:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import date, timedelta
 from decimal import Decimal
 from enum import Enum, Flag, IntEnum, StrEnum
-from typing import Literal, NamedTuple, TypedDict
+from typing import Generic, Literal, NamedTuple, TypedDict, TypeVar
 from uuid import UUID
 
 import pytest
@@ -20,6 +20,7 @@ from peercron.client.request_encoding import as_json
 from peercron.system.text.json_conversion import from_json, to_json, to_param
 from peercron.testing import LocalCluster
 
+T = TypeVar("T")
 ID = UUID(int=7)
 Size = Enum("Size", {"SMALL": "s", "ODD": "[x"})
 Rate = Enum("Rate", {"HALF": 0.5, "PAIR": (1, 2), "WORD": "0.5x"})
@@ -198,3 +199,63 @@ def test_pydantic_is_not_imported_for_other_values():
         "from_json(to_json(decimal.Decimal(1)), uuid.UUID | decimal.Decimal, 'x'); assert 'pydantic' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", code], check=True, timeout=60)
+
+
+class Letter(BaseModel):
+    mail: Mail
+
+
+class Box(BaseModel, Generic[T]):
+    content: T
+
+
+@peercron.job
+def send(
+    mail: Mail | None = None, by_day: dict[date, list[Mail]] | None = None, letter: Letter | None = None, **more: Mail
+):
+    pass
+
+
+@peercron.job
+def names_of(mail: Mail | Reply, box: Box, anything: object) -> list[str]:
+    return [type(each).__name__ for each in (mail, box, anything)]
+
+
+@peercron.job
+def pay(payment: Payment) -> Decimal:
+    return payment.total
+
+
+REPLY = Reply(to="a", thread=1)
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [{"mail": REPLY}, {"by_day": {date.min: [Mail(to="a"), REPLY]}}, {"letter": Letter(mail=REPLY)}, {"copy": REPLY}],
+)
+def test_a_model_that_would_arrive_as_its_base_class_is_refused(arguments):
+    (name,) = arguments
+    with (
+        LocalCluster(send),
+        pytest.raises(TypeError, match=f"^send: {name}: Reply would arrive as its base class Mail"),
+    ):
+        send.enqueue_sync(**arguments)
+
+
+def test_a_default_param_that_would_arrive_as_its_base_class_is_refused():
+    def remind(mail: Mail):
+        pass
+
+    with pytest.raises(TypeError, match=r"^remind: mail: Reply would arrive as its base class Mail"):
+        peercron.every("1h", params={"mail": REPLY})(remind)
+
+
+def test_a_subclass_that_arrives_whole_is_accepted():
+    with LocalCluster(names_of):
+        assert names_of.enqueue_sync(REPLY, Box[int](content=1), REPLY).result_sync() == ["Reply", "Box", "dict"]
+
+
+def test_a_dataclass_arrives_as_its_base_class_as_in_earlier_releases_but_with_a_warning(caplog):
+    with LocalCluster(pay):
+        assert pay.enqueue_sync(Refund(Decimal(1), "late")).result_sync() == 1
+    assert "pay: payment: Refund would arrive as its base class Payment" in caplog.text
