@@ -203,6 +203,7 @@ async def test_a_long_log_is_live_marks_its_gap_and_shows_times(cluster, page, t
     await open_run(page, cluster.nodes[0], run_id, "?line=20000")
     await page.says(".log .gap", "Dropped here: 8.4 MB, 131,072 lines")
     await sees(page, 147_457)
+    assert await page.look("document.querySelector('.log-bar input').placeholder") == "Find in 268,929 lines"
     await page.click("button", "Show times")
     await page.wait(
         """/^\\d\\d:\\d\\d:\\d\\d$/.test(document.querySelector('[data-line="147457"] time')?.textContent)"""

@@ -47,7 +47,7 @@ export function drawBar(log) {
 /** @param {Log} log */
 function searchField(log) {
   const { search, window } = log.reader;
-  const total = window.output?.total;
+  const kept = (window.output?.total ?? 0) - (window.output?.gap?.lines ?? 0);
   /** @param {KeyboardEvent} event */
   const onkeydown = (event) => {
     if (event.key === "Enter" && !event.isComposing) log.submitSearch(event.shiftKey ? -1 : 1);
@@ -58,7 +58,7 @@ function searchField(log) {
   const field = h("input", {
     "aria-label": "Find in the log",
     "data-search": true,
-    placeholder: total ? `Find in ${counted(total, "line")}` : "Find in the log",
+    placeholder: kept ? `Find in ${counted(kept, "line")}` : "Find in the log",
     maxlength: TEXT_LENGTH_MAX,
     spellcheck: "false",
     autocapitalize: "off",
