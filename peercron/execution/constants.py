@@ -81,12 +81,6 @@ MESSAGES_PER_TURN_MAX = 8
 #: Maximum length of the text that says why an attempt ended as it did.
 REASON_CHARS_MAX = 500
 
-#: Maximum sizes of the short form of an output and its three parts: the beginning of the output (HEAD), a line that
-#: says how many bytes were dropped (GAP_LINE), and the end of the output (END).
-OUTPUT_FILE_BYTES_MAX = 1024 * 1024
-OUTPUT_END_BYTES_MAX = 64 * 1024
-OUTPUT_GAP_LINE_BYTES_MAX = 256
-OUTPUT_HEAD_BYTES_MAX = OUTPUT_FILE_BYTES_MAX - OUTPUT_END_BYTES_MAX - OUTPUT_GAP_LINE_BYTES_MAX
 #: Maximum number of bytes of output that are read at once.
 OUTPUT_CHUNK_BYTES = 64 * 1024
 #: Maximum number of outputs, not counting running attempts. The setting `output_max` limits their total size.
@@ -176,9 +170,7 @@ LEFTOVER_GRACE_S_MAX = 30.0
 #: How long processes may take to die after the node has killed them.
 LEFTOVER_KILL_S = 5.0
 
-assert OUTPUT_TAIL_BYTES_MAX <= OUTPUT_END_BYTES_MAX < OUTPUT_HEAD_BYTES_MAX
 assert HTTP_BODY_BYTES_MAX < ATTEMPT_OUTPUT_BYTES_MIN, "each job keeps all that it has read of a response"
-assert OUTPUT_CHUNK_BYTES <= OUTPUT_END_BYTES_MAX
 assert 6 * (RESULT_BYTES_MAX + OUTPUT_TAIL_BYTES_MAX) + 64 * REASON_CHARS_MAX <= REPORT_BYTES_MAX
 assert SWEEP_S_MIN < SWEEP_S_MAX <= REPORT_WAIT_S
 assert PINGS_UNANSWERED_MAX >= 2

@@ -15,11 +15,11 @@ from peercron.clock import ManualClock
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import TcpTask
 from peercron.execution import http_and_tcp_attempts
-from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, Until
 from peercron.execution.outputs.pieces import read_pieces
 from peercron.execution.tcp_exchange import Exchange
+from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from tests.manual_time_loop import call_at_once, run_in_manual_time
 
 TASK = TcpTask("127.0.0.1", 9)
@@ -85,7 +85,7 @@ def test_a_call_is_reported_with_what_it_received(calls: Calls) -> None:
 
 
 def test_the_file_of_a_long_answer_has_its_end(calls: Calls) -> None:
-    calls.answer = b"x" * OUTPUT_FILE_BYTES_MAX + b"end"
+    calls.answer = b"x" * SHORT_BYTES_MAX + b"end"
     calls.run()
     assert b"".join(piece.data for piece in read_pieces(calls.folder / "5-r%2F1.log")) == calls.answer
 

@@ -19,6 +19,7 @@ from peercron.execution.outputs import copies as output_copies
 from peercron.execution.outputs import output
 from peercron.execution.outputs import search as output_search
 from peercron.execution.shepherd import command_start, shepherd
+from peercron.formats.outputs import short_form
 
 KIB, MIB = 1 << 10, 1 << 20
 
@@ -52,10 +53,6 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
         "ATTACH_WAIT_S": 30.0,
         "MESSAGES_PER_TURN_MAX": 8,
         "REASON_CHARS_MAX": 500,
-        "OUTPUT_FILE_BYTES_MAX": MIB,
-        "OUTPUT_END_BYTES_MAX": 64 * KIB,
-        "OUTPUT_GAP_LINE_BYTES_MAX": 256,
-        "OUTPUT_HEAD_BYTES_MAX": MIB - 64 * KIB - 256,
         "OUTPUT_CHUNK_BYTES": 64 * KIB,
         "OUTPUT_FILES_MAX": 10_000,
         "OUTPUT_PRUNE_EVERY": 200,
@@ -92,6 +89,12 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
     output: {"_PARTIAL_LINE_BYTES_MAX": 256},
     output_copies: {"PRUNE_EVERY": 100},
     output_search: {"LINE_CHARS_MAX": 500},
+    short_form: {
+        "SHORT_BYTES_MAX": MIB,
+        "END_BYTES_MAX": 64 * KIB,
+        "GAP_LINE_BYTES_MAX": 256,
+        "HEAD_BYTES_MAX": MIB - 64 * KIB - 256,
+    },
     shepherd: {"PIPE_BYTES_MAX": MIB},
     tcp_exchange: {"POLL_S": 0.01},
     class_process: {"CANCELLED": 143, "FAILED": 1, "NICE": 5, "IDLE_S": 0.5, "LEFT_TASKS_S": 1.0},
@@ -101,3 +104,8 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
 @pytest.mark.parametrize("module", LIMITS, ids=lambda module: module.__name__)
 def test_limits_change_only_on_purpose(module: ModuleType) -> None:
     assert {name: getattr(module, name) for name in LIMITS[module]} == LIMITS[module]
+
+
+def test_the_sizes_of_the_short_form_are_declared_once() -> None:
+    sizes = {"OUTPUT_FILE_BYTES_MAX", *(f"OUTPUT_{name}" for name in LIMITS[short_form])}
+    assert sizes & vars(constants).keys() == set()

@@ -8,9 +8,10 @@ import re
 from peercron.clock import Clock, SystemClock
 from peercron.core.error_lines import KEPT_MARK, SEARCHED_BYTES_MAX, find_error_line, shortened
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_TAIL_BYTES_MAX
-from peercron.execution.constants import OUTPUT_END_BYTES_MAX
+from peercron.execution.constants import OUTPUT_CHUNK_BYTES
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.execution.outputs.segments import SegmentWriter
+from peercron.formats.outputs.short_form import END_BYTES_MAX
 from peercron.system.text.masking import Mask, MaskedStream
 
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
@@ -23,7 +24,8 @@ _PARTIAL_LINE_BYTES_MAX = 256
 #: The second and later bytes of a UTF-8 character.
 _CONTINUATION = bytes(range(0x80, 0xC0))
 
-assert SEARCHED_BYTES_MAX <= OUTPUT_END_BYTES_MAX, "the error line is searched in bytes that follow each other"
+assert SEARCHED_BYTES_MAX <= END_BYTES_MAX, "the error line is searched in bytes that follow each other"
+assert OUTPUT_CHUNK_BYTES <= END_BYTES_MAX
 
 
 class Output:
@@ -82,12 +84,12 @@ def read_end(path: os.PathLike[str]) -> tuple[bytes, int]:
     """Return the end of an output, and the number of bytes before it. An output that cannot be read is empty."""
     end, before = b"", 0
     try:
-        for piece in read_pieces(path, max(0, size_of(path) - OUTPUT_END_BYTES_MAX)):
+        for piece in read_pieces(path, max(0, size_of(path) - END_BYTES_MAX)):
             follows = piece.offset == before + len(end)
             end, before = (end + piece.data, before) if follows else (piece.data, piece.offset)
     except OSError:
         return b"", 0
-    return end[-OUTPUT_END_BYTES_MAX:], before + max(0, len(end) - OUTPUT_END_BYTES_MAX)
+    return end[-END_BYTES_MAX:], before + max(0, len(end) - END_BYTES_MAX)
 
 
 def text_tail(data: bytes, before: int = 0, limit: int = OUTPUT_TAIL_BYTES_MAX) -> str:

@@ -26,10 +26,10 @@ from peercron.core.queries.runs import find_run
 from peercron.daemon.background.output_retention import OutputRetention
 from peercron.daemon.background.output_sender import LOOK_EVERY_S, RECENT_S, OutputSender, keepers
 from peercron.daemon.http.interfaces import OUTPUT_COPIES
-from peercron.execution.constants import OUTPUT_FILE_BYTES_MAX
 from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
+from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from tests.core.builders import cluster, done, info
 from tests.daemon.http.conftest import NOW_MS, Site, StartSite
 
@@ -304,7 +304,7 @@ async def test_only_complete_outputs_of_a_limited_size_are_kept(start_site: Star
     for name, data in (
         ("7-a%252F1.log", good[:-9]),
         ("7-a%252F1.log", b"hi"),
-        ("7-a%252F1.log", gzip.compress(bytes(OUTPUT_FILE_BYTES_MAX + 1))),
+        ("7-a%252F1.log", gzip.compress(bytes(SHORT_BYTES_MAX + 1))),
         ("..%2F7.log", good),
         ("7-a%252F1", good),
     ):

@@ -15,13 +15,10 @@ from hypothesis import strategies as st
 from peercron.core.error_lines import find_error_line
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
-from peercron.execution.constants import (
-    OUTPUT_GAP_LINE_BYTES_MAX,
-    OUTPUT_HEAD_BYTES_MAX,
-)
 from peercron.execution.outputs import pruner
 from peercron.execution.outputs.output import Output, shorten_tail, split_tail, text_tail
 from peercron.execution.outputs.pieces import read_pieces, size_of
+from peercron.formats.outputs.short_form import GAP_LINE_BYTES_MAX, HEAD_BYTES_MAX
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
 
@@ -35,7 +32,7 @@ def written(path: Path, *chunks: bytes) -> Output:
 
 
 def test_any_number_of_dropped_bytes_fits_into_its_line() -> None:
-    assert len(f"\n... {2**63} bytes dropped ...\n") <= OUTPUT_GAP_LINE_BYTES_MAX
+    assert len(f"\n... {2**63} bytes dropped ...\n") <= GAP_LINE_BYTES_MAX
 
 
 def test_no_output_creates_no_file(tmp_path: Path) -> None:
@@ -62,10 +59,10 @@ def test_a_full_disk_loses_the_file_and_keeps_the_tail(tmp_path: Path) -> None:
 
 
 def test_the_tail_may_begin_in_the_first_part_of_the_output(tmp_path: Path) -> None:
-    output = written(tmp_path / "o", b"x" * (OUTPUT_HEAD_BYTES_MAX - 3), b"abcdef")
+    output = written(tmp_path / "o", b"x" * (HEAD_BYTES_MAX - 3), b"abcdef")
     before, text = split_tail(output.tail())
     assert text == "x" * (len(text) - 6) + "abcdef"
-    assert before == OUTPUT_HEAD_BYTES_MAX + 3 - len(text)
+    assert before == HEAD_BYTES_MAX + 3 - len(text)
 
 
 @given(st.binary(max_size=3 * OUTPUT_TAIL_BYTES_MAX) | st.text(max_size=2_000).map(str.encode))

@@ -6,12 +6,12 @@ import random
 
 import pytest
 
-from peercron.execution.constants import OUTPUT_END_BYTES_MAX, OUTPUT_FILE_BYTES_MAX, OUTPUT_HEAD_BYTES_MAX
 from peercron.execution.outputs import pieces
 from peercron.execution.outputs.output import read_end
 from peercron.execution.outputs.pieces import Piece, Times, as_text, read_piece, read_pieces, size_of
 from peercron.execution.outputs.segments import SegmentWriter, remove_segment
 from peercron.execution.outputs.short_form import short_form
+from peercron.formats.outputs.short_form import END_BYTES_MAX, HEAD_BYTES_MAX, SHORT_BYTES_MAX
 
 MIB = 1 << 20
 DATA = random.Random(1).randbytes(20 * MIB + 77)
@@ -38,7 +38,7 @@ def test_a_longer_output_keeps_its_first_mib_and_its_newest_15_and_names_the_gap
     assert b"".join(as_text(read_pieces(path))) == expected
     assert read_piece(path, 2 * MIB + 5, 3)[:2] == (5 * MIB, DATA[5 * MIB :][:3])
     assert len(list(tmp_path.iterdir())) == 2 * 17
-    assert read_end(path) == (DATA[-OUTPUT_END_BYTES_MAX:], len(DATA) - OUTPUT_END_BYTES_MAX)
+    assert read_end(path) == (DATA[-END_BYTES_MAX:], len(DATA) - END_BYTES_MAX)
 
 
 def test_a_segment_that_goes_right_after_the_listing_is_a_gap(tmp_path, monkeypatch):
@@ -73,8 +73,8 @@ def test_an_output_of_an_earlier_release_is_read_without_times(tmp_path):
 @pytest.mark.parametrize("size", [5, MIB, MIB + 1, 20 * MIB])
 def test_the_short_form_fits_one_mib_and_only_grows(tmp_path, size):
     path = written(tmp_path, size)
-    note = f"\n... {size - OUTPUT_HEAD_BYTES_MAX - OUTPUT_END_BYTES_MAX} bytes dropped ...\n".encode()
-    cut = DATA[:OUTPUT_HEAD_BYTES_MAX] + note + DATA[size - OUTPUT_END_BYTES_MAX : size]
+    note = f"\n... {size - HEAD_BYTES_MAX - END_BYTES_MAX} bytes dropped ...\n".encode()
+    cut = DATA[:HEAD_BYTES_MAX] + note + DATA[size - END_BYTES_MAX : size]
     assert short_form(path) == (DATA[:size] if size <= MIB else cut)
-    assert len(short_form(path)) <= OUTPUT_FILE_BYTES_MAX
+    assert len(short_form(path)) <= SHORT_BYTES_MAX
     assert short_form(path).startswith(short_form(path, has_ended=False))
