@@ -20,7 +20,7 @@ from peercron.cli.errors import OK
 from peercron.cli.monitoring.problems import Fetched, fetch_problems
 from peercron.cli.options import Options, common, duration, options_of
 from peercron.cli.output import in_zone, print_record, short_name, terminal_width, uses_colors
-from peercron.cli.route_paths import job_path, resource_path
+from peercron.cli.route_paths import job_path
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.cli.terminal.lines import wrap
 from peercron.clock import SystemClock
@@ -39,8 +39,6 @@ PATH = "/v1/overview"
 JOBS = "/v1/overview/jobs"
 #: The live screen spends at most this fraction of its time on jobs and problems, so long lists refresh less often.
 JOBS_SHARE = 0.1
-#: Only this many lines from the end of a run's output are shown.
-LOG_LINES = 2_000
 #: Maximum wait for an answer from one node. It is short: if a node hangs, the next one is asked soon.
 ASK_S = 2.0
 #: The live screen requests this many rows for each table. A small terminal shows fewer.
@@ -217,7 +215,7 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
 
 def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Console) -> None:
     """Send the request that a pressed key stands for, and put the answer of the cluster into `jobs`."""
-    from peercron.cli.monitoring.top.job_output import output_rows
+    from peercron.cli.monitoring.top.job_output import last_lines, output_rows
 
     path, name = job_path(action.job), short_name(action.job)
     try:
@@ -229,8 +227,7 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Conso
             jobs.text, jobs.line = output_rows([name, "", *why], console), 0
         elif action.verb == "log":
             run = next(row["last"]["run"] for row in jobs.rows if row["key"] == action.job and row["last"])
-            output = connection.request("GET", f"{resource_path('runs', run)}/log").body.decode(errors="replace")
-            lines = output.removesuffix("\n").split("\n")[-LOG_LINES:] if output else ["no output"]
+            lines = last_lines(connection, run) or ["no output"]
             jobs.text = [f"output of run {run}", "", *output_rows(lines, console)]
             jobs.line = max(0, len(jobs.text) - (console.size.height - HEAD))
         else:

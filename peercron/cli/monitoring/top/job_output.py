@@ -2,20 +2,53 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rich.ansi import AnsiDecoder
 from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 
+from peercron.cli.route_paths import run_path
 from peercron.core.terminal_text import coloured_line
 
+if TYPE_CHECKING:
+    from peercron.client import Connection
+    from peercron.formats.api.run_logs import LogLines
+
+#: Only this many lines from the end of an output are shown. No further page is read after LOG_CHARS_MAX.
+LOG_LINES: Final = 2_000
+LOG_CHARS_MAX: Final = 1 << 20
+#: The number of lines that one request asks for.
+PAGE_LINES: Final = 1_000
+#: No output has a line with this number.
+_AFTER_THE_END: Final = 10**12
 #: A longer row is cut, in characters.
 ROW_LENGTH_MAX: Final = 2_000
 #: Concealed text is shown, because a log must not hide anything.
 _VISIBLE: Final = Style(conceal=False)
+
+
+def last_lines(connection: Connection, run_id: str) -> list[str]:
+    """Return the end of a run's output, with a line for each part that is missing. Raises PeercronError."""
+    lines: list[str] = []
+    first, attempt, style, missing = _AFTER_THE_END, 0, "", ""
+    while first > 1 and len(lines) < LOG_LINES and sum(map(len, lines)) < LOG_CHARS_MAX and not missing:
+        before = min(PAGE_LINES, LOG_LINES - len(lines))
+        params = {"attempt": attempt, "line": first, "before": before, "limit": 0, "gaps": 1}
+        page: LogLines = connection.request("GET", run_path(run_id, "/log/lines"), params=params).json
+        missing = page["missing"]
+        if not page["lines"] or (missing and lines):  # without its source, an output has other line numbers
+            break
+        texts = page["lines"]
+        # A node of release 0.4 has the note of a gap among its lines.
+        if (gap := page.get("gap")) and page["first"] < gap["line"] <= max(page["numbers"][-1], first if lines else 0):
+            texts.insert(bisect_left(page["numbers"], gap["line"]), f"... {gap['bytes']} bytes dropped ...")
+        lines, first, attempt, style = texts + lines, page["first"], page["attempt"], page["style"]
+    lines[:1] = [style + line for line in lines[:1]]
+    return [f"... earlier output may be missing: {missing} ...", *lines] if missing else lines
 
 
 def output_rows(lines: Sequence[str], console: Console) -> list[Text]:
