@@ -230,7 +230,7 @@ async def _texts(
     """Yield the text of one response, and then None if it is complete."""
     loop = asyncio.get_running_loop()
     if not reader.begin({name.lower(): value for name, value in response.headers.items()}):
-        return
+        raise Unreachable("the node runs another release than the last one")  # a stream that ends would skip the node
     opened_s = loop.time()
     try:
         async for chunk in response.content.iter_any():

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
 from peercron.client.blocking_connection import Connection
 from peercron.client.errors import STREAM_SILENCE_S
+from peercron.client.old_outputs import OVERLAP_BYTES, OldResponse, offset_to_ask
 from peercron.errors import Busy, NoLeader, PeercronError, Unreachable
 from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader, Note
 from peercron.formats.outputs.pieces import Piece, gap_note
-from peercron.formats.outputs.short_form import ShortFormReader
 
 #: A follower gives up when no node has answered for this long.
 GIVE_UP_S: Final = 300.0
@@ -20,10 +19,6 @@ PAUSE_S: Final = 0.3
 HEADERS: Final = {"Accept": f"{MEDIA_TYPE}, text/plain"}
 #: The errors after which another node, or a later try, may succeed.
 PASSING: Final = (Unreachable, NoLeader, Busy)
-
-#: A node of release 0.4 says only in the text that output is missing. Its note and the tail are within these bytes.
-_OLD_NOTE: Final = re.compile(rb"(?:^|\n)\.\.\. [^\n]* (?:is|are) missing: [^\n]* \.\.\.\n")
-_OLD_END_BYTES: Final = 4_096
 
 
 class Patience:
@@ -52,40 +47,39 @@ class OutputReader:
     def __init__(self, attempt: int, *, follow: bool) -> None:
         self._query = ({"attempt": str(attempt)} if attempt else {}) | ({"follow": "1"} if follow else {})
         self._offset = self._asked_at = 0
-        self._reader: FrameReader | ShortFormReader = FrameReader(0)
-        self._old_end = b""
+        self._reader: FrameReader | OldResponse = FrameReader(0)
+        self._beginning = b""
         #: True: the last response was that of release 0.4, which counts offsets in the short form.
         self._asks_for_short_form = False
         #: True: no source has sent a part of the output. Bytes that were dropped for its size do not count.
         self.is_incomplete = False
 
     def query(self) -> dict[str, str]:
-        self._asked_at = ShortFormReader(self._offset).position if self._asks_for_short_form else self._offset
+        self._asked_at = offset_to_ask(self._offset) if self._asks_for_short_form else self._offset
         return self._query | ({"offset": str(self._asked_at)} if self._asked_at else {})
 
     def begin(self, headers: Mapping[str, str]) -> bool:
-        """Take the headers of a response, with names in lower case. False: drop it, and ask again."""
+        """Take the headers of a response, with names in lower case. False: drop it, and ask the same node again."""
         is_framed = headers.get("content-type", "").startswith(MEDIA_TYPE)
-        self._reader = FrameReader(self._offset) if is_framed else ShortFormReader(self._offset)
         self._asks_for_short_form = not is_framed
-        if not is_framed and self._offset and headers.get("peercron-log") == "tail":  # it ignores the offset
-            raise Unreachable("the node has only the end of the output")
-        return self._asked_at == (self._reader.position if isinstance(self._reader, ShortFormReader) else self._offset)
+        if is_framed:
+            self._reader = FrameReader(self._offset)
+            return self._asked_at == self._offset
+        self._reader = OldResponse(self._offset, self._beginning, is_tail=headers.get("peercron-log") == "tail")
+        return self._asked_at == offset_to_ask(self._offset)
 
     def feed(self, chunk: bytes) -> list[Piece | Note]:
         """Take the next bytes of the response. Raises Unreachable if they are invalid."""
-        if isinstance(self._reader, ShortFormReader):
-            self._old_end = (self._old_end + chunk)[-_OLD_END_BYTES:]
         try:
-            return self._with_gaps([*self._reader.feed(chunk)])
+            return self._with_gaps(self._reader.feed(chunk))
         except ValueError as error:
             raise Unreachable(f"the node has sent an invalid output: {error}") from None
 
     def finish(self) -> list[Piece | Note]:
         """Return the last parts of a response that has ended. Raises Unreachable if it has ended early."""
-        if isinstance(self._reader, ShortFormReader):
-            self.is_incomplete |= _OLD_NOTE.search(self._old_end) is not None
-            return self._with_gaps([*self._reader.finish()])
+        if isinstance(self._reader, OldResponse):
+            self.is_incomplete |= self._reader.has_late_note
+            return self._with_gaps(self._reader.finish())
         if not self._reader.has_ended:
             raise Unreachable("the response broke off")
         return []
@@ -98,6 +92,8 @@ class OutputReader:
                 whole.append(part)
             elif part.data:
                 whole += [Note(part.offset, gap_note(part.offset - self._offset))] if part.offset > self._offset else []
+                if part.offset == len(self._beginning) < OVERLAP_BYTES:
+                    self._beginning += part.data[: OVERLAP_BYTES - part.offset]
                 self._offset = part.end
                 whole.append(part)
         return whole
