@@ -44,7 +44,7 @@ ENDED_MAX: Final = 1_000
 REPORT_EVERY_S: Final = 10.0
 #: The thread shares the interpreter with the event loop. So it works for WORK_S, and then rests three times as long.
 WORK_S, REST_FACTOR = 0.002, 3
-#: How long a stopping node goes on forwarding, and how long it then waits for a write that has begun.
+#: How long a stopping node goes on forwarding, and how long it then waits for each of its last writes.
 DRAIN_S, WITHDRAW_S = 2.0, 0.25
 
 assert BACKLOG_BYTES_MAX < ATTEMPT_OUTPUT_BYTES - OUTPUT_SEGMENT_BYTES, "dropped lines can be counted"
@@ -59,6 +59,7 @@ class _Tail:
     written: int = 0
     #: The bytes from `written` up to this offset are in the queue of the writer.
     queued: int = 0
+    queued_lines: int = 0
     #: Those from `queued` up to this offset are dropped. Meaningless if it is smaller.
     skipped: int = 0
     #: The size of the output when it was last measured.
@@ -69,8 +70,11 @@ class _Tail:
     #: True: no later start of the node will adopt the attempt.
     is_forgotten: bool = False
     is_complete: bool = False
+    #: Dropped, and not yet in a report that the log has taken.
     unreported_lines: int = 0
     unreported_bytes: int = 0
+    #: True: a report is in the queue of the writer.
+    is_reporting: bool = False
     read_at_s: float = 0.0
     measure_at_s: float = 0.0
     report_at_s: float = 0.0
@@ -120,14 +124,16 @@ class OutputForwarder:
             self._thread.join(DRAIN_S)
             self._stopped.set()
             self._wake.set()
-            self._thread.join(2 * WITHDRAW_S)
+            self._thread.join(5 * WITHDRAW_S)
 
     def load(self) -> None:
         """Read the saved positions."""
         try:
-            for name, job, run, attempt, offset in (saved := json.loads(self._positions.read_bytes())):
+            for name, job, run, attempt, offset, lines, size in (saved := json.loads(self._positions.read_bytes())):
                 origin = Origin(str(job), str(run), int(attempt))
-                self._tails[str(name)] = _Tail(origin, int(offset), int(offset), has_ended=True, is_forgotten=True)
+                tail = _Tail(origin, int(offset), int(offset), has_ended=True, is_forgotten=True)
+                tail.unreported_lines, tail.unreported_bytes = int(lines), int(size)
+                self._tails[str(name)] = tail
             self._saved = saved
         except FileNotFoundError:
             pass
@@ -148,7 +154,7 @@ class OutputForwarder:
                 has_read |= self._take_turn(name, tail, gives_up=name in surplus)
             if tail.is_complete or self._clock.monotonic() >= tail.report_at_s:
                 self._report(tail)
-            if tail.is_complete and tail.is_forgotten:
+            if tail.is_complete and tail.is_forgotten and not tail.unreported_bytes:
                 del self._tails[name]
             self._rest()
         if self._clock.monotonic() >= self._save_at_s:
@@ -156,12 +162,16 @@ class OutputForwarder:
         return has_read
 
     def finish(self) -> None:
-        """Leave the unwritten lines to the next start, and save the positions."""
+        """Leave the unwritten lines and reports to the next start, and save the positions."""
+        self._writer.withdraw(WITHDRAW_S)
+        self._apply_changes()
+        for tail in self._tails.values():
+            tail.written, tail.unreported_lines, tail.unreported_bytes = _position(tail)
+            tail.queued = tail.written
+            self._report(tail)
         self._writer.withdraw(WITHDRAW_S)
         self._apply_changes()
         self._save()
-        for tail in self._tails.values():
-            self._report(tail)
         if count := sum(tail.has_ended and not tail.is_complete for tail in self._tails.values()):
             log.warning("job_output_left", extra={"attempts": count})
 
@@ -211,14 +221,20 @@ class OutputForwarder:
         self._is_draining = True
 
     def _written(self, tail: _Tail, end: int, count: int, is_written: bool) -> None:
-        self._changes.append(partial(self._advance, tail, end, 0 if is_written else count))
+        self._changes.append(partial(self._advance, tail, end, count, is_written=is_written))
         if end == tail.queued:
             self._wake.set()
 
-    def _advance(self, tail: _Tail, end: int, lost_lines: int) -> None:
-        if lost_lines:
-            _count_dropped(tail, lost_lines, end - tail.written)
-        tail.written = end
+    def _advance(self, tail: _Tail, end: int, count: int, *, is_written: bool) -> None:
+        if not is_written:
+            _count_dropped(tail, count, end - tail.written)
+        tail.written, tail.queued_lines = end, tail.queued_lines - count
+
+    def _reported(self, tail: _Tail, lines: int, size: int) -> None:
+        tail.unreported_lines -= lines
+        tail.unreported_bytes -= size
+        tail.is_reporting = False
+        self._save_at_s = 0.0  # otherwise a kill would repeat the report
 
     # The turn of one output.
 
@@ -251,7 +267,7 @@ class OutputForwarder:
         if isinstance(found, Skipped):
             _skip(tail, found)
         elif found:
-            tail.written, tail.queued = tail.offset, found[-1].end
+            tail.written, tail.queued, tail.queued_lines = tail.offset, found[-1].end, len(found)
             self._writer.put(self._batches(tail, found))
         elif tail.has_ended:
             _give_up(tail)
@@ -270,18 +286,15 @@ class OutputForwarder:
         return [*batches, Batch(data, partial(self._written, tail, end, count))]
 
     def _report(self, tail: _Tail) -> None:
-        if tail.unreported_bytes:
-            dropped = {"lines": tail.unreported_lines, "bytes": tail.unreported_bytes}
-            log.warning("job_output_dropped", extra=tail.origin._asdict() | dropped)
-            tail.unreported_lines = tail.unreported_bytes = 0
-            tail.report_at_s = self._clock.monotonic() + REPORT_EVERY_S
+        if tail.unreported_bytes and not tail.is_reporting:
+            lines, size = tail.unreported_lines, tail.unreported_bytes
+            tail.is_reporting, tail.report_at_s = True, self._clock.monotonic() + REPORT_EVERY_S
+            with self._writer.tracked(partial(self._change, partial(self._reported, tail, lines, size))):
+                log.warning("job_output_dropped", extra=tail.origin._asdict() | {"lines": lines, "bytes": size})
 
     def _save(self) -> None:
         self._save_at_s = self._clock.monotonic() + SAVE_EVERY_S
-        positions: list[object] = [
-            [name, *tail.origin, tail.written if _is_queued(tail) else tail.offset]
-            for name, tail in self._tails.items()
-        ]
+        positions: list[object] = [[name, *tail.origin, *_position(tail)] for name, tail in self._tails.items()]
         if positions == self._saved:
             return
         try:
@@ -297,6 +310,17 @@ class OutputForwarder:
 
 def _is_queued(tail: _Tail) -> bool:
     return tail.written < tail.queued
+
+
+def _position(tail: _Tail) -> tuple[int, int, int]:
+    """Return the offset at which the next start would go on, and the dropped lines and bytes to report."""
+    lines, size = tail.unreported_lines, tail.unreported_bytes
+    if not _is_queued(tail):
+        return tail.offset, lines, size
+    if tail.skipped <= tail.queued:
+        return tail.written, lines, size
+    # Later lines are dropped and counted already. So the queued ones are given up too.
+    return tail.skipped, lines + tail.queued_lines, size + tail.queued - tail.written
 
 
 def _skip(tail: _Tail, skipped: Skipped) -> None:

@@ -7,7 +7,8 @@ import os
 import select
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, NamedTuple, Protocol
 
 from peercron.system.telemetry.counters import LOG_DROPS
@@ -16,6 +17,8 @@ from peercron.system.telemetry.counters import LOG_DROPS
 OWN_BYTES_MAX: Final = 1 << 20
 #: With this many bytes in the queue of batches, `has_room` is false.
 BATCHES_BYTES_MAX: Final = 1 << 20
+#: So many tracked writes may wait. Further ones count as written.
+TRACKED_MAX: Final = 1_000
 #: A pipe takes a write of at most this size whole or not at all (PIPE_BUF).
 ATOMIC_BYTES_MAX: Final = 4_096
 
@@ -67,13 +70,19 @@ class LogWriter(io.TextIOBase):
         self._destination, self._on_dropped = destination, on_dropped
         self._changed = threading.Condition()
         self._own: deque[bytes] = deque()
+        self._tracked: deque[Batch] = deque()
         self._batches: deque[Batch] = deque()
+        #: What each thread has written inside `tracked`.
+        self._collected: dict[int, list[str]] = {}
         self._own_bytes = self._batches_bytes = self._unreported = 0
         self._is_writing = self._is_stopped = False
         threading.Thread(target=self._run, name="log-writer", daemon=True).start()
 
     def write(self, text: str) -> int:
         """Queue text of the process itself. Never blocks."""
+        if (collected := self._collected.get(threading.get_ident())) is not None:
+            collected.append(text)
+            return len(text)
         data = text.encode(errors="backslashreplace")
         with self._changed:
             if self._own_bytes + len(data) > OWN_BYTES_MAX:
@@ -84,6 +93,29 @@ class LogWriter(io.TextIOBase):
                 self._own_bytes += len(data)
                 self._changed.notify_all()
         return len(text)
+
+    @contextmanager
+    def tracked(self, on_done: Callable[[], None]) -> Iterator[None]:
+        """Call `on_done` when the destination has got what this thread logs in the block. `withdraw` takes it back."""
+        texts: list[str] = []
+        self._collected[threading.get_ident()] = texts
+        try:
+            yield
+        finally:
+            del self._collected[threading.get_ident()]
+        data = "".join(texts).encode(errors="backslashreplace")
+
+        def done(is_written: bool) -> None:
+            self._own_done(data, is_written=is_written)
+            on_done()
+
+        with self._changed:
+            if len(self._tracked) < TRACKED_MAX:
+                self._tracked.append(Batch(data, done))
+                self._changed.notify_all()
+                return
+        self.write("".join(texts))
+        on_done()
 
     def has_room(self) -> bool:
         return self._batches_bytes < BATCHES_BYTES_MAX
@@ -96,10 +128,15 @@ class LogWriter(io.TextIOBase):
             self._changed.notify_all()
 
     def withdraw(self, timeout_s: float) -> None:
-        """Remove the batches that wait, without calling their `on_done`. Then wait for a write that has begun."""
+        """Remove the batches and the tracked writes that wait, without calling their `on_done`.
+
+        The tracked writes first get this long. So does a write that has begun.
+        """
         with self._changed:
             self._batches.clear()
             self._batches_bytes = 0
+            self._changed.wait_for(lambda: not self._tracked, timeout_s)
+            self._tracked.clear()
             self._changed.wait_for(lambda: not self._is_writing, timeout_s)
 
     def stop(self, timeout_s: float) -> None:
@@ -112,7 +149,7 @@ class LogWriter(io.TextIOBase):
     def _run(self) -> None:
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._own or self._batches or self._is_stopped)
+                self._changed.wait_for(lambda: self._own or self._tracked or self._batches or self._is_stopped)
                 if self._is_stopped:
                     return
             try:
@@ -124,13 +161,15 @@ class LogWriter(io.TextIOBase):
 
     def _take(self) -> Batch | None:
         with self._changed:
-            if self._is_stopped or not (self._own or self._batches):
+            if self._is_stopped or not (self._own or self._tracked or self._batches):
                 return None
             self._is_writing = True
             if self._own:
                 data = self._own.popleft()
                 self._own_bytes -= len(data)
                 return Batch(data, lambda is_written: self._own_done(data, is_written=is_written))
+            if self._tracked:
+                return self._tracked.popleft()
             self._batches_bytes -= len(self._batches[0].data)
             return self._batches.popleft()
 

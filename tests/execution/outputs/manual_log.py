@@ -1,6 +1,7 @@
 """A forwarder without threads, whose log is read only when the test says so."""
 
 import json
+from contextlib import contextmanager
 
 from peercron.execution.outputs.forwarder import POLL_S, OutputForwarder
 from peercron.system.telemetry.job_lines import JobLineFormatter
@@ -29,6 +30,11 @@ class ManualLog:
 
     def put(self, batches):
         self.batches += batches
+
+    @contextmanager
+    def tracked(self, on_done):
+        yield
+        on_done()
 
     def withdraw(self, _timeout_s):
         self.batches.clear()

@@ -113,7 +113,7 @@ def test_a_kill_repeats_only_the_lines_since_the_last_save(node):
     assert node.lines() == ["saved", "repeated", "repeated"]
 
 
-@pytest.mark.parametrize("text", ["", "7", "[[1]]", '[["a", "b", "c", null, 1]]'])
+@pytest.mark.parametrize("text", ["", "7", "[[1]]", '[["a", "b", "c", null, 1, 0, 0]]'])
 def test_damaged_positions_are_reported_and_forwarding_goes_on(node, caplog, text):
     (node.folder / forwarder.POSITIONS_FILE).write_text(text)
     node.start()

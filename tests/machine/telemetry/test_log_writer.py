@@ -3,6 +3,7 @@
 import os
 import queue
 import threading
+from functools import partial
 
 import pytest
 
@@ -52,6 +53,17 @@ def test_a_withdrawn_batch_is_never_written(stuck):
     writer.put([Batch(b"new\n", reader.got.put)])
     reader.reads.set()
     assert reader.got.get(timeout=30) == b"new\n"
+
+
+def test_tracked_writes_go_before_batches_and_only_so_many_wait(stuck, monkeypatch):
+    monkeypatch.setattr(log_writer, "TRACKED_MAX", 1)
+    writer, reader = stuck
+    writer.put([Batch(b"job\n", reader.got.put)])
+    for text in ("tracked", "surplus"):
+        with writer.tracked(partial(reader.got.put, text)):
+            writer.write(text)
+    reader.reads.set()
+    assert [reader.got.get(timeout=30) for _ in range(5)] == ["surplus", b"surplus", b"tracked", "tracked", b"job\n"]
 
 
 @pytest.mark.parametrize("is_blocking", [True, False])
