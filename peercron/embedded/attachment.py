@@ -6,7 +6,6 @@ import asyncio
 import logging
 import os
 import socket
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, Protocol
@@ -17,6 +16,7 @@ from peercron.client.launcher.node_enabled import VARIABLE
 from peercron.client.launcher.node_process import NodeStarter, closed_in_children
 from peercron.client.launcher.node_socket import LINE_BYTES_MAX
 from peercron.client.launcher.node_spec import NodeSpec
+from peercron.embedded.node_log import NodeLog
 from peercron.execution.attached import messages
 from peercron.execution.attached.messages import Message
 from peercron.system.background_tasks import start_task
@@ -35,7 +35,6 @@ NODE_END_S: Final = 30.0
 UNSENT_BYTES_MAX: Final = 8 * LINE_BYTES_MAX
 
 log = logging.getLogger(__name__)
-node_log = logging.getLogger("peercron.node")
 
 
 class Jobs(Protocol):
@@ -65,6 +64,7 @@ class Attachment:
         self._is_script = os.environ.get(VARIABLE) != "1" and server_processes.is_imported_by_script()
         self._starter = NodeStarter(application.folder, spec)
         self._loop = asyncio.get_running_loop()
+        self._log = NodeLog(self._send)
         self._task: asyncio.Task[None] | None = None
         self._writer: asyncio.StreamWriter | None = None
         #: Set when the node has answered, or has failed.
@@ -98,6 +98,7 @@ class Attachment:
             self._task.cancel()
             await asyncio.wait([self._task])
             self._starter.exit_status()
+            await self._log.close()
 
     def _connect(self) -> socket.socket | None:
         folder = self._application.folder
@@ -153,6 +154,7 @@ class Attachment:
         try:
             identity, is_worker = self._spec["identity"], server_processes.is_worker()
             self._send(messages.Hello(identity, self._may_replace, is_worker, self._shutdown_s, self._is_script))
+            self._log.connected()
             self._jobs.connected(self._send)
             with suppress(OSError, ValueError):
                 while (line := await reader.readline()).endswith(b"\n"):
@@ -182,18 +184,8 @@ class Attachment:
                     self._application.has_failed = False
                 self._answered.set()
             case messages.LogLine():
-                _log_for_node(message)
+                self._log.add(message)
             case messages.Replace():
                 self._yield_s = 0.0 if message.by_you else YIELD_S
             case _:
                 self._jobs.receive(message)
-
-
-def _log_for_node(message: messages.LogLine) -> None:
-    """Pass a line to the application's handlers, whatever the level of its loggers is: --log-level has chosen it."""
-    if message.is_json or not node_log.hasHandlers():
-        with suppress(OSError, ValueError, AttributeError):  # the program has no standard error
-            sys.stderr.write(f"{message.line}\n")
-            sys.stderr.flush()
-    elif message.level >= node_log.level:
-        node_log.handle(node_log.makeRecord(node_log.name, message.level, "node", 0, message.text, (), None))

@@ -1,17 +1,20 @@
 """--log-job-output on real nodes and workers: all kinds of attempts, restarts, and a reader that is stuck."""
 
+import fcntl
 import json
 import os
 import re
 import signal
 import subprocess
+import sys
+import termios
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
 from peercron.execution.outputs.forwarder import BACKLOG_BYTES_MAX
 from tests.system.processes import Cluster, cluster_in, wait_for
-from tests.system.test_jobs_in_applications import Shop
+from tests.system.test_jobs_in_applications import HEAD, MAIN, Shop
 from tests.system.worker_processes import fleet_in, wait_connected
 
 FLAGS = ("--log-job-output", "--log-format", "json")
@@ -25,6 +28,10 @@ def records(text, event="job_output", **fields):
 
 def lines(process, job):
     return [each.get("line", each.get("json")) for each in records(process.log_text(), job=f"default/{job}")]
+
+
+def unread_bytes(pipe):
+    return int.from_bytes(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 
 def run(cluster, name, **keys):
@@ -53,6 +60,32 @@ def test_the_node_of_an_application_logs_through_its_process(tmp_path):
         shop.deploy("@peercron.job()\ndef a(ctx):\n    print('in process')\nJOBS = [a]", PEERCRON_LOG_JOB_OUTPUT="1")
         run_id = shop.run("a")
         wait_for(lambda: f"job_output job=default/a run={run_id} attempt=1 | in process\n" in shop.log, "the line")
+
+
+def test_a_stuck_reader_blocks_no_process_of_an_application(tmp_path):
+    jobs = """import logging; logging.basicConfig()
+@peercron.job()
+def flood(ctx):
+    print("".join(f"{n:0999}\\n" for n in range(3_000)), end="")
+@peercron.job()
+async def quiet(ctx):
+    print("still here")
+JOBS = [flood, quiet]"""
+    (tmp_path / "shop.py").write_text(HEAD + jobs + MAIN.format(more=", in_process=True"))
+    with Shop(tmp_path) as shop:
+        environ = shop.environ | {"PEERCRON_LOG_JOB_OUTPUT": "1"}
+        with subprocess.Popen([sys.executable, "shop.py"], cwd=tmp_path, env=environ, stderr=subprocess.PIPE) as app:
+            try:
+                for name in ("flood", "quiet"):
+                    path = f"/v1/runs/{shop.run(name)}"
+                    wait_for(lambda: shop.get(path)["state"] == "succeeded", f"the end of {name}", 20)  # noqa: B023
+                    wait_for(lambda: unread_bytes(app.stderr) > 10_000, "the lines in the pipe")
+                flood = (line for line in app.stderr if b"job_output job=default/flood" in line)
+                assert [int(next(flood).partition(b"| ")[2]) for _ in range(2_000)] == list(range(2_000))
+                app.terminate()
+                assert app.wait(30) == 0
+            finally:
+                app.kill()
 
 
 @pytest.mark.parametrize("role", ["node", "worker"])

@@ -37,6 +37,7 @@ class _Process:
     writer: asyncio.StreamWriter
     is_server_worker: bool
     shutdown_s: float
+    is_log_paused: bool = False
 
     def send(self, message: Message) -> None:
         if not self.writer.is_closing():
@@ -104,10 +105,14 @@ class Connections:
 
     def _flush_log(self) -> None:
         for process in filter(None, (*self._processes, self._last)):
-            while self._unsent_log and not process.writer.is_closing():
+            while self._unsent_log and not process.is_log_paused and not process.writer.is_closing():
                 if process.writer.transport.get_write_buffer_size() > LOG_UNSENT_BYTES_MAX:
                     break
                 process.send(self._unsent_log.popleft())
+
+    def _pause_log(self, process: _Process, message: messages.PauseLog) -> None:
+        process.is_log_paused = message.is_paused
+        self._flush_log()
 
     def _end_after(self, delay_s: float | None) -> None:
         if self._timer is not None:
@@ -155,21 +160,26 @@ class Connections:
             process.send(self._node)
         self._flush_log()
         try:
-            await self._pass_messages(self._attached.attach(pid, process.send, is_script=hello.is_script), reader)
+            jobs = self._attached.attach(pid, process.send, is_script=hello.is_script)
+            await self._pass_messages(process, jobs, reader)
         finally:
             self._remove(process)
         if self._last is process:
             # The process waits for the end of the connection. With this copy, that is the end of this program.
             os.dup(writer.get_extra_info("socket").fileno())
             with suppress(OSError):
-                await reader.read(1)
+                while (line := await reader.readline()).endswith(b"\n"):
+                    if isinstance(message := messages.decode(line), messages.PauseLog):
+                        self._pause_log(process, message)
 
-    async def _pass_messages(self, jobs: AttachedProcess, reader: asyncio.StreamReader) -> None:
+    async def _pass_messages(self, process: _Process, jobs: AttachedProcess, reader: asyncio.StreamReader) -> None:
         try:
             while (line := await reader.readline()).endswith(b"\n"):
                 if isinstance(message := messages.decode(line), messages.Bye):
                     return
-                if message is not None:
+                if isinstance(message, messages.PauseLog):
+                    self._pause_log(process, message)
+                elif message is not None:
                     jobs.receive(message)
         finally:
             jobs.disconnected()

@@ -96,6 +96,13 @@ class Leaving(Message, kind="leaving"):
 
 
 @dataclass(frozen=True)
+class PauseLog(Message, kind="pause_log"):
+    """The process takes no further `LogLine`, because the reader of its log is behind; or it takes them again."""
+
+    is_paused: bool
+
+
+@dataclass(frozen=True)
 class Bye(Message, kind="bye"):
     """The process leaves. The node closes the connection at once, or by ending if it ends with this process."""
 

@@ -125,6 +125,18 @@ async def test_one_process_logs_each_line_also_one_from_before_it_came(host) -> 
     assert json.loads(await second.readline())["text"] == "late"
 
 
+@pytest.mark.parametrize("before", [b"", b'{"is":"bye"}\n'])
+async def test_a_process_that_has_paused_the_log_gets_no_line_until_it_resumes(host, before) -> None:
+    reader, writer, _ = await host.attach(is_server_worker=False)
+    (process,) = host.connections._processes
+    writer.write(before + b'{"is":"pause_log","is_paused":true}\n')
+    await until(lambda: process.is_log_paused)
+    host.connections.log(LogLine(20, "", "kept", is_json=False))
+    assert not host.connections.is_log_sent()
+    writer.write(b'{"is":"pause_log","is_paused":false}\n')
+    assert json.loads(await reader.readline())["text"] == "kept"
+
+
 async def test_another_user_is_not_served(host, monkeypatch) -> None:
     monkeypatch.setattr(module.node_socket, "peer_of", lambda _: (1, os.geteuid() + 1))
     reader, writer = await asyncio.open_unix_connection(sock=node_socket.connect(host.folder))
