@@ -58,6 +58,8 @@ _IDLE_CONTROLS: Final = [
 #: These two are applied when no idle sequence is left.
 _LEAVING_SEQUENCE: Final = re.compile(rf"\x1b(?:\[[0-9;]*+[{_LEAVING_CLASS}]|[^\[])")
 _RETURNING_SEQUENCE: Final = re.compile(r"\x1b\[[01]?G")
+#: `LongLine` shortens a longer run of spaces.
+_SPACES_MAX: Final = 16 << 20
 _ERASE_REST: Final = "\x1b[K"
 _ERASE_ROW: Final = "\x1b[2K"
 #: All characters outside of this class take one column.
@@ -89,6 +91,16 @@ def shown_lines(text: str, is_wanted: Callable[[str], bool]) -> str:
     """
     if not is_wanted(text):
         return "\n" * text.count("\n")
+    text = _simplified(text)
+    if (plain := _without_moves_back(text)) is not None:
+        return plain
+    lines = text.split("\n")
+    shown = {line: _shown_rows(line) if is_wanted(line) else "" for line in set(lines)}
+    return "\n".join(map(shown.__getitem__, lines))
+
+
+def _simplified(text: str) -> str:
+    """Return a text that shows the same, without idle sequences, and with one form for each frequent move."""
     text = _IDLE_SEQUENCE.sub("", text)
     for control in _IDLE_CONTROLS:
         if control in text:
@@ -96,12 +108,40 @@ def shown_lines(text: str, is_wanted: Callable[[str], bool]) -> str:
     if "\x1b" in text:
         text = _RETURNING_SEQUENCE.sub("\r", text).replace("\x1b[0K", _ERASE_REST)
         text = _LEAVING_SEQUENCE.sub(ROW_BREAK, text)
-    text = text.replace("\f", ROW_BREAK).replace("\r\n", "\n")
-    if (plain := _without_moves_back(text)) is not None:
-        return plain
-    lines = text.split("\n")
-    shown = {line: _shown_rows(line) if is_wanted(line) else "" for line in set(lines)}
-    return "\n".join(map(shown.__getitem__, lines))
+    return text.replace("\f", ROW_BREAK).replace("\r\n", "\n")
+
+
+class LongLine:
+    r"""Turns one line into what it shows, part by part. A part must not end inside a sequence.
+
+    The results add up to `shown_line`, with ROW_BREAK after each row. Text comes back once nothing can overwrite it.
+
+    >>> line = LongLine()
+    >>> line.feed("one\v\r10 %"), line.feed("\r20", is_last=True)
+    ('one\x0b', '20 %\x0b')
+    """
+
+    def __init__(self) -> None:
+        self._screen = _Line()
+
+    def feed(self, part: str, *, is_last: bool = False) -> str:
+        first, *drafts = _simplified(part).split("\r")
+        _play(self._screen, "\r".join([first, *_lasting(drafts[:-1]), *drafts[-1:]]))
+        return self._screen.take_final(is_last=is_last)
+
+
+def _lasting(drafts: list[str]) -> list[str]:
+    """Return those drafts of a progress bar of which something is left. Each draft is written from the first column."""
+    bare = "".join(drafts).replace(_ERASE_REST, "").replace(_ERASE_ROW, "")
+    if _CONTROL.search(bare) or not _is_narrow(bare) or max(map(len, drafts), default=0) > COLUMNS_MAX:
+        return drafts
+    lasting: list[str] = []
+    for draft in reversed(drafts):
+        if "\x1b" in draft:  # it erases all before it
+            return [draft, *lasting[::-1]]
+        if not lasting or len(draft) > len(lasting[-1]):
+            lasting.append(draft)
+    return lasting[::-1]
 
 
 def _is_narrow(text: str) -> bool:
@@ -171,6 +211,11 @@ def printed_text(line: str) -> str:
 def _played(line: str, sequences: list[str] | None = None) -> str:
     """Return the text that a line shows. If `sequences` is given, it collects the colours, and cells get marks."""
     screen = _Line()
+    _play(screen, line, sequences)
+    return screen.text()
+
+
+def _play(screen: _Line, line: str, sequences: list[str] | None = None) -> None:
     for token in _TOKEN.finditer(line):
         if token["text"]:
             screen.write(token["text"], "" if sequences is None else f"{_MARK}{len(sequences)}{_MARK}")
@@ -181,7 +226,6 @@ def _played(line: str, sequences: list[str] | None = None) -> str:
                 screen.obey(token["command"], int(numbers[1] or 0))
         else:
             screen.control(token[0])
-    return screen.text()
 
 
 def _rows_from_end(output: str) -> Iterator[str]:
@@ -216,15 +260,34 @@ class _Line:
         self._column = 0
         #: False: the column that a terminal would have is unknown. The row then only grows.
         self._is_placed = True
+        #: The spaces before the cells that `take_final` has held back, because the row may end with them.
+        self._spaces = 0
+        #: True: `take_final` has removed the beginning of this row.
+        self._has_taken = False
 
     def text(self) -> str:
         self._leave_row()
         return "\n".join(self._rows)
 
+    def take_final(self, *, is_last: bool) -> str:
+        """Remove and return the text that can no longer change, with ROW_BREAK after each row."""
+        if is_last:
+            self._leave_row()
+        text, self._rows = "".join(row + ROW_BREAK for row in self._rows), []
+        # Such a row only grows. It stays longer than COLUMNS_MAX, and keeps its tab stops.
+        if (count := (len(self._cells) - COLUMNS_MAX - 1) // TAB_COLUMNS * TAB_COLUMNS) > 0 and not self._is_placed:
+            taken = "".join(self._cells[:count])
+            del self._cells[:count]
+            self._column -= count
+            if kept := taken.rstrip(" "):
+                text, self._spaces = text + " " * self._spaces + kept, 0
+            self._spaces, self._has_taken = min(self._spaces + len(taken) - len(kept), _SPACES_MAX), True
+        return text
+
     def write(self, text: str, mark: str) -> None:
         cells = self._cells
         cells += " " * (self._column - len(cells))
-        if text.isascii() and not mark:
+        if not mark and _is_narrow(text):
             cells[self._column : self._column + len(text)] = text
             self._column += len(text)
         else:
@@ -290,6 +353,7 @@ class _Line:
         # Spaces at the end are dropped cell by cell, because `rstrip` would stop at a mark.
         while self._cells and self._cells[-1].rpartition(_MARK)[2] in (" ", ""):
             self._cells.pop()
-        if row := "".join(self._cells):
-            self._rows.append(row)
+        if (row := "".join(self._cells)) or self._has_taken:
+            self._rows.append(row and " " * self._spaces + row)
+            self._spaces, self._has_taken = 0, False
         self._cells, self._column, self._is_placed = [], 0, False

@@ -80,17 +80,14 @@ class LineBlocks:
 
 
 def _cut_of(line: bytes) -> int:
-    """Return where to cut a long line: outside of characters and sequences, and if possible where a row begins."""
+    """Return where to cut a long line: outside of characters and sequences, and before its last byte."""
     start = max(1, len(line) - _CUT_BYTES)
-    if (cut := line.rfind(b"\r", start)) >= 0:
-        return cut
-    if (cut := line.rfind(b"\x1b", start, -1)) >= 0 and line[cut + 1] == ord("\\"):  # this one ends a string
-        cut = line.rfind(b"\x1b", start, cut)
-    if cut < 0:
-        cut = len(line) - 1
-        while cut > start and 0x80 <= line[cut] < 0xC0:
-            cut -= 1
-    return start + len(line[start:cut].rstrip(b" \t"))  # blanks at the end of a block would not be shown
+    if (cut := line.rfind(b"\x1b", start, -2)) >= 0:
+        return cut + 2 if line[cut + 1] == ord("\\") else cut  # that one ends a string
+    cut = len(line) - 2
+    while cut > start and 0x80 <= line[cut] < 0xC0:
+        cut -= 1
+    return cut
 
 
 def overlap(text: str, sought: str) -> str:

@@ -10,7 +10,7 @@ from contextlib import aclosing
 from itertools import accumulate
 from typing import Final
 
-from peercron.core.terminal_text import ROW_BREAK, shown_lines
+from peercron.core.terminal_text import ROW_BREAK, LongLine, shown_lines
 from peercron.daemon.http.outputs.lines import NumberedLines
 from peercron.execution.outputs.line_blocks import Block, LineBlocks, folded, overlap
 from peercron.execution.outputs.pieces import Piece, Times
@@ -38,6 +38,8 @@ class Matches:
         self._number = 0
         self._time_ms: int | None = None
         self._overlap = ""
+        #: The line that the last block has left open.
+        self._long_line: LongLine | None = None
 
     @property
     def lines(self) -> list[MatchingLine]:
@@ -90,10 +92,15 @@ class Matches:
 
     def _shown(self, block: Block) -> str:
         text = block.data.decode(errors="replace")
-        # Both sides of a cut in a long line may have only a part of a match.
-        is_cut = block.is_open or bool(self._overlap)
-        shown = shown_lines(text, (lambda _: True) if is_cut else self._may_match)
-        shown = shown if text.startswith("\r") else self._overlap + shown
+        if self._long_line is None and not block.is_open:
+            return self._shown_lines(text)
+        line = self._long_line or LongLine()
+        self._long_line = line if block.is_open else None
+        part, line_feed, rest = text.partition("\n")
+        return self._overlap + line.feed(part, is_last=not block.is_open) + line_feed + self._shown_lines(rest)
+
+    def _shown_lines(self, text: str) -> str:
+        shown = shown_lines(text, self._may_match)
         return _stripped(shown) if self._sought.endswith(" ") else shown
 
     def _may_match(self, text: str) -> bool:

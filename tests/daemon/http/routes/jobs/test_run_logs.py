@@ -129,6 +129,40 @@ def test_the_search_of_blocks_finds_what_a_search_of_each_shown_line_finds(monke
         assert found.parts == {(number - 1) * MAP_PARTS // numbering.total for number, _ in earlier + later}
 
 
+def count_in(written, text, chance):
+    numbering, pieces = numbered(written.encode(), chance)
+    found = Matches(numbering, MatchesQuery(text=text, excerpts=True))
+    for piece in pieces:
+        found.feed(piece)
+    found.finish()
+    return found
+
+
+@pytest.mark.parametrize("back", ["\r", "\x1b[G", "\b" * 7])
+async def test_overwritten_text_is_not_found_at_the_cut_of_a_long_line(site, back):
+    _, log, path = await started(site)
+    output = Output(str(path))
+    output.write(f"waiting{back}".encode() * (1_300_000 // (7 + len(back))) + b"done\n")
+    output.finish()
+    assert [await picked(site, f"{log}/matches?text={text}", "count") for text in ("wait", "doneing")] == [(0,), (1,)]
+
+
+def test_the_cuts_of_a_long_line_change_nothing_that_is_found(monkeypatch):
+    for name, size in (("BLOCK_BYTES", 16), ("LINE_BYTES_MAX", 40), ("_CUT_BYTES", 20)):
+        monkeypatch.setattr(line_blocks, name, size)
+    chance = random.Random(3)
+    sequences = ["[31m", "[K", "[2K", "[1K", "[G", "[2G", "[A", "[3C", "[D", "[2P", "[@", "]0;a\rb\x1b\\", "M"]
+    tokens = ["ab", " ", "日", "e\u0301", "\n", "\t", "\b", "\v", "ab" * 550, " " * 1_100]
+    tokens += [f"\x1b{each}" for each in sequences]
+    for _ in range(600):
+        written = "".join(chance.choices(["a", "B", *chance.sample([*tokens, *"\r" * 6], 4)], k=chance.randrange(90)))
+        text = chance.choice(["a", "Ab", "aa", "a ", "  b", "日", "  ", "a      b"])
+        shown = enumerate(map(shown_line, written.split("\n")), start=1)
+        counts = [(number, each.lower().count(text.lower())) for number, each in shown]
+        found = [(each["line"], each["count"]) for each in count_in(written, text, chance).lines]
+        assert found == [each for each in counts if each[1]], (written, text)
+
+
 async def test_a_line_of_several_mib_is_searched_whole_and_shows_both_ends(site):
     _, log, path = await started(site)
     output = Output(str(path))
