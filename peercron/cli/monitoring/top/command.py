@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.errors import OK
-from peercron.cli.monitoring.problems import fetch_problems
+from peercron.cli.monitoring.problems import Fetched, fetch_problems
 from peercron.cli.options import Options, common, duration, options_of
 from peercron.cli.output import in_zone, print_record, short_name, terminal_width, uses_colors
-from peercron.cli.route_paths import job_path, resource_path
+from peercron.cli.route_paths import job_path
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.cli.terminal.lines import wrap
 from peercron.clock import SystemClock
@@ -34,14 +34,11 @@ if TYPE_CHECKING:
     from peercron.formats.api.jobs import Explanation
     from peercron.formats.api.members import MemberView
     from peercron.formats.api.overview import JobSummaries, JobSummary, Overview
-    from peercron.formats.api.problems import Problems
 
 PATH = "/v1/overview"
 JOBS = "/v1/overview/jobs"
 #: The live screen spends at most this fraction of its time on jobs and problems, so long lists refresh less often.
 JOBS_SHARE = 0.1
-#: Only this many lines from the end of a run's output are shown.
-LOG_LINES = 2_000
 #: Maximum wait for an answer from one node. It is short: if a node hangs, the next one is asked soon.
 ASK_S = 2.0
 #: The live screen requests this many rows for each table. A small terminal shows fewer.
@@ -121,8 +118,8 @@ class OverviewSource:
             raise
         return answer["jobs"]
 
-    def fetch_problems(self) -> Problems | None:
-        """Return the problems from the node that has answered last, or None if it does not send them in time."""
+    def fetch_problems(self) -> Fetched:
+        """Return the problems from the node that has answered last, or why it has not sent them."""
         return fetch_problems(self._connection(self.addresses[0]))
 
     def _fetch_from(self, address: str, rows: int) -> Overview:
@@ -142,7 +139,7 @@ class OverviewSource:
         self.addresses += [address for address in found if address not in self.addresses]
 
 
-def _print_once(options: Options, address: str, overview: Overview, problems: Problems | None) -> None:
+def _print_once(options: Options, address: str, overview: Overview, problems: Fetched) -> None:
     from rich.console import Console
 
     from peercron.cli.monitoring.top.screen import draw
@@ -164,7 +161,7 @@ class _Poller(Thread):
         #: The result of the last successful fetch: the address of the node, and the overview that it sent.
         self.latest: tuple[str, Overview] | None = None
         self.jobs: list[JobSummary] = []
-        self.problems: Problems | None = None
+        self.problems: Fetched = None
         self._next_jobs_s = 0.0
         #: Why the last fetch failed, or "" if it succeeded.
         self.error = ""
@@ -178,7 +175,7 @@ class _Poller(Thread):
                 began_s = self._clock.monotonic()
                 if began_s >= self._next_jobs_s:
                     self.jobs = self._source.fetch_jobs()
-                    self.problems = self._source.fetch_problems() or self.problems
+                    self.problems = self._source.fetch_problems()
                     took_s = self._clock.monotonic() - began_s
                     self._next_jobs_s = began_s + took_s / JOBS_SHARE
             except PeercronError as error:
@@ -218,7 +215,7 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
 
 def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Console) -> None:
     """Send the request that a pressed key stands for, and put the answer of the cluster into `jobs`."""
-    from peercron.cli.monitoring.top.job_output import output_rows
+    from peercron.cli.monitoring.top.job_output import last_lines, output_rows
 
     path, name = job_path(action.job), short_name(action.job)
     try:
@@ -230,8 +227,7 @@ def _ask_cluster(options: Options, jobs: JobList, action: Action, console: Conso
             jobs.text, jobs.line = output_rows([name, "", *why], console), 0
         elif action.verb == "log":
             run = next(row["last"]["run"] for row in jobs.rows if row["key"] == action.job and row["last"])
-            output = connection.request("GET", f"{resource_path('runs', run)}/log").body.decode(errors="replace")
-            lines = output.removesuffix("\n").split("\n")[-LOG_LINES:] if output else ["no output"]
+            lines = last_lines(connection, run) or ["no output"]
             jobs.text = [f"output of run {run}", "", *output_rows(lines, console)]
             jobs.line = max(0, len(jobs.text) - (console.size.height - HEAD))
         else:
