@@ -316,6 +316,8 @@ def run_now(name: str, follow: bool, wait: float | None, params: tuple[str, ...]
     given = dict(name_and_value(text, "--param") for text in params)
     if given:
         warn_of_unknown(options.get(job_path(name)), given)
+    if wait is not None and not follow:
+        click.echo("warning: --wait alone does not wait for the run; add --follow", err=True)
     row = options.call(api.RUN, api.RunBody({**given}), job_parameters(name))
     return print_new_run(options, row, follow=follow, wait_s=wait)
 

@@ -292,6 +292,12 @@ def test_follow_ends_with_exit_code_124_after_its_time_limit(shell: Shell) -> No
     assert f"peercron run logs -f {run_in(shell)}" in result.stderr
 
 
+def test_wait_without_follow_says_that_it_does_not_wait(shell: Shell) -> None:
+    shell.ok("job", "add", "a", "--shell", "true")
+    result = shell("job", "run", "a", "--wait", "1m")
+    assert (result.exit_code, "add --follow" in result.stderr) == (0, True)
+
+
 def test_logs_print_the_newest_output(shell: Shell) -> None:
     shell.ok("job", "add", "a", "--shell", "true")
     assert "has not run yet" in shell("job", "logs", "a").stderr
