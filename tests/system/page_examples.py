@@ -34,7 +34,8 @@ DIRECTORY = "/tmp/shop"
 COMMAND_S = 120.0
 REPEAT_PAUSE_S = 0.5
 _ONLY_READS = re.compile(
-    r"(?:peercron (?!queue get)(?:[a-z-]+ )?(?:status|doctor|list|show|logs|runs|ledger|history|report|explain|get|grep)"
+    r"(?:peercron (?!queue get)(?:[a-z-]+ )?"
+    r"(?:status|doctor|list|show|logs|runs|ledger|history|report|explain|get|grep)"
     r"|cat|ls|tail|grep|curl(?!.* (?:-X|-d|--json|--data)))\b"
 )
 _LOOPBACK_PORT = re.compile(r"(?<=127\.0\.0\.1:)\d+|(?<=localhost:)\d+")
