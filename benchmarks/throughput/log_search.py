@@ -29,7 +29,11 @@ KINDS = {
     "progress bars": "{} user fetched █░░ 10 %\ruser fetched ██░ 60 %\r\x1b[Kuser fetched ███ 100 %\n",
     "one line": "{} user fetched 17 records, ",
     "cursor moves": "{} user\x1b[3D fetched\b\b\x1b[5C 17\x1b[2P records\n",
+    # The search shows lines only once that differ in nothing but digits. These also differ in letters.
+    "progress bars, each line new": "{1} user fetched █░░ 10 %\ruser fetched ██░ 60 %\r\x1b[K{1} fetched ███ 100 %\n",
+    "cursor moves, each line new": "{1} user\x1b[3D fetched\b\b\x1b[5C 17\x1b[2P records\n",
 }
+_LETTERS = str.maketrans("0123456789", "abcdefghij")
 _TIMED = """import sys, time
 path, text = sys.argv[1:]
 {}
@@ -74,7 +78,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "output"
         for kind, line in KINDS.items():
-            data = "".join(map(line.format, range(16 * MIB // len(line)))).encode()
+            numbers = range(16 * MIB // len(line))
+            data = "".join(line.format(number, str(number).translate(_LETTERS)) for number in numbers).encode()
             path.write_bytes(data[: 16 * MIB - 16] + b" \nREFUSED\n")
             times_s = python_s(THIS_CHECKOUT, _THIS, path), python_s(release, _RELEASE, path), grep_s(path)
             rows.append([kind, *(f"{each:.2f}" for each in times_s)])

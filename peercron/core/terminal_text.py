@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from itertools import groupby
@@ -126,6 +127,9 @@ class LongLine:
 
     def feed(self, part: str, *, is_last: bool = False) -> str:
         first, *drafts = _simplified(part).split("\r")
+        if "\t" in first and _is_narrow(first) and not any(control in first for control in "\b\v\x1b"):
+            _play(self._screen, first[: 2 * COLUMNS_MAX])
+            first = self._screen.without_tabs(first[2 * COLUMNS_MAX :])
         _play(self._screen, "\r".join([first, *_lasting(drafts[:-1]), *drafts[-1:]]))
         return self._screen.take_final(is_last=is_last)
 
@@ -250,6 +254,10 @@ def _columns_of(character: str) -> int:
     return 2 if unicodedata.east_asian_width(character) in "WF" else 1
 
 
+def _width_of(text: str) -> int:
+    return len(text) if _is_narrow(text) else sum(_columns_of(each) * count for each, count in Counter(text).items())
+
+
 class _Line:
     """The rows of one line, and the cursor in the last of them."""
 
@@ -284,7 +292,27 @@ class _Line:
             self._spaces, self._has_taken = min(self._spaces + len(taken) - len(kept), _SPACES_MAX), True
         return text
 
+    def without_tabs(self, text: str) -> str:
+        """Return narrow text that comes next with spaces for its tabs, if the row only grows. That is faster."""
+        if len(self._cells) <= COLUMNS_MAX:
+            return text
+        column = self._column % TAB_COLUMNS
+        return (" " * column + text).expandtabs(TAB_COLUMNS)[column:]
+
     def write(self, text: str, mark: str) -> None:
+        if mark or len(text) <= 2 * COLUMNS_MAX:
+            self._write_cells(text, mark)
+            return
+        self._write_cells(text[: COLUMNS_MAX + 1], mark)
+        rest = text[COLUMNS_MAX + 1 :]
+        if len(self._cells) > COLUMNS_MAX:  # the row only grows, so one cell can hold the rest, if the tab stops stay
+            kept = rest.rstrip(" ")
+            columns = _width_of(kept) % TAB_COLUMNS
+            self._cells[-1:] = [self._cells[-1] + kept, *[""] * columns]
+            self._column, rest = self._column + columns, rest[len(kept) :]
+        self._write_cells(rest, mark)
+
+    def _write_cells(self, text: str, mark: str) -> None:
         cells = self._cells
         cells += " " * (self._column - len(cells))
         if not mark and _is_narrow(text):

@@ -7,6 +7,7 @@ import pytest
 from peercron.core.terminal_text import (
     COLUMNS_MAX,
     ROW_BREAK,
+    LongLine,
     coloured_line,
     last_shown_line,
     printed_text,
@@ -62,6 +63,19 @@ def test_a_row_that_a_terminal_would_have_wrapped_is_not_overwritten():
     assert shown_line(f"{full}\rab") == "ab" + full[2:]
     assert shown_line(f"{full}x\rab") == f"{full}x\nab"
     assert shown_line(f"{full}\r\x1b[@ab") == f" {full}\nab"
+
+
+@pytest.mark.parametrize(("character", "columns"), [("x", 1), ("日", 2), ("e\u0301", 1), (" x", 2)])
+def test_a_very_long_row_keeps_its_tab_stops_and_loses_its_last_spaces(character, columns):
+    for count in range(3 * COLUMNS_MAX, 3 * COLUMNS_MAX + 8):
+        text = character * count
+        assert shown_line(f"{text} \tab") == text + " " * (8 - (count * columns + 1) % 8 + 1) + "ab"
+        assert shown_line(f"{text}  \rab") == f"{text}\nab"
+
+
+def test_a_long_line_with_tabs_shows_the_same_in_parts():
+    parts, line = [f"{'x' * n}\ty" * 900 for n in range(9)], LongLine()
+    assert "".join(map(line.feed, parts)) + line.feed("", is_last=True) == shown_line("".join(parts)) + ROW_BREAK
 
 
 def test_each_part_of_a_line_has_the_colours_from_when_it_was_written():

@@ -10,6 +10,7 @@ from contextlib import aclosing
 from itertools import accumulate
 from typing import Final
 
+from peercron.core.terminal_search import shown_for_search
 from peercron.core.terminal_text import ROW_BREAK, LongLine, shown_lines
 from peercron.daemon.http.outputs.lines import NumberedLines
 from peercron.execution.outputs.line_blocks import Block, LineBlocks, folded, overlap
@@ -80,10 +81,11 @@ class Matches:
 
     def _search(self, blocks: Iterable[Block]) -> None:
         for block in blocks:
+            is_long = block.is_open or self._long_line is not None
             shown = self._shown(block)
             text = folded(shown)
             if self._sought in text and ROW_BREAK not in self._sought:
-                self._add(block, shown, text)
+                self._add(block, text, shown.partition("\n")[0] if is_long else None)
             self._overlap = overlap(shown, self._sought) if block.is_open else ""
             if not block.is_open:
                 self._number += block.data.count(b"\n") + 1
@@ -91,22 +93,24 @@ class Matches:
                 self._time_ms = self._times.at(end) if end < self._piece_end else None
 
     def _shown(self, block: Block) -> str:
-        text = block.data.decode(errors="replace")
+        """Return what a block shows. Only a long line is sure to have its true digits."""
         if self._long_line is None and not block.is_open:
-            return self._shown_lines(text)
+            return self._shown_lines(block.data)
         line = self._long_line or LongLine()
         self._long_line = line if block.is_open else None
-        part, line_feed, rest = text.partition("\n")
-        return self._overlap + line.feed(part, is_last=not block.is_open) + line_feed + self._shown_lines(rest)
+        part, line_feed, rest = block.data.partition(b"\n")
+        shown = self._overlap + line.feed(part.decode(errors="replace"), is_last=not block.is_open)
+        return shown + line_feed.decode() + self._shown_lines(rest)
 
-    def _shown_lines(self, text: str) -> str:
-        shown = shown_lines(text, self._may_match)
+    def _shown_lines(self, data: bytes) -> str:
+        shown = shown_for_search(data, self._sought, self._may_match)
         return _stripped(shown) if self._sought.endswith(" ") else shown
 
     def _may_match(self, text: str) -> bool:
         return all(map(folded(text).__contains__, self._characters))
 
-    def _add(self, block: Block, shown: str, text: str) -> None:
+    def _add(self, block: Block, text: str, long_line: str | None) -> None:
+        """Count the matches in the folded text of a block. `long_line`: what its first line shows, if that is long."""
         sought, first, limit = self._sought, self._number, self._query.limit
         lines = text.split("\n")
         numbers = [number for number, line in enumerate(lines, first) if sought in line]
@@ -121,7 +125,7 @@ class Matches:
         later = numbers[middle : middle + limit - len(self._later) + has_first]
         listed = [MatchingLine(line=n, count=lines[n - first].count(sought)) for n in earlier + later]
         if self._query.excerpts and listed:
-            self._add_excerpts(listed, block, shown)
+            self._add_excerpts(listed, block, long_line)
         for match in listed:
             side = self._earlier if match["line"] < self._query.line else self._later
             if side and side[-1]["line"] == match["line"]:
@@ -138,11 +142,14 @@ class Matches:
             self.parts.add(part := (numbers[position] - skipped) * MAP_PARTS // kept)
             position = bisect_left(numbers, skipped - (part + 1) * kept // -MAP_PARTS, position + 1)
 
-    def _add_excerpts(self, matches: list[MatchingLine], block: Block, shown: str) -> None:
-        lines, sizes = shown.split("\n"), [0, *accumulate(map(len, block.data.split(b"\n")))]
+    def _add_excerpts(self, matches: list[MatchingLine], block: Block, long_line: str | None) -> None:
+        written = block.data.split(b"\n")
+        sizes = [0, *accumulate(map(len, written))]
         for match in matches:
             position = match["line"] - self._number
-            line = "\n".join(filter(None, (row.rstrip(" ") for row in lines[position].split(ROW_BREAK))))
+            if position or (shown := long_line) is None:
+                shown = shown_lines(written[position].decode(errors="replace"), lambda _: True)
+            line = "\n".join(filter(None, (row.rstrip(" ") for row in shown.split(ROW_BREAK))))
             found = folded(line).find(self._sought)
             start = max(0, min(found - EXCERPT_CHARS_MAX // 2, len(line) - EXCERPT_CHARS_MAX))
             match["text"] = line[start : max(start + EXCERPT_CHARS_MAX, found + len(self._sought))]

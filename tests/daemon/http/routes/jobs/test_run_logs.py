@@ -163,6 +163,11 @@ def test_the_cuts_of_a_long_line_change_nothing_that_is_found(monkeypatch):
         assert found == [each for each in counts if each[1]], (written, text)
 
 
+def test_an_excerpt_has_the_true_digits_of_its_line():
+    found = count_in("".join(f"{n} %\r\x1b[1m{n + 1}\x1b[1C% done\n" for n in (41, 58, 76)), "done", random.Random(4))
+    assert [each["text"] for each in found.lines] == ["42 % done", "59 % done", "77 % done"]
+
+
 async def test_a_line_of_several_mib_is_searched_whole_and_shows_both_ends(site):
     _, log, path = await started(site)
     output = Output(str(path))
