@@ -14,7 +14,6 @@ import asyncio
 import logging
 import math
 import os
-import sys
 import threading
 from collections import Counter
 from collections.abc import Mapping
@@ -23,6 +22,7 @@ from types import CodeType, FrameType
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock, SystemClock, thread_seconds
+from peercron.system.host.thread_stacks import stack_of
 
 log = logging.getLogger(__name__)
 
@@ -118,7 +118,7 @@ class LongTurnLog:
             self._schedstat = None
 
     def _begin(self) -> None:
-        self._base = frozenset(frame.f_code for frame in _stack(self._loop_thread)) - {_stack.__code__}
+        self._base = frozenset(frame.f_code for frame in stack_of(self._loop_thread)) - {stack_of.__code__}
         self._last = self._times()
         self._alive_s = self._last.elapsed_s
         self._timer = self._loop.call_later(TICK_S, self._tick)
@@ -161,7 +161,7 @@ class LongTurnLog:
                 seen[self._position()] += 1
 
     def _position(self) -> Position:
-        frames = [frame for frame in _stack(self._loop_thread) if frame.f_code not in self._base]
+        frames = [frame for frame in stack_of(self._loop_thread) if frame.f_code not in self._base]
         frames = [frame for frame in frames if _module(frame) not in ("selectors", __name__)]
         own = [frame for frame in frames if _module(frame).startswith("peercron.")] or frames
         if not own:
@@ -176,15 +176,6 @@ def _most_seen(seen: Mapping[Position, int]) -> Position:
     for position, count in seen.items():
         causes[position.cause] += count
     return max(seen, key=lambda position: (causes[position.cause], seen[position]), default=IDLE)
-
-
-def _stack(thread: int) -> list[FrameType]:
-    """Return the frames of a thread, the innermost first."""
-    frames, frame = [], sys._current_frames().get(thread)  # noqa: SLF001 - documented, despite its name
-    while frame is not None:
-        frames.append(frame)
-        frame = frame.f_back
-    return frames
 
 
 def _module(frame: FrameType) -> str:

@@ -6,12 +6,13 @@ import os
 import signal
 import sys
 import threading
-import traceback
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from importlib import import_module
 from types import FrameType, ModuleType
 from typing import Any, Final
+
+from peercron.system.host.thread_stacks import stack_of
 
 #: Servers that start their workers with `multiprocessing`.
 _SERVERS: Final = ("uvicorn", "hypercorn", "granian", "sanic")
@@ -84,8 +85,7 @@ def _modules_on_stack() -> list[str]:
 
 
 def _frames() -> list[FrameType]:
-    frame = sys._current_frames().get(threading.main_thread().ident or 0)  # noqa: SLF001 - it is documented
-    return [each for each, _ in traceback.walk_stack(frame)]
+    return stack_of(threading.main_thread().ident or 0)
 
 
 def may_change_user() -> bool:
