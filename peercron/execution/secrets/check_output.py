@@ -33,7 +33,7 @@ def without_secrets_of(tasks: Iterable[Task], text: str) -> str:
             secrets.append(read_secret("", source, place, os.environ))
     for file in env_files:
         with suppress(Unresolved):
-            # A check runs even if a name of `mask` is misspelt. Then all that may be secret is masked too.
+            # A check runs even if a name of `mask_only` is wrong. Then all that may be secret is masked too.
             variables = read_env_file(describe_env_file(replace(file, masked_names=())), os.environ)
             is_complete = variables.keys() >= set(file.masked_names)
             secrets += secrets_among(variables, file.masked_names) + ([] if is_complete else secrets_among(variables))

@@ -53,7 +53,7 @@ def read_env_file(file: EnvFile, node: Mapping[str, str]) -> dict[str, str]:
     variables = parse_env_file(label, data, known, file["library"])
     if absent := [name for name in file.get("masked_names", ()) if name not in variables]:
         # If the name is misspelt, the secret that was meant would be printed.
-        raise Unresolved(f"{label}: it has no variable {absent[0]}, which `mask` names; correct one of the two")
+        raise Unresolved(f"{label}: it has no variable {absent[0]}, which `mask_only` names; correct one of them")
     return variables
 
 

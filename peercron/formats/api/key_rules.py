@@ -28,16 +28,18 @@ _REFERENCE: Final[Schema] = {
 _OPTIONS: Final[Mapping[str, Schema]] = {
     "prefix": {"type": "string", "description": "text before the value, such as `Bearer `"},
     "mask": {"type": "boolean", "description": "false: the value is no secret, so the output may show it"},
-}
-_MASKED_NAMES: Final[Schema] = {
-    "anyOf": [{"type": "boolean"}, {"type": "array", "items": {"type": "string"}, "minItems": 1}],
-    "description": "the names of the secret variables; false: the output may show all values",
+    "mask_only": {
+        "type": "array",
+        "items": {"type": "string"},
+        "minItems": 1,
+        "description": "the names of the secret variables; the output may show the other values",
+    },
 }
 
 
-def _reference_with(*usual: str, **special: Schema) -> Schema:
+def _reference_with(*keys: str) -> Schema:
     """Return the schema of a reference that may have these further keys."""
-    options = {key: _OPTIONS[key] for key in usual} | special
+    options = {key: _OPTIONS[key] for key in keys}
     properties = _REFERENCE["properties"] | options
     one_source = [{"required": [source]} for source in _REFERENCE["properties"]]
     return _REFERENCE | {"properties": properties, "maxProperties": 1 + len(options), "oneOf": one_source}
@@ -70,7 +72,7 @@ _FORMS: Final[Mapping[Form, Schema]] = {
     "params": {"additionalProperties": {"anyOf": [PARAM_VALUE, _DECLARED_PARAM]}},
     "declared_params": {"additionalProperties": _DECLARED_PARAM},
     "environment": {"additionalProperties": {"anyOf": [{"type": "string"}, _reference_with("mask")]}},
-    "env_file": {"anyOf": [{"type": "string"}, _reference_with(mask=_MASKED_NAMES)]},
+    "env_file": {"anyOf": [{"type": "string"}, _reference_with("mask", "mask_only")]},
     "headers": {"additionalProperties": _TEXT_OR_REFERENCE},
     "text_or_reference": _TEXT_OR_REFERENCE,
 }

@@ -22,7 +22,7 @@ def parse_reference(
 ) -> Reference | None:
     """Return the reference that a table describes, or None if it is invalid.
 
-    `options` says which of the keys `prefix` and `mask` the table may have. No message quotes a value, because a user
+    `options` says which further keys, such as `prefix`, the table may have. No message quotes a value, because a user
     may have put the secret itself there.
     """
     table = value if isinstance(value, dict) else {}
@@ -46,7 +46,7 @@ def parse_reference(
 def render_reference(reference: Reference) -> dict[str, Any]:
     """Return a reference as a table. Keys with their default value are left out."""
     table: dict[str, Any] = {str(reference.source): reference.value}
-    table |= {"mask": list(reference.masked_names)} if reference.masked_names else {}
+    table |= {"mask_only": list(reference.masked_names)} if reference.masked_names else {}
     return (
         table | ({"prefix": reference.prefix} if reference.prefix else {}) | ({} if reference.mask else {"mask": False})
     )

@@ -166,13 +166,16 @@ def _env_file(table: JobTable, add_problem: AddProblem) -> Reference | None:
         add_problem("env_file", f"must be an absolute path, because it is read on the nodes; got {given!r:.80}")
         return None
     keys: dict[str, object] = {"file": given} if isinstance(given, str) else given
-    names = keys.get("mask", True)
-    if isinstance(names, bool):
-        return parse_reference("env_file", keys, add_problem, ("mask",))
+    file = parse_reference("env_file", keys, add_problem, ("mask", "mask_only"))
+    if "mask_only" not in keys:
+        return file
+    names = keys["mask_only"]
     if not isinstance(names, list) or not names or not all(isinstance(name, str) and name for name in names):
-        add_problem("env_file.mask", 'must be true, false, or the names of the secret variables, like ["DB_PASSWORD"]')
+        add_problem("env_file.mask_only", 'must be the names of the secret variables, like ["DB_PASSWORD"]')
         return None
-    file = parse_reference("env_file", keys | {"mask": True}, add_problem, ("mask",))
+    if file is not None and not file.mask:
+        add_problem("env_file.mask_only", "must not stand beside `mask = false`; remove one of them")
+        return None
     return file and replace(file, masked_names=tuple(dict.fromkeys(names)))
 
 

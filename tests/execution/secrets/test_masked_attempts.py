@@ -70,12 +70,12 @@ async def test_a_command_gets_its_secrets_and_prints_masks(node, secret, tmp_pat
 @pytest.mark.processes
 async def test_only_the_named_variables_of_an_env_file_are_masked(node, tmp_path):
     (tmp_path / ".env").write_text("APP_ENV=production\nDB=tiger\nAUTH_MODE=local\n")
-    env_file = {"file": str(tmp_path / ".env"), "mask": ["DB"]}
+    env_file = {"file": str(tmp_path / ".env"), "mask_only": ["DB"]}
     result = await node.run(task := task_of(shell="echo $APP_ENV $DB $AUTH_MODE", env_file=env_file))
     assert result.output_tail == without_secrets_of([task], "production tiger local\n") == "production *** local\n"
-    misspelt = await node.run(task := task_of(shell="echo $DB", env_file=env_file | {"mask": ["DB", "BD"]}))
+    misspelt = await node.run(task := task_of(shell="echo $DB", env_file=env_file | {"mask_only": ["DB", "BD"]}))
     assert (misspelt.exit_code, misspelt.output_tail) == (126, "")
-    assert misspelt.reason.endswith("it has no variable BD, which `mask` names; correct one of the two")
+    assert misspelt.reason.endswith("it has no variable BD, which `mask_only` names; correct one of them")
     assert without_secrets_of([task], "production tiger") == "*** ***"
 
 

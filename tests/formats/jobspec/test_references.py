@@ -31,7 +31,7 @@ def definition(job, **document):
         {"shell": "true", "env": {"A": {"file": "/a", "mask": False}}, "env_file": "/etc/.env"},
         {"class": "a:B", "env_file": {"credential": "env", "mask": False}},
         {"container": {"image": "app"}, "env_file": "/etc/.env"},
-        {"shell": "true", "env_file": {"file": "/etc/.env", "mask": ["DB_PASSWORD", "API_KEY"]}},
+        {"shell": "true", "env_file": {"file": "/etc/.env", "mask_only": ["DB_PASSWORD", "API_KEY"]}},
     ],
 )
 def test_references_are_rendered_as_they_were_given(job):
@@ -74,7 +74,9 @@ def test_the_env_file_of_defaults_goes_to_the_jobs_that_can_have_one():
         ({"http": {"url": "http://a/", "references": {"url": {"env": "A"}}}}, "http.references"),
         ({"shell": "true", "env": {"A": {"env": "A", "mask": "no"}}}, "env.A.mask"),
         ({"shell": "true", "env_file": ".env"}, "env_file"),
-        ({"shell": "true", "env_file": {"file": "/.env", "mask": []}}, "env_file.mask"),
+        ({"shell": "true", "env_file": {"file": "/.env", "mask_only": []}}, "env_file.mask_only"),
+        ({"shell": "true", "env_file": {"file": "/.env", "mask": False, "mask_only": ["A"]}}, "env_file.mask_only"),
+        ({"shell": "true", "env_file": {"file": "/.env", "mask": ["A"]}}, "env_file.mask"),
         ({"shell": "true", "env_file": {"file": "/.env", "mask": "DB"}}, "env_file.mask"),
         ({"http": "http://a/", "env_file": "/.env"}, "env_file"),
     ],

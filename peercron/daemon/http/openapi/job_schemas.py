@@ -34,7 +34,8 @@ def show_references_apart(schemas: Mapping[str, Schema]) -> None:
     """Narrow the refined schemas of responses to text; see `formats.jobspec.references.with_references_apart`."""
     view = schemas["JobView"]
     view["properties"]["ping"] = view["properties"]["ping"] | {"anyOf": [{"type": "string"}, {"type": "null"}]}
-    view["properties"]["params"] = view["properties"]["params"] | {"additionalProperties": PARAM_VALUE}
+    defaults = {"type": "object", "additionalProperties": PARAM_VALUE}
+    view["properties"]["params"] = view["properties"]["params"] | {"anyOf": [defaults, {"type": "null"}]}
     texts = {"url": {"type": "string"}, "headers": {"type": "object", "additionalProperties": {"type": "string"}}}
     http = schemas["HttpTable"] | {"title": "HttpView", "properties": schemas["HttpTable"]["properties"] | texts}
     view["properties"]["http"] = view["properties"]["http"] | {"anyOf": [http, {"type": "null"}]}
