@@ -95,6 +95,7 @@ def test_the_demo_restarts_a_node_that_the_user_has_killed(tmp_path: Path) -> No
     for line in demo.stdout:
         if "end with Ctrl-C" in line:
             break
+    assert children(demo.pid), demo.communicate()
     os.kill(min(children(demo.pid)), signal.SIGKILL)
     out, messages = demo.communicate(timeout=110)
     assert demo.returncode == 0, out + messages
