@@ -43,7 +43,7 @@ _LOOPBACK_PORT = re.compile(r"(?<=127\.0\.0\.1:)\d+|(?<=localhost:)\d+")
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a command gave. `code` is None while it runs."""
+    """The output and the exit code of a command. `code` is None while the command runs."""
 
     command: str
     shown: str
