@@ -135,7 +135,7 @@ async def test_cacert_wins_and_is_the_remedy_for_own_certificates(ask, tmp_path)
     async with serving(issued("b")) as server:
         server.authorities = ""
         assert "give --cacert" in await refusal(ask, server)
-        server.requests.clear()
+    async with serving(issued("b")) as server:  # the first one may still get a request that the client has given up
         await ask([server.address], token_of("a"), str(ca))
     assert PATH not in dict(server.requests)
 
