@@ -62,6 +62,7 @@ class Page:
     #: Faked responses: part of the address -> body.
     faked: dict[str, str] = field(default_factory=dict)
     _tasks: list[asyncio.Task[Any]] = field(default_factory=list)
+    _navigated: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def listen(self) -> None:
         """Read the messages of the browser, and keep the page's requests and errors."""
@@ -86,6 +87,8 @@ class Page:
                 self.asked.append(params["request"]["url"])
             case "Page.javascriptDialogOpening":
                 self.wrong.append(f"a dialog: {params['message']}")
+            case "Page.frameNavigated":
+                self._navigated.set()
             case "Fetch.requestPaused":
                 self._tasks.append(asyncio.ensure_future(self._fake(params)))
 
@@ -116,6 +119,12 @@ class Page:
 
     async def open(self, url: str) -> None:
         await self.tell("Page.navigate", url=url)
+
+    async def reload(self) -> None:
+        """Reload, and wait until the new page has replaced the old one, which fails a script that is running."""
+        self._navigated.clear()
+        await self.tell("Page.reload")
+        await asyncio.wait_for(self._navigated.wait(), START_S)
 
     async def look(self, script: str) -> Any:
         """Return the value of a JavaScript expression."""

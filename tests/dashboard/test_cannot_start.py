@@ -122,7 +122,7 @@ async def test_a_script_that_the_proxy_turns_away_leaves_no_empty_page(proxy, pa
     await page.open(f"{proxy.url}#/theme")
     await page.says("body", "Reload the page")
     proxy.refuses = lambda request: request.path.startswith("/ui/flow/")
-    await page.tell("Page.reload")
+    await page.reload()
     await page.says("#view h1", "Settings")
     proxy.refuses = lambda _: True
     await go(page, "#/flows", "Not loaded")

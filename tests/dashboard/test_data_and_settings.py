@@ -124,7 +124,6 @@ async def test_channels_calendars_and_pools_are_created_only_under_a_free_name(c
 async def test_the_chosen_theme_outlives_the_page(page):
     await go(page, "#/theme", "Settings")
     await page.click(".segments button", "Dark")
-    await page.look("window.isOld = true")
-    await page.tell("Page.reload")
-    await page.wait("!window.isOld && document.querySelector('[aria-pressed=true]')?.textContent === 'Dark'")
+    await page.reload()
+    await page.wait("document.querySelector('[aria-pressed=true]')?.textContent === 'Dark'")
     assert await page.look("getComputedStyle(document.body).backgroundColor") == "rgb(12, 13, 17)"

@@ -48,9 +48,8 @@ async def test_a_namespace_opens_and_folds_and_the_address_keeps_that(page, scen
     await page.wait(f"{OF_CRM} === {count}")
     await page.click("button", "Namespace billing")
     await page.wait(f"!{NAMES}.includes('charge-cards')")
-    await page.look("window.isOld = true")
-    await page.tell("Page.reload")
-    await page.wait(f"!window.isOld && {OF_CRM} === {count} && !{NAMES}.includes('charge-cards')")
+    await page.reload()
+    await page.wait(f"{OF_CRM} === {count} && !{NAMES}.includes('charge-cards')")
 
 
 async def test_the_filter_searches_all_jobs_and_enter_opens_one(page):
