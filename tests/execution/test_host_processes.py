@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import gc
 import io
 import os
 import select
@@ -59,9 +60,14 @@ def test_a_stat_line_is_parsed(line: bytes, process: Process | None) -> None:
     assert host_processes._parse_stat(7, line) == process
 
 
+def count_open_files() -> int:
+    gc.collect()  # closes those that earlier tests have left
+    return len(os.listdir("/proc/self/fd"))
+
+
 @pytest.mark.processes
 def test_a_process_is_found_with_its_parent_and_start(sleeper: subprocess.Popen[bytes]) -> None:
-    open_files = os.listdir("/proc/self/fd")
+    open_files = count_open_files()
     found = find_process(sleeper.pid)
     assert found is not None
     assert found.parent == os.getpid()
@@ -72,7 +78,7 @@ def test_a_process_is_found_with_its_parent_and_start(sleeper: subprocess.Popen[
     assert find_process(sleeper.pid) == found._replace(alive=False)
     sleeper.wait()
     assert find_process(sleeper.pid) is None
-    assert os.listdir("/proc/self/fd") == open_files
+    assert count_open_files() <= open_files
 
 
 @pytest.mark.processes
@@ -177,11 +183,11 @@ def test_a_process_that_may_not_be_signalled_or_has_exited_gets_no_signal(
     def refuse(*_: object) -> None:
         raise PermissionError(errno.EPERM, "Operation not permitted")
 
-    found, open_files = find_process(sleeper.pid), os.listdir("/proc/self/fd")
+    found, open_files = find_process(sleeper.pid), count_open_files()
     assert found is not None
     monkeypatch.setattr(linux, "pidfd_send_signal", refuse)
     assert not send_signal(found, signal.SIGKILL)
-    assert os.listdir("/proc/self/fd") == open_files
+    assert count_open_files() <= open_files
     monkeypatch.undo()
     monkeypatch.setattr(host_processes, "find_process", lambda _: None)
     assert not send_signal(found, signal.SIGKILL), "it has exited since its pidfd was opened"

@@ -32,6 +32,7 @@ def last_beat(node: Harness) -> float:
     return float((node.folder / "beats").read_text().split("\n")[-2])
 
 
+@pytest.mark.alone
 async def test_a_hanging_disk_delays_neither_the_kill_nor_the_report(node: Harness) -> None:
     spec = node.spec(f"echo some output; {HEART}", kill_grace_ms=60_000)
     hang_output(node, spec.token)
