@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
+from typing import Final
 
 from peercron.cli.options import Options
 from peercron.formats.outputs.frames import Note
 from peercron.formats.outputs.pieces import Piece, Times
 
 Stamp = Callable[[int | None], str]
+#: Where a progress bar begins to overwrite its line.
+_AFTER_RETURN: Final = re.compile(rb"(?<=\r)(?=[^\r\n])")
 
 
 def stamp_of(options: Options) -> Stamp:
@@ -27,11 +31,16 @@ def stamp_of(options: Options) -> Stamp:
 
 
 class StampedLines:
-    """Turns the parts of one output into text with times. A line may span pieces."""
+    """Turns the parts of one output into text with times. A line may span pieces.
+
+    The time of a line is repeated after each carriage return in it, because a terminal would overwrite it.
+    """
 
     def __init__(self, stamp: Stamp) -> None:
         self._stamp = stamp
         self._is_at_line_start = True
+        self._line_stamp = b""
+        self._ends_with_return = False
 
     def end(self) -> bytes:
         """Return a line feed if the last line has none, so that the first time of another output begins a line."""
@@ -44,9 +53,14 @@ class StampedLines:
         times, data, start, texts = Times(part), part.data, 0, []
         while start < len(data):
             end = data.find(b"\n", start) + 1 or len(data)
+            line = data[start:end]
             if start or self._is_at_line_start:
-                texts.append(self._stamp(times.at(part.offset + start)).encode())
-            texts.append(data[start:end])
+                self._line_stamp = self._stamp(times.at(part.offset + start)).encode()
+                texts.append(self._line_stamp)
+            elif self._ends_with_return and not line.startswith((b"\r", b"\n")):
+                texts.append(self._line_stamp)
+            texts.append(self._line_stamp.join(_AFTER_RETURN.split(line)) if b"\r" in line else line)
             start = end
-        self._is_at_line_start = data.endswith(b"\n")
+        if data:
+            self._is_at_line_start, self._ends_with_return = data.endswith(b"\n"), data.endswith(b"\r")
         return b"".join(texts)
