@@ -25,7 +25,7 @@ from rich.console import Console, RenderableType
 
 from peercron.cli.monitoring.problems import fetch_problems
 from peercron.cli.monitoring.top.command import OverviewSource
-from peercron.cli.monitoring.top.job_list import JobList, View
+from peercron.cli.monitoring.top.job_list import JobList, View, keys_of
 from peercron.cli.monitoring.top.job_output import output_rows
 from peercron.cli.monitoring.top.screen import draw, draw_jobs, draw_to_fit
 from peercron.cli.options import Options
@@ -166,6 +166,30 @@ def test_keys_select_search_and_act_on_jobs(busy: Shell) -> None:
     assert jobs.press("p", 20) == ("pause", "default/report")
     jobs.press("escape", 20)
     assert len(jobs.found) == 3
+
+
+@pytest.mark.parametrize(("home", "end"), [(b"[H", b"[F"), (b"OH", b"OF"), (b"[1~", b"[4~"), (b"[7~", b"[8~")])
+def test_home_and_end_scroll_a_text_and_select_a_job(busy: Shell, home: bytes, end: bytes) -> None:
+    for name in ("one", "two"):
+        busy.ok("job", "add", name, "--every", "1h", "--shell", "true")
+    jobs = job_list(busy)
+    for text, last in (((), len(jobs.rows) - 1), ([f"line {n}" for n in range(99)], 79)):
+        jobs.text = text
+        for sequence, expected in ((end, last), (home, 0)):
+            for key in keys_of(b"\x1b" + sequence):
+                jobs.press(key, 20)
+            assert (jobs.line if text else jobs.place(), jobs.text) == (expected, text)
+
+
+@pytest.mark.parametrize("sequence", [b"[C", b"[3~", b"[1;5D", b"OP", b"Op", b"[15~"])
+def test_a_special_key_without_a_meaning_is_not_read_as_escape_and_letters(sequence: bytes) -> None:
+    assert keys_of(b"a\x1b" + sequence + b"b") == ["a", "b"]
+
+
+def test_one_job_is_counted_in_the_singular(busy: Shell) -> None:
+    jobs = job_list(busy)
+    jobs.rows = jobs.rows[:1]
+    assert any("1 JOB " in line for line in drawn(draw_jobs(("http://a:8400", overview(busy)), jobs, "", 80, 24), 80))
 
 
 def test_a_small_terminal_shows_many_jobs(busy: Shell) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -25,7 +26,7 @@ LAST_HINTS: Final = ("? keys", "q quit")
 #: The screen that `?` shows.
 HELP: Final = (
     ("↑ ↓", "select a job, or scroll a text"),
-    ("PgUp PgDn", "the same, by a page"),
+    ("PgUp PgDn", "the same, by a page; Home and End go all the way"),
     ("enter", "explain why the job runs or does not run"),
     ("l", "show the output of its last run"),
     ("r r", "run the job now"),
@@ -37,10 +38,12 @@ HELP: Final = (
 )
 #: Names of the special keys, indexed by the bytes that a terminal sends for them.
 KEYS: Final = {
-    b"\x1b[A": "up",
-    b"\x1b[B": "down",
+    **dict.fromkeys((b"\x1b[A", b"\x1bOA"), "up"),
+    **dict.fromkeys((b"\x1b[B", b"\x1bOB"), "down"),
     b"\x1b[5~": "pageup",
     b"\x1b[6~": "pagedown",
+    **dict.fromkeys((b"\x1b[H", b"\x1bOH", b"\x1b[1~", b"\x1b[7~"), "home"),
+    **dict.fromkeys((b"\x1b[F", b"\x1bOF", b"\x1b[4~", b"\x1b[8~"), "end"),
     b"\x1b": "escape",
     b"\t": "tab",
     b"\r": "enter",
@@ -48,6 +51,8 @@ KEYS: Final = {
     b"\x7f": "backspace",
     b"\b": "backspace",
 }
+#: The bytes of one key: an escape sequence, or one byte.
+_KEY: Final = re.compile(rb"\x1b\[[0-?]*[ -~]|\x1bO[@-~]|.", re.DOTALL)
 
 
 class Action(NamedTuple):
@@ -61,15 +66,12 @@ class Action(NamedTuple):
 def keys_of(pressed: bytes) -> list[str]:
     r"""Return the pressed keys: special keys by their names, and others as their characters.
 
+    Special keys that are not in KEYS are dropped.
+
     >>> keys_of(b"\x1b[Ax\r")
     ['up', 'x', 'enter']
     """
-    found = []
-    while pressed:
-        sequence = next((each for each in KEYS if pressed.startswith(each)), b"")
-        found.append(KEYS[sequence] if sequence else chr(pressed[0]))
-        pressed = pressed[len(sequence) or 1 :]
-    return found
+    return [KEYS.get(key) or chr(key[0]) for key in _KEY.findall(pressed) if key in KEYS or len(key) == 1]
 
 
 @dataclass(slots=True)
@@ -108,9 +110,10 @@ class JobList:
         if self.is_typing:
             self._type(key)
             return None
-        step = {"up": -1, "down": 1, "pageup": -page, "pagedown": page}.get(key, 0)
+        whole = len(self.text or self.rows)
+        step = {"up": -1, "down": 1, "pageup": -page, "pagedown": page, "home": -whole, "end": whole}.get(key, 0)
         if self.text:
-            self.line = max(0, min(len(self.text) - 1, self.line + step))
+            self.line = max(0, min(whole - (page if key == "end" else 1), self.line + step))
             if not step:
                 self.text = ()
             return None

@@ -145,7 +145,7 @@ def _job_table(jobs: JobList, at_ms: int, room: int, width: int) -> Group:
     found, place = jobs.found, jobs.place()
     first = max(0, min(place - room // 2, len(found) - room))
     columns: tuple[Column[JobSummary], ...] = (
-        Column(f"{len(found)} JOBS", lambda row: cells_of(row, at_ms)[0]),
+        Column(counted(len(found), "job").upper(), lambda row: cells_of(row, at_ms)[0]),
         Column("NEXT", lambda row: cells_of(row, at_ms)[1], priority=1),
         Column("LAST RUNS", lambda row: cells_of(row, at_ms)[2], priority=2),
         Column("LAST", lambda row: cells_of(row, at_ms)[3], min_width=18),
