@@ -13,7 +13,7 @@ from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.flows import Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
-from peercron.core.model.runs import Run
+from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask
 from peercron.core.model.triggers import (
@@ -372,5 +372,6 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
     if job.definition.workers:
         yield _workers(job, nodes)
     elif nodes and all(nodes.values()):
-        what = "no node can take another run now" if state.live_runs.get(job.uid) else "no node can run the job now"
+        has_started = any(state.runs[each].state is RunState.RUNNING for each in state.live_runs.get(job.uid, ()))
+        what = "no node can take another run now" if has_started else "no node can run the job now"
         yield f"{what}: " + "; ".join(f"{name}: {words(reason)}" for name, reason in nodes.items())

@@ -44,6 +44,7 @@ def explain_slot(
     following: HistoryRow | None,
     incidents: Sequence[Incident],
     *,
+    now_ms: int = 0,
     more_from_ms: int | None = None,
 ) -> Iterator[str]:
     """Yield the explanation in sentences.
@@ -55,17 +56,18 @@ def explain_slot(
         rows: the job's history rows for the minute that starts at `at_ms`. They include runs that are still live.
         following: the first run or slot of the job after that minute, if there is one.
         incidents: what happened to the nodes and the cluster around that time, oldest first.
+        now_ms: the time of the question. The time of `state` is older if the cluster is idle.
         more_from_ms: if `rows` was truncated, the time of the first slot that it omits; otherwise None.
     """
-    zone = local_zone(job)
+    zone, now_ms = local_zone(job), max(now_ms, state.now_ms)
     if job is not None:
-        yield from _slots(state, job, at_ms, zone)
+        yield from _slots(state, job, at_ms, zone, now_ms)
     yield from _outcomes(rows, zone)
     if more_from_ms is not None:
         more = f"this minute has more slots or runs than these {len(rows)}"
         yield f"{more}; to see the next ones, ask again with --at {format_instant(more_from_ms)}"
     existed = job is None or at_ms >= job.created_ms
-    if not rows and existed and at_ms <= state.now_ms:
+    if not rows and existed and at_ms <= now_ms:
         yield "the history has neither a run nor a slot in this minute"
     if any(row.outcome != RunState.SUCCEEDED for row in rows) or (existed and not rows):
         yield from _cluster(at_ms, incidents, zone)
@@ -74,7 +76,7 @@ def explain_slot(
         yield f"the {which} was {_outcome(following, zone)}"
 
 
-def _slots(state: ClusterState, job: Job, at_ms: int, zone: str) -> Iterator[str]:
+def _slots(state: ClusterState, job: Job, at_ms: int, zone: str, now_ms: int) -> Iterator[str]:
     """Say whether the schedule has a slot in this minute."""
     trigger = job.definition.trigger
     at = _local(at_ms, zone)
@@ -87,15 +89,16 @@ def _slots(state: ClusterState, job: Job, at_ms: int, zone: str) -> Iterator[str
     schedule = schedule_in_words(job.definition, job.uid) or "according to its schedule"
     found = slots_between(schedule_of(job, state.calendars), at_ms - 1, at_ms + MINUTE_MS - 1, job.uid, SLOTS_NAMED + 1)
     if slots := found[:SLOTS_NAMED]:
-        were = "was a slot" if len(slots) == 1 else "were slots"
-        were = f"were the first {len(slots)} slots of this minute" if len(found) > len(slots) else were
+        one, many = ("was", "were") if slots[-1] <= now_ms else ("is", "are")
+        were = f"{one} a slot" if len(slots) == 1 else f"{many} slots"
+        were = f"{many} the first {len(slots)} slots of this minute" if len(found) > len(slots) else were
         yield f"{', '.join(_local(slot, zone) for slot in slots)} {zone} {were}: the job runs {schedule}"
         for slot, reason in left_out(job, state.calendars, slots):
             yield f"{_local(slot, zone)} is left out: {words(reason)}"
     else:
         after_ms = next_slot(schedule_of(job, state.calendars), at_ms, job.uid)
         after = f"; the first slot after this time is {_local(after_ms, zone)}" if after_ms is not None else ""
-        yield f"{at} {zone} was not a slot: the job runs {schedule}{after}"
+        yield f"{at} {zone} {'was' if at_ms <= now_ms else 'is'} not a slot: the job runs {schedule}{after}"
     for origin_ms in slots_between(without_dates(trigger), at_ms - 1, at_ms + MINUTE_MS - 1, job.uid, 1):
         if (moved_ms := moved_to(job, state.calendars, origin_ms)) != origin_ms:
             yield f"the calendars of the job move {_local(origin_ms, zone)} to {_local(moved_ms, zone)}"

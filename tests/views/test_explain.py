@@ -127,6 +127,13 @@ def test_a_node_that_is_busy_can_take_no_other_run() -> None:
     assert "no node can take another run now: a: " in why(state)
 
 
+def test_a_run_that_waits_for_a_node_is_not_called_another_one() -> None:
+    state = site()
+    done(state, DrainMember("id-a"))
+    done(state, RunJob(job(state).key))
+    assert "no node can run the job now: a: the node is drained" in why(state)
+
+
 def test_a_node_that_cannot_run_the_job_is_shown_with_the_reason() -> None:
     state = site()
     done(state, DrainMember("id-a"))

@@ -64,7 +64,9 @@ async def explain_past_slot(request: web.Request, query: api.SlotQuery) -> api.S
     rows: list[HistoryRow] = [row_of_run(state, run) for run in live if at_ms <= run.slot_ms <= until_ms]
     rows += found["rows"][:SLOTS_MAX]
     more_from_ms = found["rows"][SLOTS_MAX].slot_ms if len(found["rows"]) > SLOTS_MAX else None
-    why = explain_slot(state, job, at_ms, rows, found["following"], found["incidents"], more_from_ms=more_from_ms)
+    why = explain_slot(
+        state, job, at_ms, rows, found["following"], found["incidents"], now_ms=now, more_from_ms=more_from_ms
+    )
     runs = [history_view(row, now) for row in rows]
     return {"job": key, "at": instant(at_ms), "why": list(why), "runs": runs, "missing": found["missing"]}
 

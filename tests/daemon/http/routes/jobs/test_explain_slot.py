@@ -100,6 +100,14 @@ async def test_a_time_without_a_slot_is_explained(nightly: Site) -> None:
     assert "clocks in Europe/Berlin were changed on this day" in changed
 
 
+async def test_slots_that_are_still_to_come_are_not_put_in_the_past(nightly: Site) -> None:
+    assert "2027-01-16 02:00:00 Europe/Berlin is a slot: " in await explained(nightly, "2027-01-16 02:00")
+    assert "2027-01-16 03:00:00 Europe/Berlin is not a slot: " in await explained(nightly, "2027-01-16 03:00")
+    await nightly.put_job("often", every="20s")
+    (slots, *_) = (await nightly.get("/v1/jobs/often/slot?at=0s")).json["why"]
+    assert " UTC are slots: " in slots
+
+
 async def test_a_time_of_day_means_its_last_occurrence(nightly: Site) -> None:
     answer = (await nightly.get("/v1/jobs/backup/slot?at=02:00")).json
     assert answer["at"] == "2027-01-15T01:00:00.000Z"
