@@ -6,6 +6,7 @@ import functools
 import inspect
 import logging
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime, timedelta
 from difflib import get_close_matches
@@ -243,12 +244,18 @@ class CallableClass(type):
 
     def _returned_value(cls, value: object) -> object:
         """Convert JSON to the type that the function is annotated to return. JSON that does not fit stays as it is."""
-        hint = signature_of(cls._function).return_annotation
-        returned = inspect.Parameter("returned", inspect.Parameter.KEYWORD_ONLY, annotation=hint)
         try:
-            return from_json(value, _type_of(cls._function, returned), cls.__name__)
+            return from_json(value, _result_type(cls._function), cls.__name__)
         except TypeError:
             return value
+
+    def _check_result(cls, value: object) -> None:
+        """Warn if a caller would get a base class of the result. The work is done, so the run must not fail."""
+        if isinstance(value, str | int | float | None) or (kind := _result_type(cls._function)) is object:
+            return
+        with suppress(Exception):  # the trial runs the validators of the application
+            for own, base in lost_subclasses(value, kind):
+                log.warning("%s: its result: %s", cls.__name__, _loss_in_words(own, base, "return"))
 
 
 class CallerWithOptions:
@@ -443,14 +450,17 @@ def _check_classes(function: Run, arguments: Mapping[str, object]) -> None:
         if isinstance(value, str | int | float | None) or (parameter := parameters.get(name, further)) is None:
             continue
         for own, base in lost_subclasses(value, _type_of(function, parameter)):
-            message = (
-                f"{function.__name__}: {name}: {own.__name__} would arrive as its base class {base.__name__}, because "
-                f"the annotation decides the class; write `{base.__name__} | {own.__name__}` there if their fields "
-                f"differ, or pass a {base.__name__}"
-            )
+            message = f"{function.__name__}: {name}: {_loss_in_words(own, base, 'pass')}"
             if is_model(own):
                 raise TypeError(message)
             log.warning("%s", message)
+
+
+def _loss_in_words(own: type, base: type, verb: str) -> str:
+    return (
+        f"{own.__name__} would arrive as its base class {base.__name__}, because the annotation decides the class; "
+        f"write `{base.__name__} | {own.__name__}` there if their fields differ, or {verb} a {base.__name__}"
+    )
 
 
 def with_arguments(function: Run) -> Run:
@@ -550,6 +560,14 @@ def _wants_context(parameter: inspect.Parameter, *, alone: bool) -> bool:
     if not _is_required(parameter) or parameter.kind is parameter.KEYWORD_ONLY:
         return False
     return parameter.name == "ctx" or (alone and hint is parameter.empty)
+
+
+def _result_type(function: Run) -> Any:
+    try:
+        hint = signature_of(function).return_annotation
+    except (TypeError, ValueError):  # a function in C may have no signature
+        return object
+    return _type_of(function, inspect.Parameter("returned", inspect.Parameter.KEYWORD_ONLY, annotation=hint))
 
 
 def _type_of(function: Run, parameter: inspect.Parameter) -> Any:

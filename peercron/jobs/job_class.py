@@ -105,6 +105,13 @@ async def perform(kind: type[Job], context: RunContext, to_thread: Callable[...,
     # If a decorator has made the class from a function, `kind()` may call that function. `kind._instance()` always
     # creates an object of the class.
     job: Job = getattr(kind, "_instance", kind)()
+    returned = await _run_to_end(job, context, to_thread)
+    if check_result := getattr(kind, "_check_result", None):
+        check_result(returned)
+    return returned
+
+
+async def _run_to_end(job: Job, context: RunContext, to_thread: Callable[..., Awaitable[Any]] | None) -> Any:
     if is_coroutine(job.run):
         work_of_run: Any = job.run(context)
         return await work_of_run

@@ -259,3 +259,20 @@ def test_a_dataclass_arrives_as_its_base_class_as_in_earlier_releases_but_with_a
     with LocalCluster(pay):
         assert pay.enqueue_sync(Refund(Decimal(1), "late")).result_sync() == 1
     assert "pay: payment: Refund would arrive as its base class Payment" in caplog.text
+
+
+@peercron.job
+def answer() -> list[Mail]:
+    return [REPLY]
+
+
+@peercron.job
+async def answer_later(ctx) -> Mail:
+    return REPLY
+
+
+@pytest.mark.parametrize("function", [answer, answer_later])
+def test_a_result_that_arrives_as_its_base_class_succeeds_with_a_warning(function, caplog):
+    with LocalCluster(function):
+        assert function.enqueue_sync().result_sync() in (Mail(to="a"), [Mail(to="a")])
+    assert f"{function.__name__}: its result: Reply would arrive as its base class Mail" in caplog.text
