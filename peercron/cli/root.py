@@ -72,7 +72,7 @@ SECTIONS = {
         "doctor": LazyCommand(
             "peercron.cli.monitoring.doctor:doctor", "Find problems of the cluster, and say how to solve them."
         ),
-        "logs": LazyCommand("peercron.cli.monitoring.history.log_search:logs", "Search the output of all runs."),
+        "logs": LazyCommand("peercron.cli.monitoring.history.log_search:logs", "Search the kept output of runs."),
         "events": LazyCommand(
             "peercron.cli.monitoring.events:events", "Show past events of the cluster, or follow new ones."
         ),

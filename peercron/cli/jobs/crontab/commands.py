@@ -206,8 +206,8 @@ def _warnings(crontab_file: CrontabFile) -> Iterator[str]:
         reason = "the file does not say whose crontab it is, so the jobs run as the user of the node"
         yield f"{reason}; name the user with --user"
     if any(job.get("mailto") for job in report.jobs) and sendmail_program() is None:
-        reason = "to send output by mail (MAILTO), a node needs the program sendmail, which this host does not have"
-        yield f"{reason}; install it, or start the nodes with --smtp HOST:PORT"
+        reason = "to send output by mail (MAILTO), a node needs --smtp HOST:PORT or the program sendmail"
+        yield f"{reason}; this host has no sendmail, so check that the nodes have one of them"
 
 
 def _rows(crontab_file: CrontabFile) -> Iterator[dict[str, Any]]:

@@ -1,4 +1,4 @@
-"""peercron logs: find text in the output of all runs."""
+"""peercron logs: find text in the kept output of runs."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def logs() -> None:
 )
 @common()
 def grep(text: str, since: str | None, job: str | None, count: int) -> int:
-    """Find TEXT in the output of all runs.
+    """Find TEXT in the kept output of runs.
 
     All nodes search the outputs that they have kept. Matches are sorted by slot, newest first. TEXT is plain text, not
     a pattern, and case does not matter.
