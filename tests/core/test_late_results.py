@@ -11,7 +11,9 @@ from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.views.json_rows import run_view
-from tests.core.builders import cluster, done, finished, info, place, put, refused, run_row, started
+from peercron.views.problems.repairs import Look, RetryRun
+from peercron.views.problems.run_repairs import repair_of_run
+from tests.core.builders import cluster, done, finished, info, job, place, put, refused, run_row, started
 from tests.core.invariants import violations
 
 LATE = "the node reported the outcome succeeded after the attempt had been declared lost"
@@ -39,6 +41,12 @@ def test_a_lost_run_says_that_it_has_succeeded() -> None:
     view = run_view(state, run_row(state, run_id))
     assert view["state"] == "lost"
     assert view["reason"].endswith(f"; {LATE}")
+
+
+@pytest.mark.parametrize(("late", "repair"), [(AttemptState.SUCCEEDED, Look), (AttemptState.FAILED, RetryRun)])
+def test_the_repair_of_a_lost_run_is_a_retry_unless_it_has_succeeded(late: AttemptState, repair: type) -> None:
+    state, run_id = run_with_lost_attempts({"a": late}, Mode.SINGLE)
+    assert isinstance(repair_of_run(state, job(state, "job"), run_id), repair)
 
 
 def test_lost_shards_that_have_succeeded_are_told_apart_from_the_others() -> None:

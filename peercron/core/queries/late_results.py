@@ -8,13 +8,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Attempt, AttemptState, RunState, Shard
+from peercron.core.queries.packed_runs import packed_rows_of
+from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded
 
 #: From this feature level on, a retry of the failed shards leaves out those that have succeeded late.
 LATE_SUCCESS_LEVEL: Final = 5
 
-_SUCCEEDED: Final = coded("late_result", AttemptState.SUCCEEDED.value)
+_CODE: Final = "late_result"
+_SUCCEEDED: Final = coded(_CODE, AttemptState.SUCCEEDED.value)
 
 
 def late_result(attempts: Sequence[Attempt]) -> str:
@@ -25,6 +29,18 @@ def late_result(attempts: Sequence[Attempt]) -> str:
 def has_succeeded_late(attempts: Sequence[Attempt]) -> bool:
     """Return whether the last attempt was declared lost, and has then reported its success."""
     return late_result(attempts) == _SUCCEEDED
+
+
+def has_run_succeeded_late(state: ClusterState, run_id: str) -> bool:
+    """Return whether a run is kept, is no success, and has succeeded late.
+
+    A repair asks this for each step of a flow. So an ended run is unpacked only if its bytes name a late result.
+    """
+    packed = list(packed_rows_of(state.ended_runs, run_id))
+    if packed and run_id not in state.runs and not any(_CODE.encode() in each for each in packed):
+        return False
+    run = find_run(state, run_id)
+    return run is not None and run.state is not RunState.SUCCEEDED and has_succeeded_late(run.attempts)
 
 
 def is_shard_done(shard: Shard, level: int) -> bool:

@@ -29,7 +29,12 @@ from peercron.core.placement.shard_actions import SHARED
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import find_night, has_schedule, job_of, outcomes_by_slot
-from peercron.core.queries.late_results import LATE_SUCCESS_LEVEL, has_succeeded_late, is_shard_done
+from peercron.core.queries.late_results import (
+    LATE_SUCCESS_LEVEL,
+    has_run_succeeded_late,
+    has_succeeded_late,
+    is_shard_done,
+)
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
@@ -150,12 +155,11 @@ def _may_be_partly_done(state: ClusterState, job: Job, run_id: str) -> bool:
 
     Some of its shards may have succeeded. A lost attempt may have reported its success later.
     """
-    is_parallel = job.definition.mode is Mode.PARALLEL
+    if job.definition.mode is not Mode.PARALLEL:
+        return has_run_succeeded_late(state, run_id)
     if (run := find_run(state, run_id)) is not None:
-        has_done_shard = is_parallel and any(is_shard_done(shard, LATE_SUCCESS_LEVEL) for shard in run.ended)
+        has_done_shard = any(is_shard_done(shard, LATE_SUCCESS_LEVEL) for shard in run.ended)
         return run.state is not RunState.SUCCEEDED and (has_done_shard or has_succeeded_late(run.attempts))
-    if not is_parallel:
-        return False
     entry = find_entry(state, run_id)
     if entry is None or entry.outcome is RunState.SUCCEEDED:
         return entry is None
