@@ -28,8 +28,7 @@ WAITS_FOR_RESUME = coded("waits_for_resume")
 def success_of(state: ClusterState, run: Run) -> str:
     """Return the id of a run that has done the work of this new run, or "" if none has."""
     if run.origin:
-        ended = [each for each in state.ended_runs.get(run.job_uid, ()) if slot_ms_of(each) == run.slot_ms]
-        successes = [each for each in reversed(ended) if has_outcome(each, RunState.SUCCEEDED)]
+        successes = _successes_of_slot(state.ended_runs.get(run.job_uid, ()), run.slot_ms)
         alike = (unpack_run(run.job_uid, run.job_key, each) for each in successes)
         kept = next((each.id for each in alike if is_same_work(each, run)), "")
         return kept or _success_of_origin(state, run)
@@ -38,12 +37,16 @@ def success_of(state: ClusterState, run: Run) -> str:
 
 def _success_of_origin(state: ClusterState, run: Run) -> str:
     """Return the id of a success that the ledger has for `run.origin`, or "". An entry can outlast its run."""
-    for packed in reversed(packed_since(state, run.job_uid, 0)):
-        if slot_ms_of(packed) == run.slot_ms and has_outcome(packed, RunState.SUCCEEDED):
-            entry = unpack_entry(run.job_uid, packed)
-            if run.origin in (entry.origin, entry.run_id):
-                return entry.run_id
+    for packed in _successes_of_slot(state.ledger.get(run.job_uid, ()), run.slot_ms):
+        entry = unpack_entry(run.job_uid, packed)
+        if run.origin in (entry.origin, entry.run_id):
+            return entry.run_id
     return ""
+
+
+def _successes_of_slot(rows: tuple[bytes, ...], slot_ms: int) -> list[bytes]:
+    """Return the packed runs or ledger entries of a slot that have succeeded, newest first."""
+    return [each for each in reversed(rows) if has_outcome(each, RunState.SUCCEEDED) and slot_ms_of(each) == slot_ms]
 
 
 def origin_in_ledger(run: Run) -> str:

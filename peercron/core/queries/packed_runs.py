@@ -30,6 +30,7 @@ LARGE_RUN_BYTES = 64 * 1024
 LARGE_RUNS_KEPT = 2
 #: The first fields of a packed run that has no attempts of its own, such as a run with shards.
 _HEAD_WITHOUT_ATTEMPTS = re.compile(rb'\["[^"\\]*",-?\d+,"(\w+)",(\d+),\[\],(\d+),')
+_QUOTED = {outcome: f'"{outcome}"'.encode() for outcome in RunState}
 #: The outcome and the start of the reason in the ledger entry of a run whose slot had succeeded.
 _DONE_BY = f',"{RunState.SKIPPED}",{quoted(coded("done_by").removesuffix("]"))[:-1]},'.encode()
 
@@ -202,7 +203,8 @@ def id_of_packed(job_uid: str, packed: bytes) -> str:
 
 def has_outcome(packed: bytes, outcome: RunState) -> bool:
     """Return whether a packed ledger entry has this outcome. This does not unpack the entry."""
-    return quoted_outcome(packed) == f'"{outcome}"'.encode()
+    wanted = _QUOTED[outcome]
+    return wanted in packed and quoted_outcome(packed) == wanted
 
 
 def quoted_outcome(packed: bytes) -> bytes:

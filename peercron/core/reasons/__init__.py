@@ -18,7 +18,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
-from functools import cache
+from functools import cache, lru_cache
 from json import dumps, loads
 from json.encoder import encode_basestring as quoted
 from typing import Any, Final
@@ -80,6 +80,7 @@ def code_of(text: str) -> str:
     return "" if found is None else found[0]
 
 
+@lru_cache(maxsize=1)  # one command can end a thousand runs for the same reason
 def first_code(text: str) -> str:
     """Return the code of a reason, or "" for free text. For joined reasons, return the code of the first one."""
     found: Any = _parsed(text) or ""

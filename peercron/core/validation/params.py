@@ -59,8 +59,10 @@ def only_declared(definition: Definition, fields: Params) -> Params:
 
     A job without declared params takes all. A name that differs only in its case stays, so that it is refused.
     """
+    if not definition.declared_params:
+        return tuple(fields)
     variables = set(map(variable, names_of(definition)))
-    return tuple([pair for pair in fields if not definition.declared_params or variable(pair[0]) in variables])
+    return tuple([pair for pair in fields if variable(pair[0]) in variables])
 
 
 def flaw_of_declarations(definition: Definition, level: int) -> str:
