@@ -263,6 +263,17 @@ def test_without_jobs_no_key_begins_a_hidden_search(shell: Shell) -> None:
         assert process.wait(SEEN_S) == 0
 
 
+@pytest.mark.processes
+def test_a_special_key_without_a_meaning_does_not_end_the_screen(shell: Shell) -> None:
+    with terminal(shell.url) as (process, end):
+        until(end, b"n1")
+        os.write(end, b"\x1b[C")
+        for name in ("letters", "parcels"):  # the key is read before the second update
+            shell.ok("queue", "put", name, "1")
+            until(end, name.encode())
+        assert process.poll() is None
+
+
 def test_the_name_of_the_overview_is_that_of_the_cluster(shell: Shell) -> None:
     assert shell.ok("top", "-o", "name") == shell.json("status")["cluster"] + "\n"
 

@@ -262,7 +262,8 @@ def _pressed_keys() -> list[str] | None:
         return []
     if not select.select([sys.stdin], [], [], KEY_S)[0]:
         return []
-    return keys_of(os.read(sys.stdin.fileno(), KEYS_MAX)) or None
+    pressed = os.read(sys.stdin.fileno(), KEYS_MAX)
+    return keys_of(pressed) if pressed else None
 
 
 @contextmanager
