@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 from functools import partial
@@ -12,6 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from peercron.cli.cluster.demo.nodes import DemoNode
+from peercron.cli.cluster.demo.scenario import Scenario
+from peercron.system.net.address import split_address
 from tests.system.processes import wait_for
 
 
@@ -139,3 +143,19 @@ def test_the_shop_fails_in_its_first_minute_and_can_be_repaired(tmp_path: Path) 
         out, messages = demo.communicate(timeout=60)
     assert demo.returncode == 0, out + messages
     assert "not checked: billing/charge, which was changed" in out
+
+
+@pytest.mark.parametrize("address", ["peer", "http"])
+def test_the_demo_moves_to_other_ports_if_a_program_takes_one_before_its_node_listens(address, monkeypatch) -> None:
+    start, taken = DemoNode.start, []
+
+    def start_late(node: DemoNode) -> None:
+        if not taken:
+            taken.append(socket.create_server(split_address(getattr(node, address))))
+        start(node)
+
+    monkeypatch.setattr(DemoNode, "start", start_late)
+    try:
+        assert Scenario(nodes=1, for_s=1.0, kill_at_s=None, as_json=False, keep=False).run() == 0
+    finally:
+        taken[0].close()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import socket
 import subprocess
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,11 +16,12 @@ from click.testing import CliRunner
 from peercron.cli.cluster.demo import scenario
 from peercron.cli.cluster.demo.check import LedgerCheck, SampleJob
 from peercron.cli.cluster.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
-from peercron.cli.cluster.demo.nodes import FIRST_PEER_PORT, make_nodes
+from peercron.cli.cluster.demo.nodes import FIRST_HTTP_PORT, FIRST_PEER_PORT, make_nodes
 from peercron.cli.cluster.demo.output import attempt_line
 from peercron.cli.cluster.demo.scenario import Scenario
 from peercron.cli.errors import FAILED
 from peercron.cli.root import cli
+from peercron.client.node_directory import reserve_port
 from peercron.clock import SystemClock
 from peercron.core.terminal_text import last_shown_line
 from peercron.formats.jobspec.parse import read_document
@@ -101,6 +103,11 @@ def test_other_ports_are_used_if_a_default_port_is_taken(tmp_path: Path) -> None
     assert f"127.0.0.1:{FIRST_PEER_PORT}" not in nodes[0].peers
     if held is not None:
         held.close()
+
+
+def test_the_demo_leaves_a_port_to_an_application_that_has_reserved_it(tmp_path: Path) -> None:
+    with reserve_port(FIRST_HTTP_PORT + 2, "127.0.0.1") or nullcontext(), socket.socket(socket.AF_UNIX) as claim:
+        assert make_nodes(3, tmp_path, claim)[2].http != f"127.0.0.1:{FIRST_HTTP_PORT + 2}"
 
 
 def test_two_demos_that_start_together_get_different_ports(tmp_path: Path) -> None:

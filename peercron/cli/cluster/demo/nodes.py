@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -14,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.client import Connection
+from peercron.client.node_directory import is_reserved
 from peercron.errors import PeercronError
 from peercron.system.host import parent_process
 
@@ -57,6 +59,10 @@ class DemoNode:
     def killed(self) -> bool:
         """Whether somebody has ended the process with a signal. A node exits with 0 on SIGTERM."""
         return self.process is not None and self.process.poll() in (-signal.SIGKILL, -signal.SIGTERM, 0)
+
+    @property
+    def found_port_taken(self) -> bool:
+        return not self.alive and "address already in use" in self.log.read_text(errors="replace").lower()
 
     def start(self) -> None:
         command = [sys.executable, "-m", "peercron", "--peers", ",".join(self.peers), "--self", self.peer]
@@ -108,23 +114,42 @@ def make_nodes(count: int, directory: Path, claim: socket.socket) -> list[DemoNo
     `claim`: a new Unix socket. While it is open, other demos leave the default ports alone, also before the nodes
     listen.
     """
-    ports = _ports(count, claim)
+    return _nodes_on(_default_ports(count, claim) or _free_ports(count), directory)
+
+
+def move_to_free_ports(nodes: list[DemoNode]) -> None:
+    """End the nodes, delete their data and logs, and replace them in the list with new ones on other ports."""
+    _end(nodes)
+    for node in nodes:
+        shutil.rmtree(node.directory / node.name, ignore_errors=True)
+        node.log.unlink(missing_ok=True)
+    nodes[:] = _nodes_on(_free_ports(len(nodes)), nodes[0].directory)
+
+
+def _nodes_on(ports: list[tuple[int, int]], directory: Path) -> list[DemoNode]:
     peers = tuple(f"127.0.0.1:{peer}" for peer, _ in ports)
     return [DemoNode(f"n{n + 1}", peers[n], f"127.0.0.1:{http}", directory, peers) for n, (_, http) in enumerate(ports)]
 
 
-def _ports(count: int, claim: socket.socket) -> list[tuple[int, int]]:
+def _default_ports(count: int, claim: socket.socket) -> list[tuple[int, int]] | None:
     default = [(FIRST_PEER_PORT + n, FIRST_HTTP_PORT + n) for n in range(count)]
+    if any(is_reserved(http, "127.0.0.1") for _, http in default):
+        return None
     with contextlib.ExitStack() as listeners:
         try:
             claim.bind(_CLAIM)
             for port in (port for pair in default for port in pair):
                 listeners.enter_context(socket.create_server(("127.0.0.1", port)))
         except OSError:
-            free = [listeners.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(2 * count)]
-            found = [listener.getsockname()[1] for listener in free]
-            return list(zip(found[:count], found[count:], strict=True))
+            return None
     return default
+
+
+def _free_ports(count: int) -> list[tuple[int, int]]:
+    with contextlib.ExitStack() as listeners:
+        free = [listeners.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(2 * count)]
+        found = [listener.getsockname()[1] for listener in free]
+    return list(zip(found[:count], found[count:], strict=True))
 
 
 @contextlib.contextmanager
@@ -133,12 +158,16 @@ def ended_on_exit(nodes: list[DemoNode]) -> Iterator[None]:
     try:
         yield
     finally:
-        running = [node.process for node in nodes if node.process is not None and node.alive]
-        for process in running:
-            process.terminate()
-        for process in running:
-            try:
-                process.wait(STOP_S)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+        _end(nodes)
+
+
+def _end(nodes: list[DemoNode]) -> None:
+    running = [node.process for node in nodes if node.process is not None and node.alive]
+    for process in running:
+        process.terminate()
+    for process in running:
+        try:
+            process.wait(STOP_S)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()

@@ -23,7 +23,7 @@ import click
 
 from peercron.cli.cluster.demo.check import LedgerCheck, SampleJob
 from peercron.cli.cluster.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
-from peercron.cli.cluster.demo.nodes import DemoNode, NodeEnded, ended_on_exit, make_nodes
+from peercron.cli.cluster.demo.nodes import DemoNode, NodeEnded, ended_on_exit, make_nodes, move_to_free_ports
 from peercron.cli.cluster.demo.output import attempt_line, local_time, start_of
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.terminal.time_zones import zone_of_host
@@ -107,9 +107,14 @@ class Scenario:
         place = f"kept in {directory}" if self.keep else f"in {directory}, deleted at the end"
         self._print(f"peercron {__version__} demo: {self.nodes} nodes on 127.0.0.1, data {place}")
         began_s = self.clock.monotonic()
-        for node in self.demo_nodes:
-            node.start()
-        self._wait_for(self._all_ready, START_S, "the nodes to be ready")
+        try:
+            self._start_nodes()
+        except NodeEnded:
+            # Another program can take a port between its choice and the start of its node.
+            if not any(node.found_port_taken for node in self.demo_nodes):
+                raise
+            move_to_free_ports(self.demo_nodes)
+            self._start_nodes()
         self._print_members(self.clock.monotonic() - began_s)
         jobs = self._sample_jobs(directory)
         before = self._apply(jobs)
@@ -123,7 +128,12 @@ class Scenario:
         """Print a line. With --json, lines go to stderr, because stdout is for the summary."""
         click.echo(text, err=self.as_json)
 
-    # The start of the demo: show the members, create the sample jobs, and suggest commands.
+    # The start of the demo: start and show the members, create the sample jobs, and suggest commands.
+
+    def _start_nodes(self) -> None:
+        for node in self.demo_nodes:
+            node.start()
+        self._wait_for(self._all_ready, START_S, "the nodes to be ready")
 
     def _print_members(self, took_s: float) -> None:
         leader = self._status()["leader"]
@@ -333,7 +343,7 @@ class Scenario:
         return True
 
     def _all_ready(self) -> bool:
-        return all(node.is_ready() for node in self.demo_nodes)
+        return all([node.is_ready() for node in self.demo_nodes])  # noqa: C419 each call also checks the process
 
     def _now(self) -> str:
         return local_time(self.clock.wall_ms())
