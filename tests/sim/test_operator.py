@@ -57,7 +57,9 @@ QUICK_MUTANTS = (
 )
 def test_one_mistake_without_other_faults_uncovers_a_broken_rule(name) -> None:
     mistake, violations = UNCOVERED_BY[name]
-    plans = [replace(plan_of(seed, faults="", seconds=0, work="operator"), families=(mistake,)) for seed in range(40)]
+    plans = (
+        replace(plan_of(seed, faults="", seconds=0, work="operator"), families=(mistake,)) for seed in range(SEEDS)
+    )
     with MUTANTS[name]():
         plan, findings = next(((plan, found) for plan in plans if (found := run(plan).findings)), (None, []))
     assert violations & {finding.kind for finding in findings}
