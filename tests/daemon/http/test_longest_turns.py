@@ -390,6 +390,7 @@ def daemon_gc() -> Iterator[None]:
     gc.unfreeze()
 
 
+@pytest.mark.alone  # the work of `reference_ms` needs little memory, so other tests slow it less than these turns
 @pytest.mark.usefixtures("daemon_gc")
 @pytest.mark.parametrize(
     "size",

@@ -286,11 +286,15 @@ def rows(site: Site) -> Any:
     return jobs, dict(state.calendars), dict(state.pools), channels, set(state.cluster_alerts)
 
 
+SEEDS, SEEDS_PER_TEST = 1_000, 25
+
+
 @pytest.mark.parametrize(
-    "seeds", [range(25), pytest.param(range(25, 1_000), marks=pytest.mark.exhaustive)], ids=["some", "many"]
+    "first",
+    [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(SEEDS_PER_TEST, SEEDS, SEEDS_PER_TEST))],
 )
-async def test_a_fresh_cluster_with_the_export_of_a_random_one_has_an_equal_export(site: Site, seeds: range) -> None:
-    for seed in seeds:
+async def test_a_fresh_cluster_with_the_export_of_a_random_one_has_an_equal_export(site: Site, first: int) -> None:
+    for seed in range(first, first + SEEDS_PER_TEST):
         await build_by_hand(site, Random(seed))
         text, document, before = await export(site), (await site.get("/v1/export")).json, rows(site)
         again = await apply(site, text)
