@@ -14,7 +14,7 @@ from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credential
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.system.net.local_users import Sender, sender_of
 from peercron.system.net.tls.certificate_hosts import is_valid_for
-from peercron.system.net.tls.handshake_errors import reason_of
+from peercron.system.net.tls.handshake_errors import is_closed_here, reason_of
 
 #: Time limit for a peer to prove that it has the cluster's secret, and for a rejected peer to close the connection.
 HANDSHAKE_TIMEOUT_S: Final = 2.0
@@ -119,7 +119,7 @@ class PeerConnection(asyncio.Protocol):
             self._refuse(error)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if self.peer is None and isinstance(exc, ssl.SSLError):
+        if self.peer is None and isinstance(exc, ssl.SSLError) and not is_closed_here(exc):
             # In TLS 1.3, the handshake of the client ends before the server has checked the client's certificate. So
             # the client learns only here that the server has refused the certificate.
             self._owner.log_refusal(self._origin(), f"TLS: {reason_of(exc)}")

@@ -174,10 +174,11 @@ async def test_a_refusal_names_the_peer_or_its_address(
 @pytest.mark.parametrize("proves", [True, False])
 async def test_a_tls_error_is_logged_only_if_the_peer_refused_the_certificate(clock: ManualClock, proves: bool) -> None:
     """After the peer has proved that it knows the secret, a TLS error only means that the connection broke."""
-    refused = ssl.SSLError(1, "alert")
-    refused.reason = "TLSV13_ALERT_CERTIFICATE_REQUIRED"
+    refused, closed_here = ssl.SSLError(1, "alert"), ssl.SSLError(1, "data")
+    refused.reason, closed_here.reason = "TLSV13_ALERT_CERTIFICATE_REQUIRED", "APPLICATION_DATA_AFTER_CLOSE_NOTIFY"
     for error, logged in (
         (refused, [] if proves else [("?", "TLS: the peer requires a certificate")]),
+        (closed_here, []),
         (ConnectionResetError(), []),
         (None, []),
     ):

@@ -91,6 +91,11 @@ def tls_errors() -> Iterator[None]:
             _failures.reset(token)
 
 
+def is_closed_here(error: ssl.SSLError) -> bool:
+    """Return whether the error only says that the peer sent data after this side had closed, as when a node stops."""
+    return getattr(error, "reason", None) == "APPLICATION_DATA_AFTER_CLOSE_NOTIFY"
+
+
 def reason_of(error: Exception) -> str:
     """Return a text for users that says why a TLS connection could not be made."""
     if isinstance(error, ssl.SSLCertVerificationError):
