@@ -138,12 +138,15 @@ def test_a_stuck_reader_blocks_neither_the_node_nor_its_jobs_nor_its_exit(tmp_pa
     assert first.endswith("\n")
     try:  # the next start writes what was left
         node.spawn()
-        wait_for(lambda: f'{count:0999}"}}\n' in node.log_text() and lines(node, "quiet"), "the last lines")
+        # With a slow disk, the line of `quiet` reaches the pipe before the flood has filled it.
+        last = (f'{count:0999}"}}\n', '"still here"}\n')
+        wait_for(lambda: all(line in first + node.log_text() for line in last), "the last lines")
     finally:
         cluster.close()
     numbers = [int(each["line"]) for each in records(first + node.log_text(), job="default/flood")]
     # On a busy machine, the first process drops and reports lines before the pipe is full.
     reports = records(first + node.log_text(), "job_output_dropped", job="default/flood")
     assert numbers == sorted(set(numbers))
+    assert len(records(first + node.log_text(), job="default/quiet")) == 1
     reported = tuple(sum(report[key] for report in reports) for key in ("lines", "bytes"))
     assert reported == (count - len(numbers), (count - len(numbers)) * 1_000)

@@ -46,6 +46,8 @@ REPORT_EVERY_S: Final = 10.0
 WORK_S, REST_FACTOR = 0.002, 3
 #: How long a stopping node goes on forwarding, and how long it then waits for each of its last writes.
 DRAIN_S, WITHDRAW_S = 2.0, 0.25
+#: How long it then waits until the positions are saved. Only a slow disk needs more than its last writes.
+LAST_SAVE_S: Final = 10.0
 
 assert BACKLOG_BYTES_MAX < ATTEMPT_OUTPUT_BYTES - OUTPUT_SEGMENT_BYTES, "dropped lines can be counted"
 
@@ -124,7 +126,10 @@ class OutputForwarder:
             self._thread.join(DRAIN_S)
             self._stopped.set()
             self._wake.set()
-            self._thread.join(5 * WITHDRAW_S)
+            self._thread.join(LAST_SAVE_S)
+            if self._thread.is_alive():
+                reason = f"the disk has not taken the file within {LAST_SAVE_S:g} s"
+                log.warning("job_output_positions_lost", extra={"file": str(self._positions), "reason": reason})
 
     def load(self) -> None:
         """Read the saved positions."""

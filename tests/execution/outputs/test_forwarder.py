@@ -1,5 +1,7 @@
 """The forwarder gives each line to the log once, and counts each line that it drops."""
 
+import threading
+
 import pytest
 
 from peercron.clock import ManualClock
@@ -99,6 +101,36 @@ def test_an_ended_attempt_is_remembered_until_no_start_can_adopt_it(node):
     node.settle()
     node.forwarder.finish()
     assert (node.lines(), (node.folder / forwarder.POSITIONS_FILE).read_text()) == (["once"], "[]")
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_a_stop_waits_for_a_slow_disk_and_reports_one_that_hangs(node, monkeypatch, caplog, hangs):
+    is_saving, may_save, thread = threading.Event(), threading.Event(), node.forwarder._thread
+    write, join = forwarder.write_atomically, thread.join
+
+    def slow_write(*arguments):
+        is_saving.set()
+        assert may_save.wait(60)
+        write(*arguments)
+
+    def join_without_delay(timeout_s):
+        if timeout_s > forwarder.DRAIN_S and not hangs:  # the disk needs longer than DRAIN_S
+            may_save.set()
+            join()
+
+    monkeypatch.setattr(forwarder, "write_atomically", slow_write)
+    monkeypatch.setattr(thread, "join", join_without_delay)
+    node.write("a", b"")
+    node.forwarder.start()
+    assert is_saving.wait(60)
+    node.write("b", b"late\n")
+    try:
+        node.forwarder.close()
+        assert ("job_output_positions_lost" in caplog.messages) == hangs
+        assert hangs or "b.log" in (node.folder / forwarder.POSITIONS_FILE).read_text()
+    finally:
+        may_save.set()
+        join()
 
 
 def test_a_kill_repeats_only_the_lines_since_the_last_save(node):
