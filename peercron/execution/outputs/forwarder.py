@@ -164,6 +164,7 @@ class OutputForwarder:
             self._rest()
         if self._clock.monotonic() >= self._save_at_s:
             self._save()
+            self._save_at_s = self._clock.monotonic() + SAVE_EVERY_S  # from its end, because a disk can be slow
         return has_read
 
     def finish(self) -> None:
@@ -298,7 +299,6 @@ class OutputForwarder:
                 log.warning("job_output_dropped", extra=tail.origin._asdict() | {"lines": lines, "bytes": size})
 
     def _save(self) -> None:
-        self._save_at_s = self._clock.monotonic() + SAVE_EVERY_S
         positions: list[object] = [[name, *tail.origin, *_position(tail)] for name, tail in self._tails.items()]
         if positions == self._saved:
             return

@@ -133,6 +133,16 @@ def test_a_stop_waits_for_a_slow_disk_and_reports_one_that_hangs(node, monkeypat
         join()
 
 
+def test_a_slow_disk_is_not_waited_for_after_each_read(node, monkeypatch):
+    saves = []
+    monkeypatch.setattr(forwarder, "write_atomically", lambda *_: saves.append(node.clock.advance(5.0)))
+    node.write("a", data_of(numbered(5 * LINES_MAX)))
+    for _ in range(5):
+        node.forwarder.step()
+        node.read(1_000)
+    assert (len(node.records), len(saves)) == (5 * LINES_MAX, 1)
+
+
 def test_a_kill_repeats_only_the_lines_since_the_last_save(node):
     node.write("a", b"saved\n")
     node.settle()
