@@ -11,7 +11,7 @@ from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.members import DrainMember, OpenSession, StopSession, SuspectSession
 from peercron.core.commands.runs import CancelRun, RunJob
 from peercron.core.commands.workers import WorkerReport
-from peercron.core.limits import SHARD_TAILS_KEPT
+from peercron.core.limits import SHARD_TAILS_KEPT, SHARDS_SHOWN_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, EndpointProbe, FileProbe
 from peercron.core.model.health_results import HealthReport
@@ -20,7 +20,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ProbeTrigger
 from peercron.core.placement.shard_actions import holder_of
-from peercron.core.queries.counted_shards import is_output_copied
+from peercron.core.queries.counted_shards import find_for_report, is_output_copied
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import code_of, words
 from peercron.core.reconciler.health_checks import assigned_checks
@@ -246,6 +246,17 @@ def test_the_token_of_an_attempt_finds_its_shard_only_in_its_own_run():
     place(state)
     token = attempt_of(state.runs[f"{first}#1"]).token
     assert (holder_of(state, first, token), holder_of(state, second, token)) == (f"{first}#1", second)
+
+
+@pytest.mark.parametrize(("count", "is_small"), [(SHARDS_SHOWN_MAX, True), (SHARDS_SHOWN_MAX + 1, False)])
+def test_only_a_small_run_copies_all_outputs_and_takes_late_reports(count, is_small):
+    names = hosts(count)
+    state = with_workers(*names)
+    shard_id = f"{rolling(state, 0)}#0"
+    for name in names:
+        finish(state, name)
+    assert is_output_copied(state, shard_id, SUCCEEDED) == is_small
+    assert (find_for_report(state, shard_id) is not None) == is_small
 
 
 def test_a_large_run_keeps_few_tails_and_one_result_and_only_failures_are_events():
