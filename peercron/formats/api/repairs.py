@@ -22,7 +22,7 @@ RepairKind = Literal[
 class RepairView(TypedDict):
     """The next step that ends a problem once its cause is gone. It repeats no success, unless `note` says so.
 
-    kind: "look": no request repairs the problem, so the command shows more about it, or is for the lost host
+    kind: "look": no request repairs the problem, so the command shows more about it
     command: the same step for a shell
     note: names the later steps that run again although they have succeeded, and what must be resumed first
     job: the job that the step concerns; for a backfill of a flow, its first job

@@ -158,7 +158,8 @@ class Look(_Noted):
             return _command("worker", "list", "--group", self.group, "--state", "faulty" if self.faulty else "lost")
         if self.node:
             remove = _command("member", "remove", self.node)
-            return f"systemctl start peercron    # on {self.node}; if it is gone for good: {remove}"
+            # The cluster does not know what starts a node: systemd, a container, an application or a person.
+            return f"{_command('member', 'list')}    # start {self.node} again; if it is gone for good: {remove}"
         return _command("doctor")
 
 

@@ -147,10 +147,16 @@ def test_a_lost_node_and_its_disconnected_attempts_are_two_problems() -> None:
     done(state, ExtendAttempt(run.id, attempt_of(run).token, HOUR))
     done(state, ExpireSession("id-b", 1))
     assert shown(state) == [("node_lost", "b", Look(node="b")), ("disconnected", "b", ConfirmDown("b", "member"))]
-    assert ("peercron member remove b" in Look(node="b").command, verdict(state)) == (True, "degraded")
+    assert verdict(state) == "degraded"
     running = [with_running_members(each, {"b"}) for each in listed(state)]
     assert [each.known_repair for each in running] == [Look(), ConfirmDown("b", "member")]
     assert finding_of(state, running[0], 0, NOW).advice == "see the log of the node"
+
+
+def test_the_advice_for_a_lost_member_does_not_assume_how_it_was_started() -> None:
+    command, _, advice = Look(node="b").command.partition("    # ")
+    assert command == "peercron member list"
+    assert advice == "start b again; if it is gone for good: peercron member remove b"
 
 
 @pytest.mark.parametrize(("has_leader", "expected"), [(False, "no_leader"), (True, "degraded")])
