@@ -17,7 +17,7 @@ import sys
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 from peercron.system.host.atomic_files import atomic_file
 
@@ -25,6 +25,9 @@ DEFAULT_FOLDER: Final = "peercron-data"
 SOCKET, START_LOCK, RECORD, STDERR = "node.sock", "node.start", "node.json", "node.stderr"
 #: The folder of the scheduler for development; see `development_directory`.
 DEVELOPMENT: Final = "development"
+
+#: Who reserves a port: the node of an application, or the demo. Commands may use a port of the demo without being told.
+Holder = Literal["application", "demo"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,8 +122,8 @@ def _is_held(descriptor: int) -> bool:
     return False
 
 
-def reserve_port(port: int, host: str) -> socket.socket | None:
-    """Mark a port on loopback as that of an application's node, until the returned socket is closed.
+def reserve_port(port: int, host: str, holder: Holder = "application") -> socket.socket | None:
+    """Mark a port on loopback as that of a node, until the returned socket is closed.
 
     Returns None if another node has reserved it. A node needs a second to start. Without a reservation, two nodes that
     start together would choose the same port. The mark is an abstract socket, which belongs to the network namespace,
@@ -128,20 +131,25 @@ def reserve_port(port: int, host: str) -> socket.socket | None:
     """
     mark = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
-        mark.bind(_mark_of(port, host))
+        mark.bind(_mark_of(port, host, holder))
     except OSError:
+        mark.close()
+        return None
+    # Each sets its own mark first, so two holders that start together cannot both miss the other's.
+    if is_reserved(port, host, "demo" if holder == "application" else "application"):
         mark.close()
         return None
     return mark
 
 
-def is_reserved(port: int, host: str) -> bool:
-    """Return whether the node of some application has reserved this port."""
+def is_reserved(port: int, host: str, holder: Holder = "application") -> bool:
+    """Return whether a holder of this kind has reserved this port."""
     if sys.platform != "linux":
         return False
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
-        return probe.connect_ex(_mark_of(port, host)) == 0
+        return probe.connect_ex(_mark_of(port, host, holder)) == 0
 
 
-def _mark_of(port: int, host: str) -> str:
-    return f"\0peercron/port/{'127.0.0.1' if host.endswith('localhost') else host}/{port}"
+def _mark_of(port: int, host: str, holder: Holder) -> str:
+    kind = "port" if holder == "application" else holder
+    return f"\0peercron/{kind}/{'127.0.0.1' if host.endswith('localhost') else host}/{port}"

@@ -73,7 +73,7 @@ class Ports:
         self._marks: dict[str, socket.socket] = {}
 
     def reserve(self, address: str) -> bool:
-        """Return False if the node of another application has the address."""
+        """Return False if the demo or the node of another application has the address."""
         host, port = split_address(address)
         if address in self._marks or not is_loopback(host):
             return True

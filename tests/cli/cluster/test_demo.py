@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 import subprocess
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -24,6 +24,7 @@ from peercron.cli.root import cli
 from peercron.client.node_directory import reserve_port
 from peercron.clock import SystemClock
 from peercron.core.terminal_text import last_shown_line
+from peercron.embedded.host_node.placement import Ports
 from peercron.formats.jobspec.parse import read_document
 from peercron.units import format_instant
 
@@ -97,7 +98,7 @@ def test_other_ports_are_used_if_a_default_port_is_taken(tmp_path: Path) -> None
         held = socket.create_server(("127.0.0.1", FIRST_PEER_PORT))
     except OSError:
         held = None
-    with socket.socket(socket.AF_UNIX) as claim:
+    with ExitStack() as claim:
         nodes = make_nodes(3, tmp_path, claim)
     assert len({node.peer for node in nodes} | {node.http for node in nodes}) == 6
     assert f"127.0.0.1:{FIRST_PEER_PORT}" not in nodes[0].peers
@@ -106,12 +107,21 @@ def test_other_ports_are_used_if_a_default_port_is_taken(tmp_path: Path) -> None
 
 
 def test_the_demo_leaves_a_port_to_an_application_that_has_reserved_it(tmp_path: Path) -> None:
-    with reserve_port(FIRST_HTTP_PORT + 2, "127.0.0.1") or nullcontext(), socket.socket(socket.AF_UNIX) as claim:
+    with reserve_port(FIRST_HTTP_PORT + 2, "127.0.0.1") or nullcontext(), ExitStack() as claim:
         assert make_nodes(3, tmp_path, claim)[2].http != f"127.0.0.1:{FIRST_HTTP_PORT + 2}"
 
 
+def test_an_application_leaves_the_ports_to_a_demo_whose_nodes_do_not_listen_yet(tmp_path: Path) -> None:
+    ports = Ports()
+    with ExitStack() as claim:
+        nodes = make_nodes(3, tmp_path, claim)
+        chosen = ports.first_free(nodes[0].peer, "")
+        ports.release(chosen)
+    assert chosen not in nodes[0].peers
+
+
 def test_two_demos_that_start_together_get_different_ports(tmp_path: Path) -> None:
-    with socket.socket(socket.AF_UNIX) as one, socket.socket(socket.AF_UNIX) as other:
+    with ExitStack() as one, ExitStack() as other:
         first, second = (make_nodes(3, tmp_path, claim) for claim in (one, other))
     assert first[0].peers != second[0].peers
 

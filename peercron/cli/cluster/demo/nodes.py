@@ -15,15 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from peercron.client import Connection
-from peercron.client.node_directory import is_reserved
+from peercron.client.node_directory import reserve_port
 from peercron.errors import PeercronError
 from peercron.system.host import parent_process
 
 #: Default ports of the first node. The CLI connects to FIRST_HTTP_PORT by default, so commands need no --addr.
 FIRST_PEER_PORT = 7_400
 FIRST_HTTP_PORT = 8_400
-#: A name in the abstract namespace of Unix sockets, which is free again when its process ends.
-_CLAIM = "\0peercron-demo-ports"
 #: When the demo ends, each node has this long to stop after SIGTERM. Then it gets SIGKILL.
 STOP_S = 10.0
 
@@ -108,11 +106,10 @@ class DemoNode:
             return False
 
 
-def make_nodes(count: int, directory: Path, claim: socket.socket) -> list[DemoNode]:
+def make_nodes(count: int, directory: Path, claim: contextlib.ExitStack) -> list[DemoNode]:
     """Return nodes n1, n2, … on the default ports, or on other ports if a default port is taken.
 
-    `claim`: a new Unix socket. While it is open, other demos leave the default ports alone, also before the nodes
-    listen.
+    Until `claim` is closed, applications and other demos leave the default ports alone, also before the nodes listen.
     """
     return _nodes_on(_default_ports(count, claim) or _free_ports(count), directory)
 
@@ -131,17 +128,19 @@ def _nodes_on(ports: list[tuple[int, int]], directory: Path) -> list[DemoNode]:
     return [DemoNode(f"n{n + 1}", peers[n], f"127.0.0.1:{http}", directory, peers) for n, (_, http) in enumerate(ports)]
 
 
-def _default_ports(count: int, claim: socket.socket) -> list[tuple[int, int]] | None:
+def _default_ports(count: int, claim: contextlib.ExitStack) -> list[tuple[int, int]] | None:
     default = [(FIRST_PEER_PORT + n, FIRST_HTTP_PORT + n) for n in range(count)]
-    if any(is_reserved(http, "127.0.0.1") for _, http in default):
-        return None
-    with contextlib.ExitStack() as listeners:
+    with contextlib.ExitStack() as marks, contextlib.ExitStack() as listeners:
+        for _, http in default:
+            if (mark := reserve_port(http, "127.0.0.1", "demo")) is None:
+                return None
+            marks.enter_context(mark)
         try:
-            claim.bind(_CLAIM)
             for port in (port for pair in default for port in pair):
                 listeners.enter_context(socket.create_server(("127.0.0.1", port)))
         except OSError:
             return None
+        claim.enter_context(marks.pop_all())
     return default
 
 

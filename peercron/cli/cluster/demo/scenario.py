@@ -7,7 +7,6 @@ import json
 import math
 import shutil
 import signal
-import socket
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -89,7 +88,7 @@ class Scenario:
     def run(self) -> int:
         """Run the demo and return its exit code."""
         directory = Path(tempfile.mkdtemp(prefix="peercron-demo-"))
-        claim = socket.socket(socket.AF_UNIX)
+        claim = contextlib.ExitStack()
         self.demo_nodes = make_nodes(self.nodes, directory, claim)
         try:
             with claim, _sigterm_as_interrupt(), ended_on_exit(self.demo_nodes):
