@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.alerts import ProblemKind
 from peercron.errors import Refused
 from peercron.formats.api.repairs import Verdict
 from peercron.node.cluster_status import HEALTHY
@@ -15,6 +16,7 @@ from peercron.node.history.failed_slots import open_troubles
 from peercron.node.history.queries import incidents
 from peercron.node.history.unfinished_slots import unfinished_slots
 from peercron.node.port import NodePort
+from peercron.views.doctor.members import lacks_spare
 from peercron.views.problems.problem import Problem, verdict_of
 from peercron.views.problems.problem_list import Past, list_problems, problem_of_planning, with_running_members
 
@@ -50,8 +52,13 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
     except Refused as refused:
         past, is_cut, history_error = Past(slow_runs=slow), False, str(refused)
     found = iterate_cooperatively(list_problems(node.state, past, now_ms))
-    running = {member["name"] for member in node.status()["members"] if member["state"] in HEALTHY}
-    problems = [with_running_members(each, running) async for each in found if each is not None]
+    status = node.status()
+    running = {member["name"] for member in status["members"] if member["state"] in HEALTHY}
+    # The alert ends only when its cause has been gone for a while. Until then it would contradict the status.
+    over = () if status["leader"] is None or lacks_spare(status) else (ProblemKind.NO_SPARE,)
+    problems = [
+        with_running_members(each, running) async for each in found if each is not None and each.kind not in over
+    ]
     if stop := node.planning_stop():
         problems.append(problem_of_planning(node.settings.cluster, stop, now_ms))
     return ProblemList(problems, since_ms, is_cut, history_error)

@@ -34,7 +34,7 @@ def of_cluster(status: Status, state: ClusterState) -> Iterator[Finding]:
         what = notes.get("no_leader", "no leader")
         advice = "start the missing voters; if a majority is gone for good: peercron recover"
         yield critical("no_leader", "cluster", what, advice)
-    elif not status.get("survives") and status.get("voters", 0) > 2:
+    elif lacks_spare(status):
         what = f"the next failure stops the cluster: {status['quorum']} of {status['voters']} voters must be online"
         yield warning("no_spare", "cluster", what, "start the missing member, or remove it and add another one")
     yield from _planning(status)
@@ -45,6 +45,11 @@ def of_cluster(status: Status, state: ClusterState) -> Iterator[Finding]:
         end = f" until {status['paused_until']}" if "paused_until" in status else ""
         yield warning("cluster_paused", "cluster", f"the schedules of all jobs are paused{end}", "peercron resume")
     yield from _versions(status, state)
+
+
+def lacks_spare(status: Status) -> bool:
+    """Return whether the cluster has enough voters to survive a failure, but too few of them are online."""
+    return not status.get("survives") and status.get("voters", 0) > 2
 
 
 def of_members(status: Status, state: ClusterState, now_ms: int) -> Iterator[Finding]:

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
+from peercron.core.commands.alerts import ReportProblems
 from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.model.alerts import ProblemKind, ProblemReport
 from peercron.daemon.overview import problem_views
 from peercron.errors import Refused
 from peercron.views.json_rows import instant
@@ -102,6 +106,26 @@ async def test_a_lost_node_is_one_problem(site: Site) -> None:
     await site.node.do(OpenSession(info("gone"), 1))
     await site.node.do(ExpireSession("id-gone", 1))
     assert [(each["kind"], each["subject"]) for each in (await problems(site))["problems"]] == [("node_lost", "gone")]
+
+
+@pytest.mark.parametrize(
+    ("seen", "verdict", "kinds"),
+    [
+        ({"voters": 3, "survives": 0}, "degraded", ["no_spare"]),
+        ({"voters": 3, "survives": 1}, "healthy", []),
+        ({"voters": 2, "survives": 0}, "healthy", []),
+        ({"voters": 3, "survives": 0, "leader": None}, "no_leader", ["no_spare"]),
+    ],
+    ids=["still away", "has returned", "was removed", "no leader"],
+)
+async def test_a_missing_spare_voter_is_listed_only_while_the_status_agrees(
+    site: Site, monkeypatch: pytest.MonkeyPatch, seen, verdict, kinds
+) -> None:
+    await site.node.do(ReportProblems((ProblemReport(ProblemKind.NO_SPARE, "peercron", True),)))
+    status = site.node.status() | seen
+    monkeypatch.setattr(site.node, "status", lambda: status)
+    found = await problems(site)
+    assert (found["verdict"], [each["kind"] for each in found["problems"]]) == (verdict, kinds)
 
 
 async def test_a_run_that_takes_much_longer_than_usual_is_overdue_everywhere(site: Site) -> None:
