@@ -284,7 +284,8 @@ def _last_slot(state: ClusterState, job: Job) -> Iterator[str]:
     last = last_entry(state, job.uid)
     if last is not None:
         reason = f": {words(last.reason)}" if words(last.reason) else ""
-        yield f"the last slot was {_local_time(job, last.slot_ms)} ({last.outcome.value}){reason}"
+        which = "run, by hand," if last.manual else "slot"
+        yield f"the last {which} was {_local_time(job, last.slot_ms)} ({last.outcome.value}){reason}"
 
 
 def _next_slot_of_schedule(state: ClusterState, job: Job, next_ms: int) -> Iterator[str]:

@@ -72,7 +72,8 @@ def explain_slot(
     if any(row.outcome != RunState.SUCCEEDED for row in rows) or (existed and not rows):
         yield from _cluster(at_ms, incidents, zone)
     if following is not None:
-        which = "next slot" if more_from_ms is None else "first slot after this minute"
+        what = "run" if following.manual else "slot"
+        which = f"next {what}" if more_from_ms is None else f"first {what} after this minute"
         yield f"the {which} was {_outcome(following, zone)}"
 
 

@@ -62,6 +62,13 @@ def test_the_live_run_and_the_next_slot_are_shown() -> None:
     assert "the last slot was 1970-01-01 00:16:41 UTC (succeeded)" in why(state)
 
 
+def test_a_run_by_hand_is_not_called_a_slot() -> None:
+    state = site()
+    done(state, RunJob(job(state).key))
+    done(state, finished(only_run(state), reason=""))
+    assert "the last run, by hand, was 1970-01-01 00:16:40 UTC (succeeded)" in why(state)
+
+
 def test_runs_that_wait_for_the_same_reason_share_a_sentence() -> None:
     state = site()
     done(state, Backfill("default/job", tuple(range(SECOND, 101 * SECOND, SECOND))))

@@ -165,6 +165,11 @@ def test_slots_that_were_skipped_for_the_same_reason_share_a_sentence() -> None:
     ]
 
 
+def test_a_following_run_by_hand_is_not_called_a_slot() -> None:
+    following = replace(RAN, slot_ms=NOON + MINUTE_MS, manual=True)
+    assert said(made(EveryTrigger(SECOND)), NOON, following=following)[-1].startswith("the next run was 2026-12-24")
+
+
 def test_incidents_are_named_unless_all_slots_succeeded() -> None:
     state = made(CronTrigger("0 12 * * *"))
     incidents = [
