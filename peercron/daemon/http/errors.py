@@ -191,7 +191,8 @@ def tls_required_response(url: str) -> bytes:
             "title": "Bad Request",
             "status": 400,
             "detail": (
-                f"this node uses TLS: its address begins with https://, as in {url} (a run that began before TLS was "
+                f"this node uses TLS: its address begins with https://, as in {url}; with --tls auto, an access token "
+                "in PEERCRON_TOKEN or PEERCRON_TOKEN_FILE is all that a command needs (a run that began before TLS was "
                 "turned on keeps its old PEERCRON_URL and cannot use the cluster: start it again)"
             ),
             "code": "bad_request",
