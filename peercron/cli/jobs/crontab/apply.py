@@ -72,6 +72,7 @@ class Import:
         prune = prune or bool(jobs)
         changes = plan_changes(self.options, document, prune=prune)
         self._print_changes(changes, adoption)
+        _warn_of_missing_hosts(changes)
         if dry_run:
             print_message(self.options, f"would change: {_count(changes)}")
             self._print_for_programs(changes)
@@ -193,6 +194,13 @@ class Import:
             resume = shlex.join(["peercron", "job", "resume", *map(short_name, created)])
             message = "The new jobs are paused. When cron no longer runs their lines, resume them"
             print_message(self.options, f"{message}: {resume}")
+
+
+def _warn_of_missing_hosts(changes: Sequence[Change]) -> None:
+    """Warn on stderr if --node or --workers names what the cluster lacks. Without cron, the lines would run nowhere."""
+    for note in dict.fromkeys(note for change in changes for note in change.get("notes", ())):
+        if note.startswith(("nodes:", "workers:")):
+            print_line(f"warning: {note}", err=True)
 
 
 def _warn_of_background(jobs: Sequence[dict[str, Any]]) -> None:

@@ -302,6 +302,24 @@ def test_the_command_that_disables_lines_counts_them_as_crontab_prints_them(shel
     assert import_into(shell, "--skip", copy).endswith("with: crontab -u ann -l | sed '2s/^/#/' | crontab -u ann -\n")
 
 
+@pytest.mark.parametrize("action", ["--apply", "--dry-run"])
+@pytest.mark.parametrize(
+    ("place", "warning"),
+    [
+        (("--node", "n7"), "warning: nodes: this cluster has no node n7; it has n1"),
+        (("--workers", "web"), "warning: workers: no worker has joined web, so runs wait"),
+    ],
+)
+def test_an_import_warns_once_if_no_host_can_run_the_jobs(shell: Shell, tab: Path, action, place, warning) -> None:
+    result = shell("crontab", "import", action, "--user", "ann", *place, str(tab))
+    assert (result.exit_code, result.stderr.count(warning)) == (0, 1)
+
+
+def test_an_import_to_a_node_that_exists_has_no_warning(shell: Shell, tab: Path) -> None:
+    result = shell("crontab", "import", "--apply", "--user", "ann", "--node", "n1", str(tab))
+    assert (result.exit_code, result.stderr) == (0, "")
+
+
 def test_an_import_shows_each_change_before_it_happens(shell: Shell, tab: Path) -> None:
     output = import_into(shell, tab)
     (first, second) = (job["name"] for job in shell.json("job", "list"))
