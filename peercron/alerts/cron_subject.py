@@ -6,6 +6,7 @@ import os
 from getpass import getuser
 
 from peercron.core.model.task_kinds import CommandTask, Task
+from peercron.system.text.piped_input import without_input
 from peercron.system.text.scripts import script_summary
 
 
@@ -32,4 +33,4 @@ def _command_of(task: Task) -> str:
     words = task.argv
     if container := task.container:
         words = (container.image, *filter(None, [container.entrypoint]), *container.command)
-    return (task.shell or " ".join(words)).strip().partition("\n")[0]
+    return " ".join(without_input([task.shell] if task.shell else words)).strip().partition("\n")[0]

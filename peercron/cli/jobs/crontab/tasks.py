@@ -8,6 +8,7 @@ from pathlib import PurePath
 from typing import Any
 
 from peercron.cli.jobs.crontab.entries import Entry
+from peercron.system.text.piped_input import command_with_input, script_with_input
 from peercron.system.text.remote_commands import note_on_remote_work
 
 DEFAULT_SHELL = "/bin/sh"
@@ -69,9 +70,9 @@ def command_of(entry: Entry, shell: str) -> CommandText:
 
 def _task(script: str, stdin: str, shell: str, *, like_sh: bool) -> dict[str, Any]:
     if stdin and not like_sh:
-        return {"command": [DEFAULT_SHELL, "-c", 'printf "%s" "$1" | "$2" -c "$3"', "sh", stdin, shell, script]}
+        return {"command": command_with_input(shell, script, stdin)}
     if stdin:
-        script = f"printf '%s' {_quote(stdin)} | {{ {script}\n}}"
+        script = script_with_input(script, stdin)
     return {"shell": script} if shell == DEFAULT_SHELL else {"command": [shell, "-c", script]}
 
 
@@ -97,7 +98,3 @@ def _remarks(entry: Entry) -> tuple[str, ...]:
     if note := note_on_remote_work(entry.command_and_input[0]):
         remarks.append(note)
     return tuple(remarks)
-
-
-def _quote(text: str) -> str:
-    return "'" + text.replace("'", "'\"'\"'") + "'"

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from peercron.alerts.cron_subject import cron_subject
 from peercron.cli.jobs.crontab.entries import Entry
 from peercron.cli.jobs.crontab.tasks import WAIT_FOR_ALL, command_of
+from peercron.core.model.task_kinds import CommandTask
 
 
 @pytest.mark.parametrize(
@@ -67,3 +69,13 @@ def test_other_ampersands_start_nothing_in_the_background(command: str) -> None:
 @pytest.mark.parametrize("command", ["nohup a &", "a & disown", "(a &)", "service a restart"])
 def test_processes_that_must_live_on_are_kept(command: str) -> None:
     assert command_of(Entry(1, "@daily", "", command), "").task == {"shell": command, "background": "keep"}
+
+
+@pytest.mark.parametrize("shell", ["", "/bin/bash", "/usr/bin/fish"])
+@pytest.mark.parametrize("text", ["Dear all,%hello", "it's | { x", "'"])
+def test_the_input_of_a_command_is_not_in_the_subject_of_its_mail(shell: str, text: str) -> None:
+    def subject(command: str) -> str:
+        task = command_of(Entry(1, "@daily", "", command), shell).task
+        return cron_subject(CommandTask(shell=task.get("shell", ""), argv=tuple(task.get("command", ()))), "n1")
+
+    assert subject(f"cat%{text}") == subject("cat")
