@@ -163,7 +163,7 @@ class NightlyCluster:
 
         history = SimpleNamespace(ask=ask, problem="", is_behind=False, loss=None)
         node = SimpleNamespace(state=self.state, history=history, name="a", settings=SimpleNamespace(cluster="c"))
-        node.planning_stop, node.status = lambda: None, lambda: {"members": []}
+        node.planning_stop, node.status = lambda: None, lambda: {"leader": "a", "members": []}
         return asyncio.run(report_since(node, self.start_ms, self.now_ms))
 
     def lines(self):
