@@ -9,9 +9,12 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
+from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState
+from peercron.core.queries.history_rows import row_of_run
+from peercron.core.reasons import words
 from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, error_line, error_line_by_id
-from tests.core.builders import cluster, done, finished, fired, only_run, put
+from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, only_run, place, put, run_row
 from tests.error_lines.failures import FAILURES, KNOWN_MISSES, RECORDED, wrong_lines, wrongly_merged
 
 TAILS = {name: "\n".join(lines) for name, lines in json.loads(RECORDED.read_text()).items()}
@@ -103,3 +106,21 @@ def test_a_hostile_output_takes_linear_time(piece: str) -> None:
     error_line(output)
     error_line(output.removeprefix("failed "))
     assert time.process_time() - began_s < 3
+
+
+@pytest.mark.parametrize("order", ["abc", "bca", "cab"])
+def test_the_error_line_of_a_run_with_shards_is_that_of_the_shard_that_its_reason_names(order: str) -> None:
+    state = cluster("a", "b", "c")
+    put(state, mode=Mode.PARALLEL)
+    fired(state, NOW + SECOND)
+    place(state)
+    shards = {run.member: run for run in state.runs.values() if run.parent}
+    for name in order:
+        failure = {"exit_code": ord(name), "output_tail": f"error: only on {name}"}
+        done(state, finished(shards[f"id-{name}"], AttemptState.FAILED, **failure))
+    place(state)
+    run = run_row(state, shards["id-a"].parent)
+    named = words(run.reason).partition("; ")[2][0]
+    assert error_line_by_id(state, run.id).text == f"error: only on {named}"
+    row = row_of_run(state, run)
+    assert (row.last_line, row.exit_code) == (f"error: only on {named}", ord(named))

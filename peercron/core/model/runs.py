@@ -200,9 +200,13 @@ class Run:
     def final_attempt(self) -> Attempt | None:
         """Return the attempt that explains the outcome. None: the run had no attempt.
 
-        This is the last attempt whose outcome matches the run's outcome. If none matches, it is simply the last
-        attempt. The outcomes are compared because a run with shards can fail although its last shard succeeds.
+        If shards have failed or timed out, the run's reason is about the first of them, so this is its last attempt.
+        Otherwise it is the last attempt whose outcome matches the run's outcome, or else simply the last attempt.
         """
+        if self.state in (RunState.FAILED, RunState.TIMED_OUT):
+            for shard in self.ended:
+                if shard.state is self.state and shard.attempts:
+                    return shard.attempts[-1]
         tries = self.tries
         alike = [attempt for attempt in tries if attempt.state.value == self.state.value]
         return (alike or tries or (None,))[-1]
