@@ -74,7 +74,7 @@ def parse_instant_ms(text: str) -> int:
     250
     """
     try:
-        instant = datetime.fromisoformat(text.strip())
+        instant = datetime.fromisoformat(text.strip().upper())
     except ValueError:
         raise ValueError(f"{text!r:.80} is not {INSTANT_FORM}") from None
     return instant_ms(instant)
