@@ -13,7 +13,7 @@ from peercron.core.portable_text import PORTABLE_LEVEL, is_printable
 from peercron.core.reasons import coded
 
 #: The fields that such a job may set. The others decide when, where and how a node runs a job.
-_ALLOWED: Final = frozenset(
+FIELDS_OF_APPLICATION_JOBS: Final = frozenset(
     {
         *("name", "namespace", "task", "owner", "description", "tags"),
         *("notify", "expect", "keep", "ping", "ping_reference", "ping_also"),
@@ -43,6 +43,6 @@ def flaw_of_application_job(definition: Definition) -> str:
     if not isinstance(definition.task, ApplicationTask):
         return ""
     plain = Definition(definition.name, ManualTrigger(), definition.task)
-    others = (field.name for field in fields(Definition) if field.name not in _ALLOWED)
+    others = (field.name for field in fields(Definition) if field.name not in FIELDS_OF_APPLICATION_JOBS)
     wrong = next((name for name in others if getattr(definition, name) != getattr(plain, name)), "")
     return coded("application_job_setting", wrong.removesuffix("_ms")) if wrong else ""

@@ -15,6 +15,7 @@ from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.resources import Resource
 from peercron.core.names import is_valid_job_name, is_valid_name
 from peercron.core.reasons import words
+from peercron.core.validation.application_jobs import FIELDS_OF_APPLICATION_JOBS
 from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
 from peercron.core.validation.params import flaw_of_defaults
@@ -316,6 +317,7 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
     skipped |= {"flow"} if "after" in table else set()
     skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}
     skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}
+    skipped |= defaults.keys() - FIELDS_OF_APPLICATION_JOBS if "application" in table else set()
     # An empty time zone counts as a missing one, so the default applies.
     own = {key: value for key, value in table.items() if (key, value) != ("timezone", "")}
     merged = {key: value for key, value in defaults.items() if key not in skipped} | own

@@ -347,6 +347,15 @@ def test_a_problem_of_a_slice_names_its_key(more: dict[str, object], path: str, 
     assert message in problems(PLAIN | more)[path]
 
 
+def test_a_job_of_an_application_gets_only_the_defaults_that_it_can_follow() -> None:
+    defaults = {"timeout": "15m", "retry": 3, "nodes": ["a"], "namespace": "shop", "tags": ["x"], "notify": ["ops"]}
+    job = {"name": "a", "application": {"function": "shop:report"}}
+    (found,) = read_document({"defaults": defaults, "jobs": [job]}).definitions
+    assert found == read_job(job | {"namespace": "shop", "tags": ["x"], "notify": ["ops"]}).definition
+    with pytest.raises(ConfigError, match="timeout: cannot be set"):
+        read_document({"defaults": defaults, "jobs": [job | {"timeout": "1m"}]})
+
+
 def test_default_slices_apply_only_to_jobs_in_mode_slice() -> None:
     defaults = {"slice": "10s", "on_absent": "fill"}
     sliced, plain = read_document(
