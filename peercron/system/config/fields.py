@@ -62,7 +62,12 @@ FIELDS = (
         "Address at which the other nodes reach this one. Default: the address in --peers that belongs to this host. "
         "With --join, the default is the address from which this host reaches the members.",
     ),
-    Field("name", "NAME", "Name of this node. Default: the host of --self, or HOST-PORT if nodes share a host."),
+    Field(
+        "name",
+        "NAME",
+        "Name of this node. Default: the host of --self, or HOST-PORT if nodes share a host. An IPv6 address gets "
+        "dashes for its colons, and none at its start.",
+    ),
     Field("http", "HOST:PORT", "Address for HTTP. Default: the host of --self, with its port + 1000."),
     Field("data_dir", "DIR", "Directory for the data of this node. Default: ./peercron-data/<name>.", Kind.PATH, None),
     Field(
