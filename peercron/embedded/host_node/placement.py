@@ -14,6 +14,8 @@ from typing import Final
 from peercron.client.launcher.node_spec import NodeSpec, variable_of
 from peercron.client.node_directory import NodeRecord, reserve_port
 from peercron.embedded.peers import HTTP_OFFSET
+from peercron.errors import ConfigError, Problem
+from peercron.system.config.settings import Settings
 from peercron.system.host.file_status import exists
 from peercron.system.net.address import beside, is_local, is_loopback, join_address, own_address, split_address
 
@@ -125,3 +127,12 @@ def command_line(spec: NodeSpec, address: str, directory: Path, members_here: Se
         if variable_of(flag) not in os.environ:
             words += [flag, value]
     return [*words, *(["--leave-on-terminate"] if spec["leaves"] else []), *spec["options"]]
+
+
+def check_founder(spec: NodeSpec, settings: Settings) -> None:
+    """Raise ConfigError if `options` gives the new node of one host an address at which it cannot found its cluster."""
+    address = settings.self_address
+    if not spec["is_one_host"] or settings.join or address in settings.peers or read_member(settings.data_dir):
+        return
+    reason = "peers has only loopback addresses, so the application has one node, at the first of them"
+    raise ConfigError([Problem("options", f"{reason}; leave out --self, and make {address} the first of peers")])

@@ -132,6 +132,7 @@ class HostNode:
         self._find_voters()
         words = placement.command_line(self._spec, self._choose_address(), self._directory, [*self._voters.values()])
         settings = replace(load(self._read_options(words), os.environ), has_parent=True)
+        placement.check_founder(self._spec, settings)
         self._record = self._record_of(settings)
         return settings
 

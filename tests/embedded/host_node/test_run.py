@@ -1,0 +1,38 @@
+"""The settings that the node of an application chooses for itself."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from peercron.cli.host_node import read_options
+from peercron.daemon.signals import Signals
+from peercron.embedded.host_node.run import HostNode
+from peercron.errors import ConfigError
+from tests.client.launcher.test_node_process import spec
+
+FIRST, SECOND = "127.0.0.41:7400", "127.0.0.42:7400"
+
+
+async def settings_of(folder, *options):
+    node = HostNode(folder, spec([FIRST, SECOND], options), Signals.unset(), read_options)
+    await node._find_addresses()
+    node._directory = folder / "node"
+    return await asyncio.to_thread(node._choose_settings)
+
+
+async def test_another_address_for_the_only_node_of_one_host_is_refused_with_the_reason(tmp_path):
+    with pytest.raises(ConfigError, match=f"only loopback addresses.*one node.*make {SECOND} the first of peers"):
+        await settings_of(tmp_path, "--self", SECOND)
+
+
+@pytest.mark.parametrize("options", [[FIRST], [SECOND, "--peers", SECOND]])
+async def test_an_address_that_the_node_can_start_with_is_taken(tmp_path, options):
+    assert (await settings_of(tmp_path, "--self", *options)).self_address == options[0]
+
+
+async def test_a_node_with_data_may_move_to_another_address(tmp_path):
+    (tmp_path / "node").mkdir()
+    (tmp_path / "node/identity.json").write_text(f'{{"member": "m", "address": "{FIRST}", "cluster": "c"}}')
+    assert (await settings_of(tmp_path, "--self", SECOND)).self_address == SECOND
