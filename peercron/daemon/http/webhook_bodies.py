@@ -85,14 +85,16 @@ def read_event(headers: Mapping[str, str], fields: Mapping[str, Any]) -> Event:
     return Event(_short(name), _short(event_id))
 
 
-def params_of_call(fields: Mapping[str, Any], definition: Definition, *, of_service: bool) -> FittingParams:
+def params_of_call(
+    fields: Mapping[str, Any], definition: Definition, *, of_service: bool, is_signed: bool
+) -> FittingParams:
     """Return the params of a webhook call. Raises ConfigError if the job refuses them.
 
     A job that declares its params refuses other fields. With `of_service`, they are left out instead, because the user
     cannot choose what a service sends. A declared param is never left out: the run would get its default.
     """
     if not definition.declared_params:
-        return fitting_params(fields, definition.task, of_service=of_service)
+        return fitting_params(fields, definition.task, of_service=of_service, is_signed=is_signed)
     given = only_declared(definition, all_params(fields)) if of_service else all_params(fields)
     if problem := words(flaw_of_run(definition, given)):
         raise ConfigError([Problem(*problem.split(": ", 1))])
@@ -101,20 +103,20 @@ def params_of_call(fields: Mapping[str, Any], definition: Definition, *, of_serv
     return FittingParams(given, tuple(left_out[:LEFT_OUT_NAMED_MAX]))
 
 
-def fitting_params(fields: Mapping[str, Any], task: Task, *, of_service: bool) -> FittingParams:
+def fitting_params(fields: Mapping[str, Any], task: Task, *, of_service: bool, is_signed: bool) -> FittingParams:
     """Return the fields that are valid as params for this task.
 
     If they are too many or too large, the fields with the shortest values are kept.
 
-    Raises ConfigError if a field's name is invalid for a param. With `of_service`, such a field is left out instead:
-    it comes from a service like GitHub, so the user cannot rename it.
+    Raises ConfigError if a field's name is invalid for a param. With `of_service` or `is_signed`, such a field is left
+    out instead: services name an event or sign their calls, and the user cannot rename their fields.
     """
     given = [(name, _as_text(value)) for name, value in fields.items()]
     taken, variables = set[str](), set[str]()
     room = HEADER_PARAMS_BYTES_MAX if of_service and isinstance(task, HttpTask) else PARAMS_BYTES_MAX
     for name, value in sorted(given, key=lambda pair: len(pair[1]))[:FIELDS_CONSIDERED_MAX]:
         problem = words(flaw(((name, ""),), task))
-        if problem and not of_service:
+        if problem and not (of_service or is_signed):
             raise ConfigError([Problem(*problem.split(": ", 1))])
         size = len(f"{name}{value}".encode(errors="surrogatepass"))
         if problem or flaw(((name, value),), task) or variable(name) in variables or size > room:

@@ -103,7 +103,9 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     if node_of(request).state.level < PAYLOAD_LEVEL:
         done = await commit(request, CallHook(key, all_params(call.fields)))
     else:
-        params, left_out = params_of_call(call.fields, job.definition, of_service=bool(event.name))
+        params, left_out = params_of_call(
+            call.fields, job.definition, of_service=bool(event.name), is_signed=secret is not None
+        )
         upload, rest = await _upload(request, call.payload)
         payload = Payload((rest,) if rest else (), call.content_type, event.name, event.id, left_out)
         done = await commit(request, CallHook(key, params, payload if payload != Payload() else None, upload))

@@ -144,6 +144,15 @@ async def test_calls_of_known_services_run_the_job_with_the_unchanged_payload(ho
     assert answer.status == (202 if sender == "GitLab" else 403)  # GitLab's token does not sign the body
 
 
+async def test_a_signed_call_without_an_event_may_have_fields_that_cannot_be_params(hooked: Site) -> None:
+    body = b'{"@type": "Alert", "content-type": "text", "host": "db"}'
+    headers = JSON | {"X-Hub-Signature-256": f"sha256={hmac_of(body)}"}
+    answer = await hooked.ask("POST", "/v1/hooks/hooked", body, headers=headers)
+    assert answer.status == 202, answer.text
+    assert (answer.json["params"], answer.json["payload"]["left_out"]) == ({"host": "db"}, ["@type", "content-type"])
+    assert payload_of(hooked, answer.json) == body
+
+
 async def test_an_http_job_gets_only_params_that_fit_into_headers(site: Site) -> None:
     await put(site, "forward", shell=None, http={"url": "http://127.0.0.1:1/", "method": "POST"}, webhook=True)
     body = {"ref": "main", "repository": {"about": "x" * 5_000}, "message": "two\nlines"}
