@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
+from html import unescape
 
 import pytest
 from markdown_it import MarkdownIt
@@ -16,7 +17,9 @@ pytestmark = pytest.mark.lint
 
 
 def blocks(html):
-    return Counter(re.findall(r"<(li|tr|pre|h[1-4])[ >]", html))
+    """Count the blocks of a page, and the characters that Markdown may take for markup."""
+    text = unescape(re.sub(r"(?s)<!--.*?-->|<[^>]*>", "", html))
+    return Counter(re.findall(r"<(li|ul|ol|tr|pre|em|h[1-4])[ >]", html) + re.findall(r"[\\|<*_`]", text))
 
 
 def test_the_site_is_whole_and_loads_nothing_from_other_hosts(tmp_path):
@@ -31,10 +34,11 @@ def test_the_site_is_whole_and_loads_nothing_from_other_hosts(tmp_path):
         assert name in searchable
         assert re.findall(r'<(?:script|link|img|iframe)[^>]*(?:src|href)="(?:https?:)?//[^"]*', html) == []
         # The site's Markdown is not CommonMark: a list needs an empty line before it, and a nested one four spaces.
-        on_site = blocks(html.partition("<article")[2].partition("</article>")[0])
+        on_site = blocks(html[html.index("<article") : html.index("</article>")])
         in_web_view = blocks(MarkdownIt("commonmark").enable("table").render(PAGES[page]))
         if on_site != in_web_view:
             differing[page] = (on_site - in_web_view, in_web_view - on_site)
     assert differing == {}
+    assert "SHOP_*. A single * passes" in (tmp_path / "reference/settings.html").read_text()
     for sheet in tmp_path.rglob("*.css"):
         assert re.findall(r"url\(['\"]?(?:https?:)?//[^)]*", sheet.read_text()) == []

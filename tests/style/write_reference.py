@@ -5,6 +5,7 @@ Run `python -m tests.style.write_reference` after a change of any of them.
 
 from __future__ import annotations
 
+import html
 import json
 import re
 import tempfile
@@ -38,6 +39,7 @@ from tests.style.python_api_page import python_api
 _GENERATED = "<!-- `python -m tests.style.write_reference` writes this page from the code. -->\n"
 #: In help texts of click, these words stand for a number in a range.
 _RANGE = re.compile(r"(INTEGER|FLOAT) RANGE")
+_CODE_SPAN = re.compile(r"(`[^`]*`)")
 SETTING_FLAGS = {setting.flag for setting in FIELDS}
 
 _COMMAND_LINE = """\
@@ -128,14 +130,23 @@ the node starts.
 def table(columns: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
     """Return a Markdown table."""
     columns = list(columns)
-    lines = [columns, *([cell.replace("|", "\\|") for cell in row] for row in rows)]
+    lines = [columns, *([_cell(text) for text in row] for row in rows)]
     head, *body = (f"| {' | '.join(line)} |\n" for line in lines)
     return "".join([head, f"|{'---|' * len(columns)}\n", *body]).replace("|  |", "| |")
 
 
+def _cell(text: str) -> str:
+    """Escape the bars of a text. Code with a bar becomes HTML, because the site would show its backslash."""
+    parts = _CODE_SPAN.split(text)
+    parts[1::2] = [f"<code>{html.escape(span[1:-1])}</code>" if "|" in span else span for span in parts[1::2]]
+    return "".join(parts).replace("|", "\\|")
+
+
 def plain(text: str) -> str:
-    """Put a text on one line, and escape it for Markdown."""
-    return " ".join(text.split()).replace("<", "\\<")
+    """Put a text on one line, and escape it for Markdown. Its code spans stay."""
+    parts = _CODE_SPAN.split(" ".join(text.split()))
+    parts[::2] = [part.replace("<", "&lt;").replace("*", "\\*") for part in parts[::2]]
+    return "".join(parts)
 
 
 def code(*texts: str) -> str:
