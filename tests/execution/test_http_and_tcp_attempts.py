@@ -486,15 +486,6 @@ async def test_a_call_with_its_own_deadline_needs_no_lease_and_ends_at_the_deadl
     assert result.deadline_passed
 
 
-async def test_a_renewed_lease_does_not_end_calls(node: Harness, server: Server) -> None:
-    server.hang("/")
-    key = node.launch(get(f"{server.url}/"))
-    for _ in range(8):
-        node.lease(0.1, 0.2)
-        await asyncio.sleep(0.03)
-    assert list(node.supervisor.running) == [key]
-
-
 async def test_kill_all_ends_calls(node: Harness, server: Server) -> None:
     server.hang("/")
     keys = [node.launch(get(f"{server.url}/")) for _ in range(3)]

@@ -134,6 +134,16 @@ def test_a_call_ends_at_the_first_of_its_deadlines(
     assert calls.limited == ["timeout_ms" in given or "until" in given]
 
 
+def test_a_renewed_lease_does_not_end_calls(calls: Calls) -> None:
+    def renew(all_: HttpAttempts) -> None:
+        for at_s in (50.0, 100.0):
+            asyncio.get_running_loop().call_at(at_s, all_.set_lease, at_s + 60.0)
+
+    calls.duration_s = 150.0
+    calls.run(renew)
+    assert calls.ended == [(150.0, result(AttemptState.SUCCEEDED))]
+
+
 def test_a_renewed_lease_and_a_stop_determine_the_end(calls: Calls) -> None:
     calls.duration_s = 999.0
     calls.run(lambda all_: all_.set_lease(80.0))
