@@ -91,6 +91,8 @@ def test_a_node_keeps_its_own_slices_when_the_other_of_two_is_killed(tmp_path: P
         first_ms = time.time_ns() // 1_000_000
         add_job(cluster)
         wait_for(lambda: len(runs_by_slot(cluster)) >= 2, "a slice on each node")
+        # A node that is killed before it reports its slice leaves it as lost.
+        wait_for(lambda: sum(each["outcome"] == "succeeded" for each in entries(cluster).values()) >= 2, "both results")
         two.kill()
         killed_ms = time.time_ns() // 1_000_000
         wait_for(lambda: one.status().get("leader") is None, "the quorum to be lost")
