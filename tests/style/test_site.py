@@ -16,7 +16,7 @@ from tests.style.project_tools import run
 pytestmark = pytest.mark.lint
 
 
-def blocks(html):
+def markup_counts(html):
     """Count the blocks of a page, and the characters that Markdown may take for markup."""
     text = unescape(re.sub(r"(?s)<!--.*?-->|<[^>]*>", "", html))
     return Counter(re.findall(r"<(li|ul|ol|tr|pre|em|h[1-4])[ >]", html) + re.findall(r"[\\|<*_`]", text))
@@ -34,8 +34,8 @@ def test_the_site_is_whole_and_loads_nothing_from_other_hosts(tmp_path):
         assert name in searchable
         assert re.findall(r'<(?:script|link|img|iframe)[^>]*(?:src|href)="(?:https?:)?//[^"]*', html) == []
         # The site's Markdown is not CommonMark: a list needs an empty line before it, and a nested one four spaces.
-        on_site = blocks(html[html.index("<article") : html.index("</article>")])
-        in_web_view = blocks(MarkdownIt("commonmark").enable("table").render(PAGES[page]))
+        on_site = markup_counts(html[html.index("<article") : html.index("</article>")])
+        in_web_view = markup_counts(MarkdownIt("commonmark").enable("table").render(PAGES[page]))
         if on_site != in_web_view:
             differing[page] = (on_site - in_web_view, in_web_view - on_site)
     assert differing == {}
