@@ -5,17 +5,19 @@ So the largest offset among the recent messages is the most accurate one: its me
 
 A clock that is far from the median of all clocks is wrong. This rule needs at least three clocks. If there are only two
 clocks and they disagree, the one that has jumped is wrong. Only jumps since their last agreement count. If both have
-jumped, or neither has, this member cannot tell which one is wrong.
+jumped, or neither has, this member cannot tell which one is wrong. Then the earlier one counts, unless it was reset to
+before the cluster's time: a time that is behind only delays slots, but one that is ahead uses them up.
 """
 
 from __future__ import annotations
 
 import statistics
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from peercron.core.limits import CLOCK_BOUND_MS
+from peercron.core.limits import CLOCK_BOUND_MS, TIME_AHEAD_MS_MAX
 
 #: How long a measurement is valid. During this time, a less accurate one does not replace it.
 FRESH_S: Final = 5.0
@@ -29,6 +31,8 @@ HISTORIES_MAX: Final = 64
 #: Two clocks may drift apart by this fraction of the elapsed time. Without this allowance, a peer's clock would seem to
 #: have jumped after a long gap between two measurements.
 DRIFT_SHARE: Final = 0.02
+#: A clock that seems this far behind the cluster's time was reset. A delayed message can explain less.
+RESET_MS: Final = 60_000
 
 
 class MovedClock(Enum):
@@ -65,6 +69,8 @@ class ClockHistory:
 class ClockOffsets:
     """The peers' wall clocks relative to this member's. Times in seconds are monotonic."""
 
+    #: Returns the time of the replicated state.
+    cluster_ms: Callable[[], int] = int
     _wall_ms: int = 0
     _read_s: float = 0.0
     #: Sum of all jumps of this member's wall clock since the process started. A backward jump is negative.
@@ -161,15 +167,32 @@ class ClockOffsets:
     def stamp_ms(self, now_s: float) -> int:
         """Return the time for log entries and for the planner.
 
-        This is the time of this member's clock, or the time of the peers' clocks if this member's clock is wrong. Time
-        in the log never goes back, so the time of a clock that jumped ahead must not get into the log.
+        This is the time of this member's clock, or the time of the peers' clocks if this member's clock is wrong. Only
+        a repair takes the cluster's time back, so the time of a clock that jumped ahead must not get into the log.
         """
         return self.wall_ms(now_s) - self._correction_ms(now_s)
+
+    def time_ahead_ms(self, now_s: float) -> int:
+        """Return how far the cluster's time is ahead of the clocks that count. 0: at most TIME_AHEAD_MS_MAX."""
+        ahead_ms = self.cluster_ms() - self.stamp_ms(now_s)
+        return ahead_ms if ahead_ms > TIME_AHEAD_MS_MAX else 0
 
     def _correction_ms(self, now_s: float) -> int:
         if not self._offsets:
             return self._correction_alone_ms(now_s)
-        return self.apart_ms() if self.suspect or self.moved() is MovedClock.OURS else 0
+        moved = self.moved()
+        if len(self._offsets) % 2 and moved not in (MovedClock.OURS, MovedClock.THEIRS):
+            offsets_ms = [0.0, *self.offsets_ms.values()]
+            earlier_ms, later_ms = statistics.median_low(offsets_ms), statistics.median_high(offsets_ms)
+            if later_ms - earlier_ms > CLOCK_BOUND_MS:
+                return -round(self._break_tie(earlier_ms, later_ms, now_s))
+        return self.apart_ms() if self.suspect or moved is MovedClock.OURS else 0
+
+    def _break_tie(self, earlier_ms: float, later_ms: float, now_s: float) -> float:
+        """Return the offset that counts if one half of the clocks disagrees with the other half."""
+        cluster_ms = self.cluster_ms() - self.wall_ms(now_s)
+        was_reset = cluster_ms - earlier_ms > min(RESET_MS, later_ms - cluster_ms)
+        return later_ms if was_reset else earlier_ms
 
     def _correction_alone_ms(self, now_s: float) -> int:
         """Return the milliseconds that `stamp_ms` subtracts from the wall clock while no peer is connected.

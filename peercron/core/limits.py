@@ -265,6 +265,8 @@ RESTORE_PARTS_MAX = 65_536
 #: Largest deviation of a member's wall clock from the median of all members. A member whose clock is further off does
 #: not act as leader, and starts no attempts in its slices.
 CLOCK_BOUND_MS = 1_000
+#: The cluster's time is wrong if it is more than this ahead of most clocks.
+TIME_AHEAD_MS_MAX = 5 * CLOCK_BOUND_MS
 #: Length of the guard band: the last part of a slice, in which nothing runs. The band covers the greatest difference
 #: between two clocks (2 * CLOCK_BOUND_MS) plus the time that a killed process takes to exit.
 SLICE_GUARD_MS = 2_500

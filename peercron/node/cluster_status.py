@@ -127,8 +127,10 @@ class ClusterStatus:
         healthy = sum(1 for m in members if m["id"] in voting and m["state"] in HEALTHY)
         has_leader = kernel.leader is not None and self._driver.halt_reason is None
         of_planning = self._planning_notes()
+        if ahead_ms := replica.clocks.time_ahead_ms(now_s) if has_leader else 0:
+            of_planning.insert(0, Note("time_ahead", _time_ahead(ahead_ms)))
         notes, codes = [*of_planning, *self._notes(members)], {note.code for note in of_planning}
-        is_planning = has_leader and "not_planning" not in codes
+        is_planning = has_leader and "not_planning" not in codes and not ahead_ms
         status: Status = {
             "cluster": self._cluster,
             "node": self.name_of(replica.me),
@@ -149,6 +151,8 @@ class ClusterStatus:
             "note_codes": [note.code for note in notes],
             "members": [*members, *self._removed(), *map(_invited, self._state().invitations.values())],
         }
+        if ahead_ms:
+            status["time_ahead_ms"] = ahead_ms
         if end_ms := self._state().pause_end_ms:
             status["paused_until"] = instant(shown_end_ms(end_ms))
         return status
@@ -338,6 +342,13 @@ def _own_user() -> str:
         return pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
         return str(os.getuid())
+
+
+def _time_ahead(ahead_ms: int) -> str:
+    return (
+        f"the cluster's time is {format_duration(ahead_ms // 1000 * 1000)} ahead of the clocks, so no slot comes due;"
+        " if the clocks are right, run `peercron rewind`"
+    )
 
 
 def _clocks_differ(apart_ms: int, moved: MovedClock) -> str:

@@ -11,6 +11,7 @@ DRIFT_SHARE = 0.02
 FRESH_S = 5.0
 HISTORIES_MAX = 64
 JUMP_MS = 500
+RESET_MS = 60_000
 STEP_MS = 100
 
 NOON_MS = 1_800_000_000_000
@@ -159,7 +160,7 @@ def test_after_both_clocks_were_set_it_is_unknown_which_one_is_wrong() -> None:
     two.theirs_ms += 10_000
     two.go_on(2)
     two.set_ours(60_000)
-    assert (two.clocks.moved(), two.stamp_ms) == (MovedClock.UNKNOWN, 60_000)
+    assert (two.clocks.moved(), two.stamp_ms) == (MovedClock.UNKNOWN, 10_000)
     two.theirs_ms += 50_000
     two.go_on(2)
     assert two.clocks.moved() is None, "both clocks were set to the same time"
@@ -215,7 +216,7 @@ def test_a_long_silence_may_hide_drift_and_a_short_one_does_not() -> None:
 
 def test_a_restarted_member_has_not_agreed_with_its_peer_yet() -> None:
     two = Two(apart_ms=5_000)
-    assert (two.clocks.moved(), two.stamp_ms) == (MovedClock.NEVER_AGREED, 5_000)
+    assert (two.clocks.moved(), two.stamp_ms) == (MovedClock.NEVER_AGREED, 0)
     two.set_ours(-5_000)
     two.go_on(1)
     two.set_ours(5_000)
@@ -290,3 +291,29 @@ def test_a_member_still_knows_that_its_clock_was_set_after_another_member_left()
     clocks.read(NOON_MS + 10 + HOUR_MS, 100.01)
     clocks.forget("c")
     assert (clocks.moved(), clocks.stamp_ms(100.01)) == (MovedClock.OURS, NOON_MS + 10)
+
+
+@pytest.mark.parametrize(
+    ("clocks_ms", "stamp_ms", "ahead_ms"),
+    [
+        ((HOUR_MS, 0), 0, 0),
+        ((HOUR_MS, HOUR_MS, 0, 0), 0, 0),
+        ((-HOUR_MS, 0), 0, 0),
+        ((-20_000, 0), 0, 0),
+        ((-RESET_MS - 1, HOUR_MS), HOUR_MS, 0),
+        ((-RESET_MS, HOUR_MS), -RESET_MS, RESET_MS),
+        ((-2 * HOUR_MS, -HOUR_MS), -HOUR_MS, HOUR_MS),
+        ((-HOUR_MS, -HOUR_MS, 0), -HOUR_MS, HOUR_MS),
+        ((-HOUR_MS, 0, 0), 0, 0),
+        ((-5_000,), -5_000, 0),
+        ((-5_001,), -5_001, 5_001),
+    ],
+)
+def test_in_a_tie_the_earlier_clock_counts_unless_it_was_reset(clocks_ms, stamp_ms, ahead_ms) -> None:
+    """All times are relative to the cluster's. The first and the last member must come to the same result."""
+    for own_ms, *others_ms in (clocks_ms, clocks_ms[::-1]):
+        clocks = ClockOffsets(lambda: NOON_MS)
+        clocks.read(NOON_MS + own_ms, 100.0)
+        for number, other_ms in enumerate(others_ms):
+            clocks.observe(f"p{number}", NOON_MS + other_ms, 100.0)
+        assert (clocks.stamp_ms(100.0) - NOON_MS, clocks.time_ahead_ms(100.0)) == (stamp_ms, ahead_ms)

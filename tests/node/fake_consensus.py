@@ -42,6 +42,9 @@ class ClockOffsets:
     def apart_ms(self) -> int:
         return 7_000
 
+    def time_ahead_ms(self, now_s: float) -> int:
+        return 0
+
     def deviation_ms(self) -> int:
         return 7_000
 

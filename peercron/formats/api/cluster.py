@@ -27,6 +27,7 @@ class Status(TypedDict):
     halted: why this node has stopped; null if it is running normally
     paused: true if the schedules of all jobs are paused
     paused_until: when this pause ends by itself; missing if it has no end
+    time_ahead_ms: how far the cluster's time is ahead of most clocks, which stops all schedules; missing if it is not
     notes: problems of the cluster or of the answering node, in sentences for people
     note_codes: a stable name for each of the notes, in the same order
     workers: counts by group; only in GET /v1/status and /v1/overview; missing if the cluster has no workers
@@ -50,6 +51,7 @@ class Status(TypedDict):
     halted: str | None
     paused: bool
     paused_until: NotRequired[Instant]
+    time_ahead_ms: NotRequired[Count]
     notes: list[str]
     note_codes: list[str]
     members: list[MemberView]
