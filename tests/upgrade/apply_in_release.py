@@ -10,27 +10,28 @@ from importlib import import_module
 from pathlib import Path
 
 import msgpack
-from peercron.wire.codec import unpack_proposal  # where the releases have it
 
 import peercron
 from peercron.core.apply import apply
 
-#: Version of a wheel -> the modules that have `ClusterState` and `digest`. Since 0.4.0, `digest` is in the tests.
+#: Version of a wheel -> the modules that have `ClusterState`, `digest` and `unpack_proposal`. Since 0.4.0, `digest` is
+#: in the tests.
 MODULES = {
-    "0.2.0": ("peercron.core.state", "peercron.core.views"),
-    "0.3.0.dev0": ("peercron.core.cluster_state", "peercron.core.views.state_digest"),
-    "0.4.0.dev0": ("peercron.core.cluster_state", "tests.core.state_digest"),
+    "0.2.0": ("peercron.core.state", "peercron.core.views", "peercron.wire.codec"),
+    "0.3.0.dev0": ("peercron.core.cluster_state", "peercron.core.views.state_digest", "peercron.wire.codec"),
+    "0.4.0.dev0": ("peercron.core.cluster_state", "tests.core.state_digest", "peercron.wire.codec"),
+    "0.5.0": ("peercron.core.cluster_state", "tests.core.state_digest", "peercron.formats.wire.codec"),
 }
 
 
 def main() -> None:
     """Apply all commands. With an argument N, print only the rows of the state after command N, counted from 0."""
     sys.path.append(str(Path(__file__).parents[2]))
-    states, digests = map(import_module, MODULES[peercron.__version__])
+    states, digests, codec = map(import_module, MODULES[peercron.__version__])
     state, shown_command = states.ClusterState(), int(sys.argv[1]) if len(sys.argv) > 1 else None
     rows = msgpack.Unpacker(sys.stdin.buffer, use_list=False, max_buffer_size=0)
     for n, (now_ms, sender, proposal) in enumerate(rows):
-        command = unpack_proposal(proposal).command
+        command = codec.unpack_proposal(proposal).command
         change = partial(apply, state, command, now_ms)
         if sender:
             verdict = import_module("peercron.core.apply.audit").apply_for(state, sender, command, change)

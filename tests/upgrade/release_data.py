@@ -141,6 +141,7 @@ def summary_of(state: ClusterState) -> dict[str, Any]:
         },
         "last_token": state.last_token,
         **(_summary_of_level_4(state) if state.level >= 4 else {}),
+        **(_summary_of_level_5(state) if state.level >= 5 else {}),
     }
 
 
@@ -153,4 +154,14 @@ def _summary_of_level_4(state: ClusterState) -> dict[str, Any]:
         "application_jobs": len(state.application_jobs),
         "claimed_runs": [run for runs in state.claimed_runs.values() for run in runs],
         "call_results": list(state.call_results),
+    }
+
+
+def _summary_of_level_5(state: ClusterState) -> dict[str, Any]:
+    return {
+        "backfills": list(state.backfills),
+        "repair_flows": list(state.repair_flows),
+        "declared_params": [job.key for job in state.jobs.values() if job.definition.declared_params],
+        "items": {key: [item.id for item in items.values()] for key, items in state.items.items()},
+        "problems": list(state.problems),
     }

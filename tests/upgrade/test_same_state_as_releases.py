@@ -35,7 +35,7 @@ from tests.core.random_application_jobs import some_command_with_applications
 from tests.core.random_commands import some_command
 from tests.core.random_workers import some_command_with_workers
 from tests.core.state_digest import digest, digest_rows, plain
-from tests.core.test_golden_results import GENERATORS_OF_4, SENDERS
+from tests.core.test_golden_results import GENERATORS, SENDERS
 from tests.core.worker_builders import GROUPS, digest_of, opening
 from tests.upgrade.invalid_commands import INVALID_COMMANDS
 from tests.upgrade.releases import WITH_WHEEL, Release
@@ -147,13 +147,20 @@ def first_commands(*, has_workers: bool) -> list[Command]:
 
 
 @pytest.mark.parametrize("seed", seeds(1, 10))
-@pytest.mark.parametrize("subject", GENERATORS_OF_4, ids=lambda name: name.removesuffix(".txt"))
 @pytest.mark.parametrize(
-    "comparison", [each for each in WITH_WHEEL if each.level >= 4], ids=lambda each: each.name, indirect=True
+    ("comparison", "subject"),
+    [
+        pytest.param(release, subject, id=f"{release.name}-{subject.removesuffix('.txt')}")
+        for release in WITH_WHEEL
+        for subject in GENERATORS.get(release.level, ())
+        if subject != "recoveries.txt"  # a recovery is no command; the golden results cover it
+    ],
+    indirect=["comparison"],
 )
-def test_commands_of_level_4_give_the_same_state(comparison: Comparison, subject: str, seed: int) -> None:
+def test_commands_of_each_subject_give_the_same_state(comparison: Comparison, subject: str, seed: int) -> None:
     """The commands have senders, because revisions store their authors. The golden results use other seeds."""
-    generators, dice, state, now_ms = GENERATORS_OF_4[subject][0], Random(100 + seed), ClusterState(), NOW
+    generators = GENERATORS[comparison.release.level][subject][0]
+    dice, state, now_ms = Random(100 + seed), ClusterState(), NOW
     for command in first_commands(has_workers=some_command_with_workers in generators):
         assert isinstance(comparison.apply(state, command, now_ms), Done)
     for step in range(RANDOM_STEPS):

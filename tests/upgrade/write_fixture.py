@@ -107,6 +107,7 @@ def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     leader.spawn()
     cluster.wait_ready()
     use_level_4(cluster)
+    use_level_5(cluster)
     use_workers(cluster, workers)
     wait_for(lambda: all(list(node.data_dir.rglob("snapshot-*.pcs")) for node in cluster.nodes), "snapshots")
 
@@ -126,6 +127,7 @@ def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     cluster.request("POST", "/v1/jobs/draft:rollback", {"number": 1})
     cluster.request("POST", "/v1/jobs/draft:move", {"namespace": "ops", "name": "changed"})
     use_scheduler(cluster)
+    change_level_5(cluster)
     for node in cluster.nodes:
         cluster.request("PUT", f"/v1/state/config/{node.name}", node.name.encode())
         for request in REFUSED:
@@ -278,6 +280,55 @@ def use_level_4(cluster: Cluster) -> None:
         wait_for(lambda name=name: ended(cluster, name), f"the run of {name} to end")
     result = f"/v1/queues/default/prices/items/{call}/result"
     wait_for(lambda: cluster.request("GET", result)["status"] == "succeeded", "the result of the call")
+
+
+#: A job file with keys of feature level 5.
+LEVEL_5_FILE: dict[str, Any] = {
+    "owner": "ops/jobs.git",
+    "calendars": [{"name": "closed", "days": ["sun"]}],
+    "pools": [{"name": "reporting", "size": 2}],
+    "channels": [{"name": "chat", "kind": "command", "target": "true"}],
+    "jobs": [
+        {
+            "name": "restore",
+            "script": "#!/bin/sh\necho restored\n",
+            "params": {"day": {"default": "mon", "choices": ["mon", "tue"]}, "ticket": {"required": True}},
+            "keep": {"attempt_output_max": "2MiB"},
+        },
+        {
+            "name": "zoned",
+            "at": "2099-01-01T00:00:00Z",
+            "timezone": "Asia/Tokyo",
+            "shell": "true",
+            "env_file": {"file": "/etc/shop/.env", "mask_only": ["API_KEY"]},
+        },
+        {"name": "leap", "schedule": SELDOM, "shell": "true", "lock": "reports/held"},
+        {"name": "after-leap", "after": ["leap"], "shell": "true"},
+    ],
+}
+
+
+def use_level_5(cluster: Cluster) -> None:
+    """Use most features that came with feature level 5. Two backfills stay live, because they wait for a lock."""
+    cluster.request("POST", "/v1/apply", LEVEL_5_FILE)
+    cluster.request("POST", "/v1/jobs/restore:run", {"params": {"ticket": "OPS-42"}})
+    wait_for(lambda: ended(cluster, "restore"), "the run of the script to end")
+    for year in (2016, 2020):
+        period = {"from": f"{year}-02-01T00:00:00Z", "to": f"{year}-03-01T00:00:00Z", "force": True}
+        cluster.request("POST", "/v1/jobs/leap:backfill", period)
+    for key in ("cancelled", "postponed"):
+        cluster.request("POST", "/v1/queues/default/prices/items", {"payload": {}, "delay": "7000h", "key": key})
+
+
+def change_level_5(cluster: Cluster) -> None:
+    """Send the commands that came with feature level 5, so that the log has them after the snapshot."""
+    assert cluster.request("POST", "/v1/queues/default/prices:cancel", {"key": "cancelled"})["id"]
+    assert cluster.request("POST", "/v1/queues/default/prices:reschedule", {"key": "postponed", "delay": "8000h"})["id"]
+    newest = cluster.request("GET", "/v1/backfills")["backfills"][0]["id"]
+    cluster.request("POST", f"/v1/backfills/{quote(newest, safe='')}:cancel")
+    first, *others = LEVEL_5_FILE["jobs"]
+    renamed = first | {"name": "recover", "moved_from": "restore"}
+    cluster.request("POST", "/v1/apply", LEVEL_5_FILE | {"jobs": [renamed, *others]})
 
 
 def use_scheduler(cluster: Cluster) -> None:

@@ -18,4 +18,9 @@ class Release(NamedTuple):
 
 
 #: The releases that have a wheel, the oldest first.
-WITH_WHEEL: Final = (Release("0.2.0", 2, "0.2.0"), Release("0.3.0", 3, "0.3.0.dev0"), Release("0.4.0", 4, "0.4.0.dev0"))
+WITH_WHEEL: Final = (
+    Release("0.2.0", 2, "0.2.0"),
+    Release("0.3.0", 3, "0.3.0.dev0"),
+    Release("0.4.0", 4, "0.4.0.dev0"),
+    Release("0.5.0", 5, "0.5.0"),
+)
