@@ -236,18 +236,24 @@ class Driver:
         out = self.replica.step(now_s, self._clock.wall_ms(), late=late)
         for peer, message in out.early:
             transport.send(peer, message)
-        self._flush()
+        self._flush(transport)
         for peer, message in out.late:
             transport.send(peer, message)
         return out
 
-    def _flush(self) -> None:
+    def _flush(self, transport: PeerTransport) -> None:
         if self.replica.journal.dirty:
             started_s = self._clock.monotonic()
             self.replica.journal.flush()
-            self.counters.flush_s.observe(self._clock.monotonic() - started_s)
+            now_s = self._clock.monotonic()
+            self.counters.flush_s.observe(now_s - started_s)
+            for peer, message in self.replica.synced(began_s=started_s, now_s=now_s):
+                transport.send(peer, message)
 
     def _deliver(self, out: Output) -> None:
+        if out.slow_sync_ms:
+            reason = "another voter syncs much faster, so this node hands leadership over; check its disk"
+            log.warning("leader_disk_slow", extra={"sync_ms": out.slow_sync_ms, "reason": reason})
         self._answer_reads(out)
         self._wake_applied_waiters()
         self._listener.after_turn(out)

@@ -84,7 +84,7 @@ class ElectionRules:
     retry_at_s: float = float("-inf")
     #: Until this time, this member votes as if its journal were incomplete; see COPY_S.
     may_be_copy_until_s: float = float("-inf")
-    #: True: this member could not do the work of a leader.
+    #: True: this member could not do the work of a leader, or another one would do it much faster.
     is_unfit: bool = False
     #: When an unfit member begins to campaign. None: it has not missed a leader yet.
     _abstains_until_s: float | None = None

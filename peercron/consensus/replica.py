@@ -16,6 +16,7 @@ import random
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from peercron.consensus import sync_times
 from peercron.consensus.clock_offsets import ClockOffsets
 from peercron.consensus.configurations import decode
 from peercron.consensus.election_rules import COPY_S, ElectionRules
@@ -83,7 +84,8 @@ class Replica:
         self._outbox = outbox = Outbox(kernel, self.clocks, self._read_index)
         self._membership = Membership(configurations, kernel, self._election_rules, self._read_index)
         self._elections = Elections(kernel, outbox, self._election_rules, self._membership)
-        self._transfer = LeadershipTransfer(kernel, outbox, self.clocks, self._membership)
+        self._syncs = sync_times.SyncTimes(timing.heartbeat_ms)
+        self._transfer = LeadershipTransfer(kernel, outbox, self.clocks, self._membership, self._syncs)
         self._changes = MembershipChanges(kernel, outbox, self._membership, self._transfer, min_timeout_s)
         self._proposals = ProposalQueue(kernel, outbox, self.clocks, self._transfer)
         self._reads = LinearizableReads(kernel, outbox, self._read_index)
@@ -107,7 +109,7 @@ class Replica:
             "snapshot_offer": self._snapshots.on_offer,
             "snapshot_get": self._snapshots.on_get,
             "snapshot_chunk": self._snapshots.on_chunk,
-            "mail": lambda peer, m: outbox.output.mail.append((peer, m["kind"], m["body"])),
+            "mail": self._on_mail,
         }
 
     @property
@@ -135,12 +137,15 @@ class Replica:
         self._outbox.connected.add(peer)
         self.kernel.connected(peer)
         self._elections.send_position(peer)
+        if self._syncs.report_ms:
+            self.mail(peer, sync_times.MAIL, self._syncs.report_ms)
 
     def disconnected(self, peer: str, now_s: float) -> None:
         """Record the end of a connection. If the peer is the leader, an election begins soon."""
         self.kernel.set_time(now_s)
         self._outbox.connected.discard(peer)
         self.clocks.forget(peer)
+        self._syncs.forget(peer)
         self.kernel.disconnected(peer)
         if peer == self.kernel.leader:
             self._elections.leader_disconnected(peer)
@@ -179,6 +184,25 @@ class Replica:
         """Send a peer a message that is not about the consensus. The message may be lost."""
         self._outbox.send(peer, {"type": "mail", "kind": kind, "body": body})
 
+    def _on_mail(self, peer: str, message: Message) -> object:
+        if message["kind"] == sync_times.MAIL:
+            self._syncs.on_report(peer, message["body"])
+            return NO_STEP
+        self._outbox.output.mail.append((peer, message["kind"], message["body"]))
+        return None
+
+    def synced(self, *, began_s: float, now_s: float) -> list[tuple[str, Message]]:
+        """Record a flush of the journal. Returns the messages that tell the peers of a slow one.
+
+        Send them before the `late` ones, so that the leader does not take an acknowledgement for that of a fast member.
+        """
+        if not self._syncs.record(now_s - began_s):
+            return []
+        self.kernel.set_time(now_s)
+        report = {"type": "mail", "kind": sync_times.MAIL, "body": self._syncs.report_ms}
+        self._outbox.stamp(report)
+        return [(peer, report) for peer in sorted(self._outbox.connected)]
+
     def transfer_leadership(self, to: str | None, until_s: float) -> None:
         """Make another member the leader; see `LeadershipTransfer.start`."""
         self._transfer.start(to, until_s)
@@ -186,7 +210,7 @@ class Replica:
     def set_unfit(self, members: Iterable[str]) -> None:
         """Name all members that could not do the work of a leader. They lead only while no other member can."""
         self._transfer.unfit = frozenset(members)
-        self._election_rules.is_unfit = self.me in self._transfer.unfit
+        self._election_rules.is_unfit = self._transfer.should_not_lead()
 
     def change(self, seats: tuple[Seat, ...]) -> str | None:
         """Change the members. Returns None on success, or why the change is refused; see `MembershipChanges.change`."""
@@ -213,6 +237,7 @@ class Replica:
         self.clocks.read(wall_ms, now_s)
         if late:
             kernel.extend_election_timeout(now_s + 2 * self._heartbeat_s)
+        self._election_rules.is_unfit = self._transfer.should_not_lead()
         self._proposals.append()
         self._reads.begin_step()
         kernel.tick()

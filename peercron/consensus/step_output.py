@@ -28,6 +28,8 @@ class Output:
     reconfigured: bool = False
     #: True: there is more to apply or to append, so another step must follow at once.
     more: bool = False
+    #: Not 0: this leader has begun to hand over, because its syncs take this long.
+    slow_sync_ms: int = 0
 
 
 class Outbox:
@@ -45,8 +47,7 @@ class Outbox:
         """Add a message, or drop it if the peer has no connection."""
         if peer not in self.connected:
             return
-        message["_t"] = self._kernel.term
-        message["_w"] = self._clocks.wall_ms(self._kernel.now_s)
+        self.stamp(message)
         if message["type"] == "append_entries" and self._kernel.is_leader:
             message["step"] = 0 if message["quiet"] else self._read_index.step
             # A leader that is the only voter may commit entries before they are on the disk. So its messages, which
@@ -57,6 +58,10 @@ class Outbox:
             message["step"] = self.leader_step
         is_early = message["type"] in EARLY_MESSAGES
         (self.output.early if is_early else self.output.late).append((peer, message))
+
+    def stamp(self, message: Message) -> None:
+        message["_t"] = self._kernel.term
+        message["_w"] = self._clocks.wall_ms(self._kernel.now_s)
 
     def acknowledge(self, peer: str, next_index: int, *, matched: bool) -> None:
         """Tell the leader which entry to send next, and whether the logs match before that entry."""
