@@ -96,6 +96,10 @@ class SessionLeases:
         self._heard_s[session] = now_s
         return first
 
+    def silence_s(self, session: Session, now_s: float) -> float:
+        """Return the time since the session's last renewal."""
+        return now_s - self._heard_s.get(session, now_s)
+
     def is_doomed(self, session: Session) -> bool:
         """Return whether the lease of the session has ended. If so, the leader must not confirm any further renewal."""
         return session in self._doomed

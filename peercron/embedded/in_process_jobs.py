@@ -181,7 +181,8 @@ class ApplicationJobs:
                 attempt.cancel(message.outcome, message.reason)
             case messages.Renew(key) if attempt := self._attempts.get(key):
                 attempt.stop_expiry()
-                attempt.expect_renewal()
+                if message.renews:
+                    attempt.expect_renewal()
             case messages.Report(key) if attempt := self._attempts.get(key):
                 if not message.renews:
                     attempt.stop_expiry()

@@ -51,6 +51,8 @@ RESULTS_KEPT_MAX = RUNNING_MAX_MAX
 #: A guardian without a node keeps results this much longer than their `lost_after`, because the log does not expire
 #: attempts while the whole cluster is down. Then the guardian exits.
 RESULT_WAIT_S = 3_600.0
+#: A lease without an end lasts only as long as its node. Then this is its time between TERM and KILL.
+LAST_LEASE_S = 0.5
 #: Maximum size of a message between node and guardian.
 LINE_BYTES_MAX = 4 * 1024 * 1024
 #: Maximum size of a message from the guardian to a running shepherd. If the description of an attempt is larger, the
@@ -151,8 +153,9 @@ REPORT_WAIT_S = 1.0
 
 #: How often the node pings a guardian that has running attempts.
 PING_S = 1.0
-#: After this many unanswered pings, the node replaces the guardian.
-PINGS_UNANSWERED_MAX = 4
+#: After this many unanswered pings, the node replaces the guardian. That ends all its attempts, so the node waits as
+#: long as the cluster does for a silent host.
+PINGS_UNANSWERED_MAX = 30
 #: Maximum time that a guardian may take to start.
 GUARDIAN_START_S = 15.0
 #: Maximum time that the guardian of an earlier start may take to answer the node's connection.

@@ -101,12 +101,13 @@ class HttpAttempts:
         #: Returns the environment that stands in for that of the node, or None.
         self.environment: Callable[[], Mapping[str, str] | None] = lambda: None
 
-    def launch(self, spec: AttemptSpec, task: HttpTask | TcpTask) -> None:
+    def launch(self, spec: AttemptSpec, task: HttpTask | TcpTask, lost_after_s: float = 0.0) -> None:
         key, now = (spec.run_id, spec.token), lease.now()
         call = self._calls[key] = _Call(
             spec,
             timeout_at=now + spec.timeout_ms / 1_000 if spec.timeout_ms else math.inf,
             deadline_at=lease.from_monotonic(spec.until.stop_at_s) if spec.until else math.inf,
+            lost_after_s=lost_after_s,
         )
         self._work[key] = asyncio.get_running_loop().create_task(self._run(call, task))
         self._work[key].add_done_callback(lambda work: self._finish(call, work))

@@ -125,8 +125,8 @@ class Supervisor:
             self._forwarder.start()
         self._pruner.prune_soon()
 
-    def launch(self, spec: AttemptSpec) -> None:
-        """Start an attempt. Does nothing if the attempt runs already or has ended."""
+    def launch(self, spec: AttemptSpec, lost_after_s: float = 0.0) -> None:
+        """Start an attempt, unless it runs already or has ended. `lost_after_s`: see `extend`."""
         key = (spec.run_id, spec.token)
         if key in self._running or key in self._ended:
             log.warning("already started, not started again: run %s, fencing token %d", spec.run_id, spec.token)
@@ -138,6 +138,8 @@ class Supervisor:
         self._pruner.add(_output_name(*key))
         if spec.until is None:  # an attempt with its own deadlines belongs to no session
             self._unforgotten.add(key)
+            if lost_after_s:
+                self._extended[key] = lost_after_s
         if self._closing or len(self._running) > self._running_max:
             self._refuse(spec)
         elif spec.held and not isinstance(spec.task, CommandTask):
@@ -155,16 +157,16 @@ class Supervisor:
             self._commands.release(run_id, token)
         else:
             self._start(replace(spec, held=False))
-            self._pass_extension(run_id, token)
 
     def _start(self, spec: AttemptSpec) -> None:
+        lost_after_s = self._extended.get((spec.run_id, spec.token), 0.0)
         match spec.task:
             case ClassTask() as task if self.application is not None:
-                self.application.launch(spec, task)
+                self.application.launch(spec, task, lost_after_s)
             case CommandTask() | ClassTask() as task:
-                self._commands.launch(spec, task)
+                self._commands.launch(spec, task, lost_after_s)
             case HttpTask() | TcpTask() as task:
-                self._calls.launch(spec, task)
+                self._calls.launch(spec, task, lost_after_s)
             case ApplicationTask():
                 raise AssertionError("a node never gets an attempt of an application job")
             case _ as never:
@@ -417,6 +419,7 @@ class Supervisor:
             self._early_results.append(result)
             return
         if self.application is not None and self.application.takes_over(self._running[key], result):
+            self._pass_extension(*key)
             return
         # The reason may quote a job's exception or a server's answer, which can contain invalid Unicode.
         result = replace(result, reason=without_surrogates(result.reason))

@@ -9,7 +9,8 @@ from typing import Final
 from peercron.consensus.member_leases import AttemptLeases, SessionAttempt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import ExpireAttempt
-from peercron.core.queries.disconnected_attempts import disconnected_on
+from peercron.core.model.runs import Attempt
+from peercron.core.queries.disconnected_attempts import PATIENCE_LEVEL, disconnected_on, is_of_old_cluster
 from peercron.errors import ProposalError
 from peercron.node.proposals import Submit
 from peercron.system.background_tasks import start_task
@@ -27,10 +28,11 @@ class AttemptExpiry:
     Args:
         lease_s: the lease of a session.
         submit: submits a command, see `Proposals.submit_as_leader`.
+        longest_lease_s: the length to which the lease of a member can grow.
     """
 
-    def __init__(self, lease_s: float, submit: Submit) -> None:
-        self._leases, self._submit = AttemptLeases(lease_s), submit
+    def __init__(self, lease_s: float, submit: Submit, longest_lease_s: float = 0.0) -> None:
+        self._leases, self._submit, self._longest_lease_s = AttemptLeases(lease_s), submit, longest_lease_s
         self._expiring: dict[SessionAttempt, asyncio.Task[None]] = {}
         #: `ClusterState.roster_revision` at the last search for disconnected attempts.
         self._seen_revision = -1
@@ -43,8 +45,15 @@ class AttemptExpiry:
             self._seen_revision = state.roster_revision
             members = [id_ for id_ in state.live_attempts if id_ not in state.workers]
             found = [each for id_ in members for each in disconnected_on(state, id_)]
-            self.watch({(run.id, a.token, a.session): a.lost_after_ms / 1000 for run, a in found}, now_s)
+            self.watch({(run.id, a.token, a.session): self._beyond_lease_s(state, a) for run, a in found}, now_s)
         self.expire(now_s)
+
+    def _beyond_lease_s(self, state: ClusterState, attempt: Attempt) -> float:
+        """Return how long the attempt may outlive a lease of the profile: its `lost_after`, plus the lease's growth."""
+        lease_s = state.members[attempt.member].info.lease_ms / 1000
+        if state.level >= PATIENCE_LEVEL and is_of_old_cluster(state, attempt):  # it may have grown in lost writes
+            lease_s = max(lease_s, self._longest_lease_s)
+        return attempt.lost_after_ms / 1000 + max(0.0, lease_s - self._leases.lease_s)
 
     def watch(self, lost_after_s: dict[SessionAttempt, float], now_s: float) -> None:
         """Count for exactly these attempts. The count of one that is new begins now."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
@@ -13,13 +14,15 @@ from peercron.consensus.member_leases import Session, SessionLease, SessionLease
 from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands.members import ExpireSession, OpenSession, StopSession
 from peercron.core.feature_level import SINCE, info_in_level, with_late_fields
+from peercron.core.limits import LOST_AFTER_MS_MAX
 from peercron.core.model.members import Member, MemberInfo
-from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL
+from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL, is_only_member
 from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import words
 from peercron.errors import DataDirError, NoLeader, ProposalError
 from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.data_dir import DataDir, Identity, is_of_copy
+from peercron.node.lease_length import LeaseLength
 from peercron.node.proposals import Proposals
 from peercron.node.state_machine import StateMachine
 from peercron.system.background_tasks import Tasks
@@ -52,7 +55,7 @@ class SessionOwner(Protocol):
         """Handle an extension of the session's lease.
 
         If the lease is not extended again, the attempts that need it get TERM at `stop_at_s`, and KILL at `kill_at_s`
-        (monotonic clock).
+        (monotonic clock). Both are infinite while this node is the only member.
         """
 
     def session_refused(self, code: str, detail: str) -> None:
@@ -82,6 +85,7 @@ class NodeSessions:
         clock: monotonic and wall time.
         was_moved: whether attempts of this node's previous session may be alive on another machine. See
             `DataDir.was_moved`.
+        growth_max_ms: by how much this node's lease may grow.
     """
 
     def __init__(
@@ -96,6 +100,7 @@ class NodeSessions:
         timers: Timers,
         clock: Clock,
         was_moved: bool = False,
+        growth_max_ms: int = LOST_AFTER_MS_MAX,
     ) -> None:
         self._owner, self.identity, self._data_dir = owner, identity, data_dir
         self._member_id = identity.member
@@ -103,6 +108,11 @@ class NodeSessions:
         self._timers, self._clock = timers, clock
         # Data about this node's own session.
         self.lease = SessionLease()
+        self._length = LeaseLength(timers, growth_max_ms)
+        #: True: the last lease that the owner got has no end.
+        self._is_endless = False
+        #: When this process last saw a session open, and a change of the leader, in monotonic seconds.
+        self._opened_s, self._leader_changed_s = math.inf, -math.inf
         self._leader: str | None = None
         self._new_leader = asyncio.Event()
         #: False: the current leader has not confirmed a renewal yet, so the next renewal follows soon.
@@ -110,6 +120,8 @@ class NodeSessions:
         #: A session number, and when this session was first requested. Any of the repeated requests may have opened the
         #: session, so the node must measure its lease from the first request.
         self._requested = 0, float("-inf")
+        #: The last session that this process has had and lost. None: there is none.
+        self._lost_session: int | None = None
         self._must_wait_for_last = was_moved
         #: False: this process has just started, and its state may lack the newest entries of the log.
         self._has_caught_up = False
@@ -147,8 +159,10 @@ class NodeSessions:
     async def run(self) -> None:
         """Keep a session open for ever: open it, renew it, and open a new one when it has expired."""
         while True:
+            self._adapt_length()
             if not self.is_open:
                 await self._open()
+                self._opened_s = self._clock.monotonic()
                 self.refusal = ""  # the session may have been opened by a request whose verdict was lost
             self._report_changes()
             if self._marks:
@@ -158,7 +172,9 @@ class NodeSessions:
             # A new leader ignores renewals until it has committed an entry, so send the first renewals in quick
             # succession.
             is_late = self._clock.monotonic() - self.lease.sent_s > LATE_AFTER * self._timers.renew_ms / 1000
-            pause_ms = self._timers.renew_ms if self._confirmed and not is_late else self._timers.heartbeat_ms
+            # A lease that has grown needs less haste, which would add to the load of a starved cluster.
+            hasty_ms = self._timers.heartbeat_ms * self._length.wanted_ms / self._timers.lease_ms
+            pause_ms = min(self._timers.renew_ms, math.inf if self._confirmed and not is_late else hasty_ms)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause_ms / 1000):
                     await self._new_leader.wait()
@@ -175,7 +191,10 @@ class NodeSessions:
         leader = self._driver.replica.kernel.leader
         if leader != self._leader:
             self._leader, self._confirmed = leader, leader is None
+            self._leader_changed_s = self._clock.monotonic()
             self._new_leader.set()
+        if self._is_endless and not self._needs_no_lease():
+            self._extend_lease()
         now_s, every_s = self._clock.monotonic(), self._timers.renew_ms / CHECKS_PER_RENEWAL / 1000
         if self.leader_sessions is not None and now_s - self._checked_s >= every_s:
             self._checked_s = now_s
@@ -186,8 +205,9 @@ class NodeSessions:
     def lead(self) -> None:
         """Start to confirm and expire the sessions of all nodes, because this node leads."""
         if self.leader_sessions is None:
-            self.leader_sessions = SessionLeases(self._timers.lease_ms / 1000)
-            self._attempt_expiry = AttemptExpiry(self._timers.lease_ms / 1000, self._proposals.submit_as_leader)
+            lease_s, longest_s = self._timers.lease_ms / 1000, self._timers.longest_lease_ms / 1000
+            self.leader_sessions = SessionLeases(lease_s)
+            self._attempt_expiry = AttemptExpiry(lease_s, self._proposals.submit_as_leader, longest_s)
 
     def stop_leading(self) -> None:
         if self._attempt_expiry is not None:
@@ -261,8 +281,10 @@ class NodeSessions:
             if self._requested[0] != self.identity.session:
                 self._requested = self.identity.session, self._clock.monotonic()
             level = self._machine.state.level
-            adopt = self._owner.held_attempts() if level >= LOST_AFTER_LEVEL else ()
-            command = OpenSession(info_in_level(self._owner.describe(), level), self.identity.session, adopt)
+            if self.member is not None:
+                self._length.inherit(self.member.info, self._clock.monotonic())
+            adopt = self._attempts_to_adopt() if level >= LOST_AFTER_LEVEL else ()
+            command = OpenSession(info_in_level(self._describe(), level), self.identity.session, adopt)
             try:
                 verdict = await self._proposals.submit(command, OPEN_TIMEOUT_S)
             except NoLeader:
@@ -278,6 +300,16 @@ class NodeSessions:
                     return
                 await self._wait_after_refusal(verdict)
             await asyncio.sleep(OPEN_PAUSE_S)
+
+    def _describe(self) -> MemberInfo:
+        return self._length.asked_in(self._owner.describe())
+
+    def _attempts_to_adopt(self) -> tuple[tuple[str, int], ...]:
+        """Return the attempts that the owner holds, and those that this process has got but not launched yet."""
+        state = self._machine.state
+        live = state.live_attempts.get(self._member_id, {}).items()
+        own = [key for key in live if state.runs[key[0]].attempts[-1].session == self._lost_session]
+        return tuple(dict.fromkeys((*self._owner.held_attempts(), *own)))
 
     async def _wait_after_refusal(self, refused: Refused) -> None:
         """Report the refusal, and return when another request may succeed. Each request is a log entry."""
@@ -298,7 +330,7 @@ class NodeSessions:
             await asyncio.sleep(OPEN_TIMEOUT_S)
 
     def _report_changes(self) -> None:
-        """Send this node's settings to the cluster again, if the cluster can now store more of them.
+        """Send this node's settings to the cluster again, if its lease has changed or the cluster can store more.
 
         When a node opens a session, it sends only the settings that the cluster's feature level supports. That level
         may rise later. In a new cluster, it rises when all members have opened a session.
@@ -306,7 +338,7 @@ class NodeSessions:
         member = self.member
         if member is None or not self.is_open or self._reporting:
             return
-        own = with_late_fields(member.info, self._owner.describe())
+        own = with_late_fields(member.info, self._describe())
         if (info := info_in_level(own, self._machine.state.level)) != member.info:
             self._reporting = True
             self._tasks.start(self._report(OpenSession(info, member.session)))
@@ -365,6 +397,8 @@ class NodeSessions:
         if copied:
             self._refuse_copy(member.session)
             return False
+        if member.session == self.identity.session == self._requested[0]:
+            self._lost_session = member.session
         try:
             while self.identity.session <= member.session or self._needs_number:
                 self.identity = self._data_dir.next_session(self.identity)
@@ -407,9 +441,32 @@ class NodeSessions:
             replica.mail(leader, "renew", body)
             self._driver.schedule_turn()
 
+    def _adapt_length(self) -> None:
+        now_s, since_s = self._clock.monotonic(), max(self.lease.sent_s, self._opened_s)
+        waited_s = 0.0 if self._is_endless else max(0.0, now_s - since_s)
+        self._length.observe(waited_s, now_s, has_new_leader=self._leader_changed_s >= since_s)
+        if self.member is not None and self.is_open:
+            self._length.see(self.member.info, now_s)
+
     def _extend_lease(self) -> None:
-        sent_s = self.lease.sent_s
-        self._owner.lease_extended(sent_s + self._timers.stop_ms / 1000, sent_s + self._timers.kill_ms / 1000)
+        self._is_endless = self._needs_no_lease()
+        sent_s = math.inf if self._is_endless else self.lease.sent_s
+        growth = self._length.usable_ms(self.lease.sent_s) / self._timers.lease_ms
+        stop_s, kill_s = growth * self._timers.stop_ms / 1000, growth * self._timers.kill_ms / 1000
+        self._owner.lease_extended(sent_s + stop_s, sent_s + kill_s)
+
+    def _needs_no_lease(self) -> bool:
+        """Return whether only this node could end its session: it is the only member, also by its newest entries."""
+        if not is_only_member(self._machine.state, self._member_id) or not self.is_open:
+            return False
+        leases = self.leader_sessions
+        is_ending = leases is not None and leases.is_doomed((self._member_id, self.identity.session))
+        return len(self._driver.replica.configuration.seats) == 1 and not is_ending
+
+    def lease_s_of(self, member_id: str) -> float:
+        """Return the length of a member's lease, as every leader counts it."""
+        member = self._machine.state.members.get(member_id)
+        return max(self._timers.lease_ms, member.info.lease_ms if member else 0) / 1000
 
     # Methods for the sessions of all nodes, while this node leads.
 
@@ -418,16 +475,18 @@ class NodeSessions:
         member = self._machine.state.members.get(peer)
         if self.leader_sessions is None or member is None or not member.open or member.session != session:
             return
-        first = self.leader_sessions.heard((peer, session), now_s)
+        # Little of the lease may be left after a silence or an election. Then the answer must not wait for a heartbeat.
+        is_late = self.leader_sessions.silence_s((peer, session), now_s) > LATE_AFTER * self._timers.renew_ms / 1000
+        urgent = self.leader_sessions.heard((peer, session), now_s) or is_late
         self.reported[peer] = (rtt_ms, clock_ms)
-        self._tasks.start(self._confirm(self.leader_sessions, (peer, session), number, now_s, urgent=first))
+        self._tasks.start(self._confirm(self.leader_sessions, (peer, session), number, now_s, urgent=urgent))
 
     async def _confirm(
         self, sessions: SessionLeases, session: Session, number: int, heard_s: float, *, urgent: bool
     ) -> None:
         """Confirm the renewal of a session, but only after a majority has agreed that this node still leads."""
         try:
-            await self._driver.read_barrier(heard_s + self._timers.lease_ms / 1000, urgent=urgent)
+            await self._driver.read_barrier(heard_s + self.lease_s_of(session[0]), urgent=urgent)
         except NoLeader:
             return
         now_s = self._clock.monotonic()
@@ -444,6 +503,9 @@ class NodeSessions:
 
     def _expire_silent(self, sessions: SessionLeases, now_s: float, every_s: float) -> None:
         open_sessions = [(id_, member.session) for id_, member in self._machine.state.members.items() if member.open]
+        sessions.own_lease_s = {session: self.lease_s_of(session[0]) for session in open_sessions}
+        if self._is_endless:
+            sessions.heard((self._member_id, self.identity.session), now_s)
         for session in sessions.expired(open_sessions, now_s, every_s):
             if session not in self._expiring and not self.refusal:  # the log would fill with refused proposals
                 self._expiring.add(session)

@@ -194,6 +194,7 @@ class Node:
             timers=self.settings.timers,
             clock=self.clock,
             was_moved=self._was_moved,
+            growth_max_ms=self.settings.lost_after_max_ms,
         )
 
     def _build_status(self) -> ClusterStatus:
@@ -240,8 +241,7 @@ class Node:
         )
 
     def _build_planning(self) -> planning.Planning:
-        lease_s = self.settings.timers.lease_ms / 1000
-        built = planning.Planning(self.driver, self.planner, self.sessions, lease_s, self.clock.monotonic)
+        built = planning.Planning(self.driver, self.planner, self.sessions, self.clock.monotonic)
         self.workers.lacks_session = lambda: built.lacks_session
         return built
 

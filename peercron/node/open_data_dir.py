@@ -118,6 +118,7 @@ def member_info(settings: Settings, identity: Identity, name: str, role: Role) -
         feature_level.LEVEL,
         identity.incarnation,
         settings.runs_max,
+        lost_after_max_ms=settings.lost_after_max_ms,
     )
 
 

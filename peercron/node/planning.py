@@ -54,15 +54,14 @@ class Planning:
     """Examines this member, and collects the reports of the others. Call `check` every two seconds.
 
     Args:
-        lease_s: the lease of a session.
         now_s: returns monotonic seconds.
     """
 
     def __init__(
-        self, driver: Driver, planner: PlannerLoop, sessions: NodeSessions, lease_s: float, now_s: Callable[[], float]
+        self, driver: Driver, planner: PlannerLoop, sessions: NodeSessions, now_s: Callable[[], float]
     ) -> None:
         self._driver, self._planner, self._sessions = driver, planner, sessions
-        self._session_s, self._now_s = lease_s + SESSION_S, now_s
+        self._now_s = now_s
         self._own: Obstacle | None = None
         #: Member id -> its last report, and when that arrived.
         self._reported: dict[str, tuple[Obstacle, float]] = {}
@@ -136,7 +135,7 @@ class Planning:
             self._sessionless_s = None
         elif self._sessionless_s is None:
             self._sessionless_s = now_s
-        elif now_s - self._sessionless_s > self._session_s:
+        elif now_s - self._sessionless_s > self._sessions.lease_s_of(self._driver.replica.me) + SESSION_S:
             return Obstacle(Cause.SESSION, "it has opened no session; see its log and check its disk")
         return None
 

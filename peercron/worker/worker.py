@@ -274,6 +274,7 @@ class Worker:
             place=self._data_dir.place(),
             # After a reboot, an ephemeral worker has another id. So the cluster must not count on its return.
             machine="" if settings.ephemeral else self._data_dir.machine(),
+            lost_after_max_ms=settings.lost_after_max_ms,
         )
 
     async def _keep_session(self) -> None:

@@ -69,8 +69,8 @@ class Attempts(NoProcesses):
         for run_id, token in held:
             self.running[run_id, token] = AttemptSpec(run_id, token, 1, "", 0, cast("Any", None), 0, 0, {})
 
-    def launch(self, spec: AttemptSpec) -> None:
-        super().launch(spec)
+    def launch(self, spec: AttemptSpec, lost_after_s: float = 0.0) -> None:
+        super().launch(spec, lost_after_s)
         asyncio.get_running_loop().call_later(1, self._finish, (spec.run_id, spec.token), AttemptState.SUCCEEDED)
 
     def set_lease(self, stop_at_s: float, kill_at_s: float) -> None:

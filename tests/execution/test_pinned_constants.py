@@ -72,7 +72,7 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
         "WAIT_S_MAX": 1.0,
         "REPORT_WAIT_S": 1.0,
         "PING_S": 1.0,
-        "PINGS_UNANSWERED_MAX": 4,
+        "PINGS_UNANSWERED_MAX": 30,
         "GUARDIAN_START_S": 15.0,
         "RESTART_S_MIN": 0.05,
         "RESTART_S_MAX": 5.0,

@@ -76,7 +76,7 @@ class Stage:
             supervisor=supervisor,
         )
 
-    def launch(self, spec: AttemptSpec) -> None:
+    def launch(self, spec: AttemptSpec, lost_after_s: float) -> None:
         self.launched.append((spec.run_id, spec.token))
         self.running[spec.run_id, spec.token] = None
 

@@ -142,13 +142,12 @@ TROUBLES = {
 }
 
 
-@pytest.mark.parametrize("seconds", [45, 100], ids=["ends meanwhile", "goes on"])
+@pytest.mark.parametrize("seconds", [10, 65], ids=["ends meanwhile", "goes on"])
 @pytest.mark.parametrize("trouble", TROUBLES)
-def test_a_run_of_more_than_30_s_outlives_a_trouble_of_20_s(trouble: str, seconds: int) -> None:
+def test_a_run_outlives_a_trouble_of_20_s(trouble: str, seconds: int) -> None:
     scene = Scene(seconds)
-    scene.run(35)
     TROUBLES[trouble](scene)
-    scene.run(seconds - 5)
+    scene.run(seconds + 30)
     assert (scene.states, len(scene.cluster.ran), scene.findings) == (["succeeded"], 1, set())
     assert not any(guardian.results for guardian in scene.holder.guardians), "the node has forgotten the result"
 
@@ -185,13 +184,13 @@ def test_a_run_of_less_than_10_s_adds_no_command() -> None:
 # A node that stays away.
 
 
-@pytest.mark.parametrize(("age_s", "value_s"), [(2, 0), (12, 10), (35, 30)])
+@pytest.mark.parametrize(("age_s", "value_s"), [(0, 30), (35, 30), (125, 120)])
 def test_a_run_moves_after_its_lost_after(age_s: int, value_s: int) -> None:
     scene = Scene()
     scene.run(age_s)
     scene.holder.kill(power=True)
     lease_s = scene.timers.lease_ms / 1000
-    most_s = 1.02 * (lease_s + (value_s and lease_s + value_s)) + 2
+    most_s = 1.02 * (lease_s + lease_s + value_s) + 2
     assert scene.run_until(lambda: len(scene.attempts) == 2, most_s) > value_s
 
 
@@ -229,9 +228,9 @@ def test_a_node_that_is_stopped_leaves_no_attempt() -> None:
 
 def cut_off_just_before_a_step() -> Scene:
     scene = Scene()
-    scene.run(9)
+    scene.run(119)
     scene.isolate(scene.holder)
-    scene.run(25)
+    scene.run(55)
     return scene
 
 
@@ -275,11 +274,11 @@ def disconnected_twice(*, late_expiry: bool = False) -> Scene:
     scene.run_until(lambda: scene.attempts[0].session != first.session, 15)
     scene.run(2)
     scene.isolate(scene.holder)
-    scene.run(12)
+    scene.run_until(lambda: not scene.api(scene.leader).state.members[scene.holder.address].open, 35)
     if late_expiry:
         with suppress(Refused):
             scene.ask(scene.leader, write(ExpireAttempt(scene.run_id, first.token, first.session)))
-    scene.run(50)
+    scene.run(80)  # the first outage has let the lease grow
     return scene
 
 

@@ -72,7 +72,9 @@ class Executor:
     def held(self):
         return list(self.running)
 
-    def launch(self, spec):
+    def launch(self, spec, lost_after_s=0.0):
+        if lost_after_s:
+            self.extend(spec.run_id, spec.token, lost_after_s)
         self.running[spec.run_id, spec.token] = spec
         self.launched.append(spec)
         asyncio.get_running_loop().call_soon(self._on_started, spec.run_id, spec.token, 1)

@@ -19,6 +19,7 @@ from peercron.core.queries.member_names_and_sessions import name_to_store
 from peercron.core.queries.retries import start_delay
 from peercron.core.queries.revisions import number_for_run
 from peercron.core.reasons import coded, stored
+from peercron.core.reconciler.lost_after import granted_lost_after_ms
 from peercron.core.struct_rows import replace
 
 NEXT_GRANT = coded("waits_for_grant")
@@ -98,7 +99,7 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
         *(len(run.attempts) + 1, holder, member.session, token, AttemptState.ASSIGNED, state.now_ms),
         why=stored(state.level, why) if state.level >= WHY_LEVEL else "",
     )
-    state.runs[run.id] = replace(
+    granted = replace(
         run,
         state=RunState.RUNNING,
         attempts=(*run.attempts, attempt),
@@ -107,8 +108,11 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
         revision_number=number_for_run(state, job, run),
         not_before_ms=0,
     )
+    if lost_after_ms := granted_lost_after_ms(state, granted):
+        granted = replace(granted, attempts=(*run.attempts, replace(attempt, lost_after_ms=lost_after_ms)))
+    state.runs[run.id] = granted
     stop_waiting(state, run.id)
-    occupy(state, state.runs[run.id], holder)
+    occupy(state, granted, holder)
     leave_pool_queue(state, run)
     grant_job_lock(state, job, run, token)
     state.live_attempts.setdefault(holder, {})[run.id] = token

@@ -15,8 +15,16 @@ from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.members import ConfirmDown
 from peercron.core.commands.runs import ExpireAttempt, ExtendAttempt
 from peercron.core.model.members import Member, MemberInfo
+from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, AttemptState, Run
-from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected, is_of_old_cluster
+from peercron.core.placement.shard_actions import at_barrier
+from peercron.core.queries.disconnected_attempts import (
+    PATIENCE_LEVEL,
+    disconnected_on,
+    is_disconnected,
+    is_of_old_cluster,
+    is_only_member,
+)
 from peercron.core.queries.member_names_and_sessions import find_node, name_of, node_of
 from peercron.core.reasons import coded
 from peercron.core.reconciler.lost_after import lost_after_range
@@ -84,13 +92,16 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
     adopted all that it holds. None: the session has expired.
     """
     are_dead = successor is not None and is_same_host(ended.info, successor)
+    # A clone of the only member would be a cluster of its own. So that member's word counts, even from a new container.
+    is_alone = successor is not None and state.level >= PATIENCE_LEVEL and is_only_member(state, successor.id)
     for listed, attempt in disconnected_on(state, ended.info.id):
         if not _is_of(ended, attempt):
             continue
         run = state.runs[listed.id]  # the loss of another shard may have changed the row
-        lost_after_ms = (
-            possible_lost_after_ms(state, run) if is_of_old_cluster(state, attempt) else attempt.lost_after_ms
-        )
+        if is_of_old_cluster(state, attempt):
+            lost_after_ms = possible_lost_after_ms(state, run)
+        else:
+            lost_after_ms = 0 if is_alone or not _may_have_started(state, run) else attempt.lost_after_ms
         if are_dead or not lost_after_ms:
             lose_attempt(state, run, reason)
         elif ended.open:
@@ -104,6 +115,14 @@ def possible_lost_after_ms(state: ClusterState, run: Run) -> int:
     """Return the `lost_after` that the run's live attempt may have got by now, in writes that this cluster lacks."""
     attempt = run.attempts[-1]
     return max(attempt.lost_after_ms, lost_after_range(state, run).wanted_ms(state.now_ms - attempt.assigned_ms))
+
+
+def _may_have_started(state: ClusterState, run: Run) -> bool:
+    """Return False if the live attempt starts only after a log entry that is missing: its start, or its release."""
+    attempt = run.attempts[-1]
+    is_logged_first = run.definition is not None and run.definition.guarantee is Guarantee.AT_MOST_ONCE
+    waits = at_barrier(state, run) or (is_logged_first and attempt.state is AttemptState.ASSIGNED)
+    return attempt.state is AttemptState.STARTED or not waits
 
 
 def _is_of(member: Member, attempt: Attempt) -> bool:

@@ -73,8 +73,11 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
 def _complete_info(state: ClusterState, command: OpenSession, known: Member) -> Verdict:
     """Update the newer fields of `MemberInfo` in a member's open session.
 
-    This is needed if the session was opened at an older feature level, which did not store them.
+    This is needed if the session was opened at an older feature level, which did not store them, and when the lease
+    changes.
     """
+    if command.info.lease_revision < known.info.lease_revision:  # a late copy of an earlier request
+        return Done(state.index, command.session)
     if flaw := flaw_of_info(command.info, command.session):
         return Refused(state.index, Refusal.INVALID, flaw)
     state.members[known.info.id] = replace(known, info=with_late_fields(known.info, command.info))

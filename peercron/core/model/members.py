@@ -100,6 +100,12 @@ class MemberInfo:
     place: str = since(4, default="")
     #: Names the data directory on this hardware. A copy changes it, a reboot does not. Empty: unknown.
     machine: str = since(4, default="")
+    #: The node's `--lost-after-max`. None: unknown, so its attempts get a `lost_after` only when the node asks for one.
+    lost_after_max_ms: int | None = since(6, default=None)
+    #: The lease of a member, if it has grown beyond that of the profile; see `node.lease_length`. 0: it has not.
+    lease_ms: int = since(6, default=0)
+    #: Grows with each change of `lease_ms` within a session.
+    lease_revision: int = since(6, default=0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,12 +15,19 @@ from peercron.core.queries.member_names_and_sessions import has_open_session, no
 LOST_AFTER_LEVEL = 4
 #: From this feature level on, a recovery and a restore allow for attempts that the old cluster has left running.
 OLD_CLUSTER_LEVEL = 5
+#: From this feature level on, a young attempt has a `lost_after` too, and the lease of a member can grow.
+PATIENCE_LEVEL = 6
 
 
 def is_disconnected(state: ClusterState, attempt: Attempt) -> bool:
     """Return whether the attempt is live although its session is not open."""
     is_on_node = attempt.state in LIVE_ATTEMPT_STATES and not attempt.scheduler
     return is_on_node and not has_open_session(state, attempt.member, attempt.session)
+
+
+def is_only_member(state: ClusterState, member_id: str) -> bool:
+    """Return whether the cluster has no other member. Then no other node can give this member's work away."""
+    return len(state.seats) == 1 and member_id in state.seats
 
 
 def is_of_old_cluster(state: ClusterState, attempt: Attempt) -> bool:

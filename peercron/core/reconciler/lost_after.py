@@ -1,4 +1,4 @@
-"""Chooses the `lost_after` that a node asks for: how long a started attempt outlives the node's session.
+"""Chooses the `lost_after` of an attempt: how long it outlives its node's session.
 
 A large value saves the attempt's work in an outage. It also delays the failover if the host is gone for good.
 """
@@ -12,10 +12,15 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.workers import Worker
-from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL
+from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL, PATIENCE_LEVEL
 from peercron.core.queries.member_names_and_sessions import node_of
+from peercron.core.schedule.slot_distance import slot_distance_ms
 
-#: An attempt gets each of these values from that age on. So the delay never exceeds the work at stake.
+#: The default from the grant on. Hosts stall more often than they die, and a repeated run does its first part twice.
+DEFAULT_MS: Final = 30_000
+#: The wait must not cost a job many slots. So it is at most their distance, and 0 if they are closer than this.
+SLOT_DISTANCE_MS_MIN: Final = 5_000
+#: An attempt gets each of these values from that age on.
 STEPS_MS: Final = (10_000, 30_000, 120_000, 300_000)
 #: For a run or a part that no other node can take, and that holds nothing for which other jobs wait.
 ONE_NODE_MS: Final = 24 * 3_600_000
@@ -52,14 +57,37 @@ def lost_after_range(state: ClusterState, run: Run) -> LostAfterRange:
     if state.level < LOST_AFTER_LEVEL or definition.mode is Mode.SLICE:
         return LostAfterRange()
     if definition.lost_after_ms is not None:
-        least_ms = most_ms = definition.lost_after_ms
-    elif definition.mode is Mode.STANDBY:
+        own_ms = _within_timeout(definition, definition.lost_after_ms)
+        return LostAfterRange(own_ms, own_ms)
+    if definition.mode is Mode.STANDBY:
         return LostAfterRange()  # the purpose of this mode is a quick takeover
-    else:
-        least_ms, most_ms = _least_ms(state, run, definition), ONE_NODE_MS
-    if definition.timeout_ms:
-        most_ms = min(most_ms, definition.timeout_ms + definition.kill_grace_ms)
-    return LostAfterRange(min(least_ms, most_ms), most_ms)
+    # A timeout does not shorten the default: the attempt may have succeeded, and only its report is late.
+    default_ms = _default_ms(run, definition) if state.level >= PATIENCE_LEVEL else 0
+    least_ms = _within_timeout(definition, _least_ms(state, run, definition))
+    return LostAfterRange(max(default_ms, least_ms), max(default_ms, _within_timeout(definition, ONE_NODE_MS)))
+
+
+def granted_lost_after_ms(state: ClusterState, run: Run) -> int:
+    """Return the value that the run's new attempt has from its grant on.
+
+    The node may be dead already. So unless the job has its own value, anything above the default needs the report of
+    the start. Otherwise a part that was given to a dead host would hold up its job for a day.
+    """
+    most_ms, definition = node_of(state, run.attempts[-1].member).info.lost_after_max_ms, run.definition
+    if not most_ms or definition is None:
+        return 0
+    if definition.lost_after_ms is None:
+        most_ms = min(most_ms, max(_default_ms(run, definition), _after_losses_ms(run)))
+    return min(most_ms, lost_after_range(state, run).least_ms)
+
+
+def _default_ms(run: Run, definition: Definition) -> int:
+    distance_ms = slot_distance_ms(definition.trigger, run.job_uid)
+    return min(DEFAULT_MS, distance_ms) if distance_ms >= SLOT_DISTANCE_MS_MIN else 0
+
+
+def _within_timeout(definition: Definition, value_ms: int) -> int:
+    return min(value_ms, definition.timeout_ms + definition.kill_grace_ms) if definition.timeout_ms else value_ms
 
 
 def _least_ms(state: ClusterState, run: Run, definition: Definition) -> int:
@@ -67,6 +95,10 @@ def _least_ms(state: ClusterState, run: Run, definition: Definition) -> int:
         return ONE_NODE_MS
     if definition.guarantee is Guarantee.AT_MOST_ONCE:
         return AT_MOST_ONCE_MS
+    return _after_losses_ms(run)
+
+
+def _after_losses_ms(run: Run) -> int:
     losses = sum(each.state is AttemptState.LOST and each.started_ms is not None for each in run.attempts)
     return AFTER_LOSSES_MS if losses >= LOSSES else 0
 

@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from peercron.core.limits import ADDRESS_LENGTH_MAX, NAME_LENGTH_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN, TAGS_MAX
+from peercron.core.limits import (
+    ADDRESS_LENGTH_MAX,
+    LOST_AFTER_MS_MAX,
+    NAME_LENGTH_MAX,
+    NODE_RUNS_MAX_MAX,
+    NODE_RUNS_MAX_MIN,
+    TAGS_MAX,
+    WORKER_LEASE_MS_MAX,
+)
 from peercron.core.model.members import MemberInfo
 from peercron.core.names import is_valid_name
 from peercron.core.reasons import coded
@@ -26,4 +34,8 @@ def flaw_of_info(info: MemberInfo, session: int) -> str:
         return coded("tags_limit", TAGS_MAX, NAME_LENGTH_MAX)
     if not NODE_RUNS_MAX_MIN <= info.runs_max <= NODE_RUNS_MAX_MAX:
         return coded("runs_max_range", NODE_RUNS_MAX_MIN, NODE_RUNS_MAX_MAX, info.runs_max)
+    if (info.lost_after_max_ms or 0) < 0:
+        return coded("ms_range", "lost_after_max", 0, LOST_AFTER_MS_MAX)
+    if not 0 <= info.lease_ms <= WORKER_LEASE_MS_MAX:
+        return coded("ms_range", "lease", 0, WORKER_LEASE_MS_MAX)
     return ""

@@ -63,7 +63,7 @@ class InProcessExecutor:
     async def start(self) -> None:
         self._outputs.mkdir(exist_ok=True)
 
-    def launch(self, spec: AttemptSpec) -> None:
+    def launch(self, spec: AttemptSpec, lost_after_s: float = 0.0) -> None:
         if (key := (spec.run_id, spec.token)) in self.running or key in self._unforgotten:
             return
         self.running[key] = spec
@@ -75,6 +75,7 @@ class InProcessExecutor:
             asyncio.get_running_loop().call_soon(self._report_ready, key)
         else:
             self._start(spec)
+            self.extend(*key, lost_after_s)
 
     def release(self, run_id: str, token: int) -> None:
         if (spec := self.ready.pop((run_id, token), None)) is not None:

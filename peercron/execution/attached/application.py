@@ -50,14 +50,15 @@ class Application:
         newest = self.processes.newest()
         return None if newest is None else newest.declaration["environment"]
 
-    def launch(self, spec: AttemptSpec, task: ClassTask) -> None:
+    def launch(self, spec: AttemptSpec, task: ClassTask, lost_after_s: float = 0.0) -> None:
         self.modules.notice_rollback(spec.job_key, task.target)
         if task.target in self._undeclared:
             self.attempts.launch(spec, insists=True)
         elif self.attempts.after_move(spec, task) == task and self.attempts.needs_own_process(spec, task):
-            self._use_own_process(spec)
+            self._use_own_process(spec, lost_after_s)
         else:  # this also finds out whether the job has moved
             self.attempts.launch(spec)
+        self.attempts.extend(spec.run_id, spec.token, lost_after_s)
 
     def stop(self, run_id: str, token: int, reason: str) -> None:
         self._in_own_process.discard((run_id, token))

@@ -212,7 +212,7 @@ class AttachedAttempts:
         is_due = lease.now() >= attempt.renewed_at + RENEW_S
         if is_due and attempt.process is not None and (self._has_had_lease or attempt.spec.outlives_session):
             attempt.renewed_at = lease.now()
-            attempt.process.send(messages.Renew(attempt.key))
+            attempt.process.send(messages.Renew(attempt.key, renews=self._stop_at < math.inf))
 
     async def _is_dead(self, attempt: _Attempt) -> bool:
         if not self.keeps_records:
@@ -315,7 +315,7 @@ class AttachedAttempts:
                 work=work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
                 record=str(self._records / f"{attempt.key}.json") if self.keeps_records else "",
                 output=str(self._outputs / f"{attempt.key}.log"),
-                renews=True,
+                renews=self._stop_at < math.inf,
             )
         )
 

@@ -155,7 +155,7 @@ class Run(Message, kind="run"):
     #: Paths of the attempt's record, which may be empty, and of its output.
     record: str
     output: str
-    #: True: the node sends `Renew`. Release 0.4.0 does not.
+    #: True: the node sends `Renew`. Release 0.4.0 does not, and the only member of a cluster need not.
     renews: bool = False
 
 
@@ -173,6 +173,8 @@ class Renew(Message, kind="renew"):
     """The node still follows the attempt, and enforces its lease. Without this message, the process cancels it."""
 
     key: str
+    #: False: no other host can take the attempt over, so it goes on as long as the connection.
+    renews: bool = True
 
 
 @dataclass(frozen=True)

@@ -26,6 +26,7 @@ from typing import Any
 from peercron.execution import reasons
 from peercron.execution.constants import (
     BACKGROUND_MAX,
+    LAST_LEASE_S,
     MESSAGES_PER_TURN_MAX,
     REPORT_BYTES_MAX,
     REPORT_WAIT_S,
@@ -142,6 +143,8 @@ class Guardian:
     def _go_on_without_node(self) -> None:
         """End the attempts that are not extended. If anything else is left, wait for the next node."""
         self._node_died = self._has_node = False
+        if self._lease.deadlines.stop_at == math.inf:  # a restore elsewhere may replace a node that is gone
+            self._lease.set(stop_at=now(), kill_at=now() + LAST_LEASE_S)
         extended = [attempt for attempt in self._all_attempts() if attempt.lost_after_s]
         if self._folder and (extended or self._results):
             with contextlib.suppress(OSError):
@@ -161,6 +164,8 @@ class Guardian:
             attempt.has_no_node = False
             if holds := attempt.describe():
                 self._node.send({"is": "holds", **holds}, at_once=False)
+                if attempt.lost_after_s and attempt.started_ms is not None:  # the last node may not have reported it
+                    self._report_start(attempt, at_once=False)
         for holds, result in self._results:
             self._node.send({"is": "holds", **holds}, at_once=False)
             self._node.send({"is": "ended", **result}, at_once=False)
@@ -313,9 +318,8 @@ class Guardian:
     def _handle_report(self, attempt: Attempt, report: dict[str, Any]) -> None:
         if report.get("started_ms") is not None:
             attempt.started_ms = report["started_ms"]
-            started = {"is": "started", "key": attempt.key, "started_ms": attempt.started_ms}
             # If the attempt has already ended, hold this message back to send it in one write with the result.
-            self._node.send(started, at_once="status" not in report)
+            self._report_start(attempt, at_once="status" not in report)
         if "broke" in report:
             self._node.send({"is": "log", "text": f"internal error in a shepherd: {report['broke']}"})
         elif "status" in report and attempt.must_restart(report):
@@ -329,6 +333,9 @@ class Guardian:
             self._report(results.result_of(attempt, report), attempt)
         elif "held" in report:
             self._node.send({"is": "held", "key": attempt.key})
+
+    def _report_start(self, attempt: Attempt, *, at_once: bool) -> None:
+        self._node.send({"is": "started", "key": attempt.key, "started_ms": attempt.started_ms}, at_once=at_once)
 
     def _reap_shepherds(self) -> None:
         with contextlib.suppress(ChildProcessError):

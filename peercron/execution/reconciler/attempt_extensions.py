@@ -11,6 +11,7 @@ from peercron.clock import Clock
 from peercron.core.commands.runs import ExtendAttempt
 from peercron.core.model.runs import AttemptState
 from peercron.core.reconciler.assignments import AttemptTerms
+from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import Executor
 from peercron.execution.reconciler.interfaces import AssignmentSource, Key, Submit
@@ -31,6 +32,8 @@ class _Extension:
     started_s: float | None = None
     #: The value that the executor has got.
     passed_ms: int = 0
+    #: True: the attempt waits at a barrier. It must not outlive the node, because the next one could not release it.
+    is_held: bool = False
 
 
 class AttemptExtensions:
@@ -58,8 +61,22 @@ class AttemptExtensions:
         #: True: the node is about to restart, so its attempts must outlive it for a while.
         self.restarts = False
 
+    def launch(self, spec: AttemptSpec) -> None:
+        """Give the executor a new attempt, with the value of its grant."""
+        key = spec.run_id, spec.token
+        granted_ms = 0 if spec.held else self._source.lost_after_ms(key)
+        self._attempts[key] = _Extension(passed_ms=granted_ms, is_held=spec.held)
+        self._supervisor.launch(spec, granted_ms / 1000)
+
+    def release(self, key: Key) -> None:
+        """Start an attempt that has waited at a barrier."""
+        self._supervisor.release(*key)
+        if key in self._attempts:
+            self._attempts[key].is_held = False
+            self._pass_on(key)
+
     def add(self, key: Key) -> None:
-        """Look after an attempt that the executor holds."""
+        """Look after an attempt that the executor holds from an earlier process."""
         self._attempts[key] = _Extension()
         self._pass_on(key)
 
@@ -109,7 +126,7 @@ class AttemptExtensions:
 
     def _pass_on(self, key: Key) -> None:
         committed_ms, extension = self._source.lost_after_ms(key), self._attempts[key]
-        if committed_ms > extension.passed_ms:
+        if committed_ms > extension.passed_ms and not extension.is_held:
             extension.passed_ms = committed_ms
             self._supervisor.extend(*key, committed_ms / 1000)
 

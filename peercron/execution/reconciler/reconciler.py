@@ -249,7 +249,7 @@ class Reconciler:
                 if (run_id, token) in self._supervisor.ready and self._claim(instruction):
                     self._start_for(self._report_once(AttemptReady(run_id, token)), instruction)
             case StartPrepared(run_id, token):
-                self._supervisor.release(run_id, token)
+                self._extensions.release((run_id, token))
             case JoinContest(run_id):
                 if not self.stopping and self._claim(instruction):
                     self._start_for(self._report_once(Contend(run_id, self._node_id, self._session)), instruction)
@@ -268,8 +268,7 @@ class Reconciler:
             self._seen_index = -1
             return
         self._launched[run_id, token] = None
-        self._supervisor.launch(spec)
-        self._extensions.add((run_id, token))
+        self._extensions.launch(spec)
         log.info("attempt_started", extra={"job": spec.job_key, "run": run_id, "attempt": spec.attempt, "token": token})
 
     def _give_back(self, instruction: Instruction) -> bool:
@@ -327,14 +326,16 @@ class Reconciler:
     async def _report_start(self, command: AttemptStarted) -> None:
         """Report a start again and again, until the state has it or the attempt is over."""
         while self._is_unstarted(command.run_id, command.token):
-            if not self._lacks_session():
+            if self._session and not self._lacks_session():
                 await self._report_once(self._with_first_value(command))
             if self._is_unstarted(command.run_id, command.token):
                 await asyncio.sleep(REPORT_PAUSE_S)
 
     def _is_unstarted(self, run_id: str, token: int) -> bool:
         """Return whether the attempt runs here, and the state does not know yet that it has started."""
-        return (run_id, token) in self._supervisor.running and self._source.state_of((run_id, token)) in NOT_STARTED
+        key = run_id, token
+        state = self._source.state_of(key)  # also None while a node that has restarted or lost its session is behind
+        return key in self._supervisor.running and (state in NOT_STARTED if state else not self._source.has_ended(key))
 
     def _report_ends(self) -> None:
         if self._ends_timer is not None:

@@ -13,7 +13,8 @@ from peercron.core.apply.workers.sessions import refusal_to_open
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands.workers import OpenWorkerSession
-from peercron.core.feature_level import SINCE
+from peercron.core.feature_level import SINCE, info_in_level
+from peercron.core.model.members import MemberInfo
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import Worker
 from peercron.core.portable_text import is_printable
@@ -129,11 +130,11 @@ def session_for(
     state: ClusterState, hello: Hello, token: str, *, lease_ms: int, term: int
 ) -> Worker | OpenWorkerSession | Rejected | Expired:
     """Return the row of the open session, the command that opens it, or the answer. Call this after a read barrier."""
-    known = state.workers.get(hello.info.id)
+    known, info = state.workers.get(hello.info.id), info_in_level(hello.info, state.level)
     is_open = known is not None and known.open
     if known is not None and is_open and known.session == hello.session and known.info.place == hello.info.place:
         # After a barrier, the state is older than the worker's only if the cluster has lost data.
-        return known if state.index >= hello.state_index else Expired(known.session)
+        return _resumed(state, known, info) if state.index >= hello.state_index else Expired(known.session)
     last = known.session if known is not None else 0
     if hello.state_index or 0 < hello.session <= last:
         return Expired(last)
@@ -146,7 +147,7 @@ def session_for(
         return Rejected(Refusal.INVALID.value, "version, dc and tags must not contain control characters", retry=False)
     live = state.live_attempts.get(hello.info.id, {})
     command = OpenWorkerSession(
-        replace(hello.info, address="", http=""),
+        replace(info, address="", http=""),
         hello.session,
         key_digest=digest_of(hello.key),
         lease_ms=lease_ms,
@@ -156,6 +157,15 @@ def session_for(
     )
     refused = refusal_to_open(state, command)  # a worker that asks again and again must not fill the log
     return command if refused is None else rejection(refused, term)
+
+
+def _resumed(state: ClusterState, known: Worker, info: MemberInfo) -> Worker | OpenWorkerSession:
+    """Return the row of an open session, or the command that adds the setting which an older level could not store."""
+    if known.info.lost_after_max_ms is not None or info.lost_after_max_ms is None:
+        return known
+    completed = replace(known.info, lost_after_max_ms=info.lost_after_max_ms)
+    command = OpenWorkerSession(completed, known.session, key_digest=known.key_digest, lease_ms=known.lease_ms)
+    return command if refusal_to_open(state, command) is None else known
 
 
 def rejection(refused: Refused, term: int) -> Rejected:

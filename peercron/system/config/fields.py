@@ -201,7 +201,8 @@ FIELDS = (
     Field(
         "lost_after_max", "DURATION",
         "Longest time for which an attempt on this node goes on after the node has lost the cluster. It limits the "
-        "`lost_after` of all jobs. With 0s, attempts end with the node's lease. Default: 30d.",
+        "`lost_after` of all jobs, and the growth of a member's lease. With 0s, attempts end with the node's lease. "
+        "Default: 30d.",
         default="30d",
     ),
     Field(

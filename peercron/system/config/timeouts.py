@@ -35,6 +35,11 @@ class Timers:
         # The clocks of two machines may run at rates that differ by 2 %.
         assert self.kill_ms * 1.02 < self.lease_ms
 
+    @property
+    def longest_lease_ms(self) -> int:
+        """The length to which the lease of a member can grow. `stop_ms` and `kill_ms` grow in proportion."""
+        return max(self.lease_ms, self.worker_lease_ms)
+
 
 PROFILES = {
     "lan": Timers(62, 250, 600, 1_500, 300, 900, 1_300, suspect_ms=450),

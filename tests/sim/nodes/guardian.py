@@ -21,6 +21,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from peercron.execution.constants import LAST_LEASE_S
 from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig
 from peercron.execution.outputs.pruner import OutputPruner
@@ -151,6 +152,8 @@ class Guardian:
     def lose_node(self) -> None:
         if not self.dead:
             self._leaving, self._has_node = True, False
+            if self._stop_at == math.inf:
+                self._stop_at, self._kill_at = self.now, self.now + LAST_LEASE_S
             self._mark_struck()
             self._end_all("the node died", keep=False, extended=False)
             self._keep_time()
@@ -164,7 +167,9 @@ class Guardian:
         """Connect to the next node. Returns the first messages to it."""
         self._process, self._has_node = process, True
         kept = [line for lines in self.results.values() for line in lines]
-        return [*(attempt.describe() for attempt in self.attempts.values()), *kept]
+        begun = [each for each in self.attempts.values() if each.started_ms is not None]
+        starts = [{"is": "started", "key": each.key, "started_ms": each.started_ms} for each in begun]
+        return [*(attempt.describe() for attempt in self.attempts.values()), *starts, *kept]
 
     def die(self) -> None:
         """Die, because of SIGKILL or a power failure. The attempts die too."""

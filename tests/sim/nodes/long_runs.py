@@ -38,7 +38,7 @@ def lost_after_s(definition: Definition, age_s: float) -> float:
         return definition.lost_after_ms / 1000
     if definition.guarantee is Guarantee.AT_MOST_ONCE:
         return 300
-    return max((step_s for step_s in (10, 30, 120, 300) if step_s <= age_s), default=0)
+    return max((step_s for step_s in (10, 30, 120, 300) if step_s <= age_s), default=10)  # the slots' distance
 
 
 class LongWork(Work):

@@ -35,7 +35,9 @@ def open_worker_session(state: ClusterState, command: OpenWorkerSession) -> Verd
     info, known, token = command.info, state.workers.get(command.info.id), _token(state, command)
     if (refused := refusal_to_open(state, command)) is not None:
         return refused
-    if _is_repeated(command, known):
+    if known is not None and _is_repeated(command, known):
+        if known.info.lost_after_max_ms is None and known.info != info:
+            store(state, replace(known, info=info))
         return Done(state.index, command.session)
     group, token_name = (known.group, known.token_name) if known else (token.group, token.name) if token else ("", "")
     _take_name(state, command)
@@ -73,7 +75,10 @@ def refusal_to_open(state: ClusterState, command: OpenWorkerSession) -> Refused 
 
 
 def _is_repeated(command: OpenWorkerSession, known: Worker | None) -> bool:
-    return known is not None and known.open and (known.session, known.info) == (command.session, command.info)
+    """Return whether the session is open already. If it is from an older feature level, it lacks one setting."""
+    if known is None or not known.open or known.session != command.session:
+        return False
+    return replace(known.info, lost_after_max_ms=command.info.lost_after_max_ms) == command.info
 
 
 def end_session(state: ClusterState, worker: Worker) -> None:
