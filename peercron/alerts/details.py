@@ -298,7 +298,7 @@ def _next_steps(
     """Return the lines with the repair and with the place to read on, and the link in the last of them."""
     more, url = _read_on(context, problem, row)
     may_differ = problem.kind not in _OF_ENDED_RUNS
-    if isinstance(repair, Look) and not repair.node and (may_differ or repair.command == more.command):
+    if isinstance(repair, Look) and not (repair.node or repair.note) and (may_differ or repair.command == more.command):
         more, repair = repair, None
     lines = [f"repair: {repair_text(repair_view(repair))}"] if repair is not None else []
     return (*lines, f"more: {more.command}", *([url] if url else [])), url

@@ -19,6 +19,7 @@ from peercron.system.text.control_characters import printable
 from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
+from peercron.views.repeat_texts import repeats_text
 
 #: A message describes at most this many subjects in detail. Further subjects get one line each.
 DETAILED_MAX: Final = 20
@@ -227,6 +228,7 @@ def _digest_lines(report: Report, timezone: str) -> tuple[str, tuple[str, ...]]:
         f"{counted(report['jobs'], 'job')}"
     ]
     lines += [", ".join(parts)] if parts else []
+    lines += filter(None, [repeats_text(report.get("repeated"))])
     paragraphs = ["\n".join(lines)]
     for row in sorted(report["troubles"], key=lambda row: not row["wrong"]):
         times = f" ({row['count']} times)" if row["count"] > 1 else ""

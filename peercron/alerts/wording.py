@@ -41,6 +41,7 @@ _WORDS: Final = {
     ProblemKind.NODE_LOST: _Words("is lost", "its loss"),
     ProblemKind.WORKERS_LOST: _Words("has lost workers", "lost workers", "has its workers back"),
     ProblemKind.WORKERS_FAULTY: _Words("has faulty workers", "faulty workers", "has no faulty worker any more"),
+    ProblemKind.REPEATS: _Words("keeps causing repeated runs", "repeated runs", "causes no repeated runs any more"),
     ProblemKind.CLOCK: _Words("has a clock that differs from the others", "its clock"),
     ProblemKind.DISK: _Words("has a disk problem", "its disk"),
     ProblemKind.CERTIFICATE: _Words("has a problem with its TLS certificate", "its TLS certificate"),

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from heapq import nlargest
 from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.history_rows import Repeats
 from peercron.core.model.runs import RunState
 from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.core.struct_rows import as_struct
@@ -23,11 +25,13 @@ if TYPE_CHECKING:
 
 #: Maximum number of live runs in the report. It names those that have run for the longest time.
 RUNNING_NAMED: Final = 10
+#: Maximum number of lines about repeated runs. Certain repeats come first, then the jobs with the most.
+REPEATS_NAMED: Final = 20
 
 
 @as_struct
 class ReportLine:
-    """One line of the report. `what` is the kind of its problem, except for "lost", "running" and "history"."""
+    """One line of the report. `what` is the kind of its problem, or "lost", "running", "repeated" or "history"."""
 
     what: str
     #: Key of the job or the queue, or name of the node or the cluster.
@@ -74,6 +78,15 @@ def problem_line(state: ClusterState, problem: Problem, since_ms: int) -> Report
         run_id=problem.run_id,
         count=problem.times,
     )
+
+
+def repeat_lines(repeats: Iterable[Repeats]) -> Iterator[ReportLine]:
+    """Yield a line for each job whose runs began more than once. Nothing can repair that, so it is not `is_wrong`."""
+    for each in nlargest(REPEATS_NAMED, repeats, key=lambda each: (each.is_certain, each.runs)):
+        why = "began again after a lost attempt" if each.is_certain else "may have begun more than once"
+        yield ReportLine(
+            "repeated", each.job_key, each.slot_ms, why, Look(run=each.run_id), False, each.run_id, each.runs
+        )
 
 
 def running_lines(

@@ -23,6 +23,7 @@ from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, Ru
 from peercron.core.queries.admission import origin_in_ledger, result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
 from peercron.core.queries.packed_runs import is_of, pack_entry, pack_run
+from peercron.core.queries.repeated_runs import is_repeated
 from peercron.core.reasons import coded, stored
 
 PAUSED = coded("job_paused")
@@ -112,6 +113,8 @@ def record_run(state: ClusterState, run: Run) -> None:
     _record(state, run.job_uid, entry)
     if state.unwritten is not None:
         state.unwritten.append(row_of_run(state, run))
+    if state.statistics is not None:
+        state.statistics.repeated[is_repeated(state, run)] += 1
     before = state.ended_runs.get(run.job_uid, ())
     ended = (*before[-(RUNS_KEPT_PER_JOB - 1) :], pack_run(run))
     excess = sum(map(len, ended)) - RUNS_KEPT_BYTES // max(1, len(state.jobs))

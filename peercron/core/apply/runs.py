@@ -26,6 +26,7 @@ from itertools import islice
 
 from peercron.core import placement
 from peercron.core.apply import ledger, placement_history, shards
+from peercron.core.apply.alerts.interruptions import note_next_attempt
 from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, held_up, is_shared, record_step, wait
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow, mark_as_repair, order_flows
@@ -481,6 +482,7 @@ def use_room(state: ClusterState, member_id: str) -> None:
 
 def start(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> None:
     """Start an attempt of the run on the member that placement has chosen. `why`: the reason for the choice."""
+    note_next_attempt(state, run)
     grant(state, job, run, member, why)
     if not run.parent and not keeps_own_hosts(state, job, run):
         placement_history.remember(state, job, member)
@@ -523,6 +525,7 @@ def _take_turn_of_shard(state: ClusterState, job: Job, shard: Run) -> None:
         return
     contends = definition.mode is Mode.CONTEND
     why = coded("contender_number", shard.shard + 1) if contends else shard_reason(definition, shard)
+    note_next_attempt(state, shard)
     grant(state, job, shard, member, why)
 
 

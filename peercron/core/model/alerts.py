@@ -22,7 +22,7 @@ SUCCESS: Final = "."
 TOO_SLOW: Final = "s"
 
 
-@values_since(stalled=4, flapping=4, unfinished=4, workers_lost=4, not_planning=5, workers_faulty=5)
+@values_since(stalled=4, flapping=4, unfinished=4, workers_lost=4, not_planning=5, workers_faulty=5, repeats=6)
 class ProblemKind(StrEnum):
     FAILED = "failed"  # A run failed, timed out or was lost, and has no retry left.
     MISSED = "missed"  # A slot was missed: it got no run.
@@ -51,6 +51,8 @@ class ProblemKind(StrEnum):
 
     NOT_PLANNING = "not_planning"  # The leader plans no slots. Like NO_LEADER, this problem is never stored.
 
+    REPEATS = "repeats"  # A member or a worker keeps losing attempts, so runs begin again. The leader reports this.
+
 
 #: Problems of a cluster that may be unable to write. Each node finds them by itself.
 OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING})
@@ -63,8 +65,14 @@ OF_JOBS: Final = frozenset(
         *(ProblemKind.STALLED, ProblemKind.FLAPPING, ProblemKind.UNFINISHED),
     }
 )
-#: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST.
-OF_NODES: Final = (ProblemKind.NODE_LOST, ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE)
+#: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST and REPEATS.
+OF_NODES: Final = (
+    ProblemKind.NODE_LOST,
+    ProblemKind.CLOCK,
+    ProblemKind.DISK,
+    ProblemKind.CERTIFICATE,
+    ProblemKind.REPEATS,
+)
 #: Problems whose subject is a group of workers. Their `count` is the number of the workers that have them now.
 OF_GROUPS: Final = (ProblemKind.WORKERS_LOST, ProblemKind.WORKERS_FAULTY)
 #: Problems that open only when a node reports them.

@@ -43,6 +43,20 @@ class HistoryRow:
     token: int = 0
     #: As in `Run`.
     revision_number: int = 0
+    #: For a run with several attempts: whether its work began again after a loss. None: unknown, or it had fewer.
+    is_repeated: bool | None = None
+
+
+@as_struct
+class Repeats:
+    """The runs of one job that began more than once, or those that may have."""
+
+    job_key: str
+    is_certain: bool
+    runs: int
+    #: The last of them.
+    run_id: str
+    slot_ms: int
 
 
 @as_struct

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
+from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+
+#: After this time without an interruption, a node's count starts again.
+INTERRUPTIONS_FORGOTTEN_MS: Final = 3_600_000
 
 
 @as_struct
@@ -26,6 +32,21 @@ class Incumbent:
 
 
 @as_struct
+class Interruptions:
+    """A series of occasions on which a node lost attempts, so that their runs had to begin again."""
+
+    count: int
+    since_ms: int
+    last_ms: int
+    #: A run of the last occasion, and why its attempt was lost.
+    run_id: str
+    reason: str
+
+    def is_recent(self, now_ms: int) -> bool:
+        return 0 <= now_ms - self.last_ms < INTERRUPTIONS_FORGOTTEN_MS
+
+
+@as_struct
 class Wellness:
     """The health history of a member."""
 
@@ -35,3 +56,5 @@ class Wellness:
     falls: int = 0
     #: Time of the last failure. 0: there was none.
     fell_ms: int = 0
+    #: None: the node has had none.
+    interruptions: Interruptions | None = since(6, default=None)

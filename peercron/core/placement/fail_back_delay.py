@@ -30,7 +30,7 @@ def after_failure(before: Wellness, now_ms: int) -> Wellness:
     If the previous failure is older than FLAP_FORGOTTEN_MS, the count starts again at 1.
     """
     recent = now_ms - before.fell_ms < FLAP_FORGOTTEN_MS
-    return Wellness(now_ms, before.falls + 1 if recent else 1, now_ms)
+    return Wellness(now_ms, before.falls + 1 if recent else 1, now_ms, before.interruptions)
 
 
 def hold_ms(definition: Definition, falls: int) -> int:

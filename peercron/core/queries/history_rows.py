@@ -11,6 +11,7 @@ from peercron.core.model.history_rows import HistoryRow, JobMove
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import id_of_packed, unpack_entry, unpack_run
+from peercron.core.queries.repeated_runs import is_repeated
 from peercron.core.queries.runs import attempts_of, packed_since
 from peercron.core.queries.workers import worker_named
 
@@ -47,6 +48,7 @@ def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
         peak_bytes=max([attempt.peak_bytes for attempt in tries], default=0) or None,
         token=last.token if last is not None else 0,
         revision_number=run.revision_number,
+        is_repeated=is_repeated(state, run) if len(tries) > 1 else None,
     )
 
 

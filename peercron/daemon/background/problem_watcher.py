@@ -1,8 +1,8 @@
 """Reports problems that a node finds only if it checks for them, such as a late run or a full disk.
 
 Each node reports its own clock, disk and certificate. The leader reports the rest: late and long runs, late flows,
-stalled jobs, jobs without a success, dead letters, and a cluster that cannot lose another voter. The leader also starts
-reminders of open problems.
+stalled jobs, jobs without a success, dead letters, nodes that cause repeated runs, and a cluster that cannot lose
+another voter. The leader also starts reminders of open problems.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.views.doctor.finding import Severity
 from peercron.views.doctor.members import of_cluster
+from peercron.views.problems.repeating_nodes import repeating_nodes
 
 log = logging.getLogger(__name__)
 
@@ -36,6 +37,8 @@ LOOK_EVERY_S: Final = 10.0
 #: this long. Problems of jobs are an exception: they are reported at once.
 STEADY_S: Final = 20.0
 REPORT_S: Final = 5.0
+#: At most this many nodes have an alert about repeated runs at a time. One bad network can hit thousands of workers.
+REPEATS_ALERTS_MAX: Final = 20
 #: Problems that each node reports about itself.
 OWN: Final = frozenset({ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE})
 
@@ -131,12 +134,23 @@ def _of_cluster(node: NodePort, now_ms: int) -> Iterator[ProblemReport | None]:
         if finding.check == "no_spare":
             yield ProblemReport(ProblemKind.NO_SPARE, node.settings.cluster, True, reason=finding.what)
     yield from problems_of_jobs(state, now_ms)
+    yield from _of_repeating_nodes(state, now_ms)
     for queue in tuple(state.queues.values()):
         yield None
         dead_letters = f"{queue.namespace}/{queue.dead_letter_name}"
         if dead_letters != queue.key and (dead := state.items.get(dead_letters)):
             reason = coded("dead_letters", len(dead))
             yield ProblemReport(ProblemKind.DEAD_LETTERS, queue.key, True, reason=reason)
+
+
+def _of_repeating_nodes(state: ClusterState, now_ms: int) -> Iterator[ProblemReport | None]:
+    """Yield the problems of the nodes that keep causing repeated runs. Those that have an alert keep it."""
+    found = []
+    for problem in repeating_nodes(state, now_ms):
+        found += [problem] if problem is not None else []
+        yield None
+    for each in sorted(found, key=lambda each: each.alert is None)[:REPEATS_ALERTS_MAX]:
+        yield ProblemReport(ProblemKind.REPEATS, each.subject, True, reason=each.reason)
 
 
 async def _to_tell(state: ClusterState, now_ms: int) -> list[ProblemReport]:

@@ -39,6 +39,7 @@ def cluster_metrics(state: ClusterState, statistics: Statistics, now_ms: int) ->
     yield from _jobs(state, statistics)
     yield _problems(state)
     yield from _runs(state, statistics)
+    yield _repeated_runs(statistics)
     yield from worker_metrics(state)
     yield from _queues(state, statistics, now_ms)
     yield from _locks(state, statistics)
@@ -130,6 +131,16 @@ def _runs(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
         "Time from the start of an attempt to its end.",
         statistics.duration_ms,
         per_s=MS_PER_S,
+    )
+
+
+def _repeated_runs(statistics: Statistics) -> Metric:
+    return counters(
+        "peercron_runs_repeated",
+        "Ended runs that began more than once, because an attempt was lost. `certainty` is `certain`, or `possible` if "
+        "the attempt was lost before its node reported a start.",
+        ("certainty",),
+        by_one_label({"certain": statistics.repeated[True], "possible": statistics.repeated[None]}),
     )
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.runs import Run, RunState
 from peercron.daemon.overview.problem_list import problems_of
+from peercron.daemon.overview.repeated_runs import repeats_since, repeats_view
 from peercron.daemon.overview.running import oldest_running, slow_runs
 from peercron.errors import Refused
 from peercron.formats.api.history import Report
@@ -24,7 +25,7 @@ from peercron.node.history.failed_slots import usual_durations
 from peercron.node.history.queries import Window, count_jobs, count_outcomes
 from peercron.node.history_queries import missing, unknown_lines, unknown_periods
 from peercron.node.port import NodePort
-from peercron.views.activity_report import RUNNING_NAMED, problem_line, running_lines
+from peercron.views.activity_report import RUNNING_NAMED, problem_line, repeat_lines, running_lines
 from peercron.views.json_rows import instant
 from peercron.views.problems.problem import Problem
 
@@ -54,6 +55,8 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
         raise Refused("not_ready", found.history_error)
     named = await _named(problems)
     lines = await list_cooperatively(problem_line(node.state, problem, since_ms) for problem in named)
+    repeats = await repeats_since(node, since_ms, now_ms)
+    lines += repeat_lines(repeats)
     lines += running_lines(node.state, longest, slow, past["usual"], now_ms)
     lines += unknown_lines(node.name, past["unknown"], since_ms)
     running = await filter_cooperatively(_is_running, node.state.runs.values())
@@ -62,6 +65,7 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
         "since": instant(since_ms),
         "until": instant(now_ms),
         "counts": past["counts"] | {"running": len(running)},
+        "repeated": repeats_view(repeats),
         "jobs": past["jobs"],
         "wrong": any(line.is_wrong for line in lines),
         "troubles": [line.view for line in lines],

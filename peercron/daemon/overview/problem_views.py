@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from operator import attrgetter
 from typing import Final
 
@@ -21,6 +22,7 @@ from peercron.core.queries.runs import find_run
 from peercron.core.queries.streaks import last_success_ms, problem_of
 from peercron.daemon.overview.problem_groups import Cause, Groups, group_problems
 from peercron.daemon.overview.problem_list import ProblemList, verdict_for
+from peercron.daemon.overview.repeated_runs import repeats_since, repeats_view
 from peercron.daemon.overview.running import usual_of
 from peercron.errors import Refused
 from peercron.formats.api import problems as api
@@ -48,7 +50,7 @@ SLOTS_SHOWN: Final = 12
 NODES_NAMED: Final = 3
 #: These kinds come first, in this order. All others follow.
 _URGENT: Final = (
-    *("not_planning", "node_lost", DISCONNECTED, "no_spare", "workers_lost", "workers_faulty"),
+    *("not_planning", "node_lost", DISCONNECTED, "no_spare", "workers_lost", "workers_faulty", "repeats"),
     *("flow", "failed", "missed", "unfinished", "long", "late", "waiting"),
 )
 _FAILURES: Final = (ProblemKind.FAILED, ProblemKind.FLOW)
@@ -64,7 +66,7 @@ async def problems_view(node: NodePort, found: ProblemList, now_ms: int, query: 
         limit = JOBS_OF_ONE_MAX if query.id else JOBS_NAMED
         problems.append(await _group_view(node.state, cause, groups.by_cause[cause], limit, usual, found.since_ms))
     ended = await filter_cooperatively(lambda problem: _has_ended(node.state, problem), found.problems)
-    return {
+    view: api.Problems = {
         "verdict": await verdict_for(node, found),
         "problems": problems,
         "total": groups.open,
@@ -77,6 +79,9 @@ async def problems_view(node: NodePort, found: ProblemList, now_ms: int, query: 
         "counts": await _counts(node, found.since_ms, now_ms),
         "history_error": found.history_error,
     }
+    with suppress(Refused):
+        view["repeated"] = repeats_view(await repeats_since(node, found.since_ms, now_ms))
+    return view
 
 
 async def _counts(node: NodePort, since_ms: int, now_ms: int) -> dict[str, int]:

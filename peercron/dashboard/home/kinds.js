@@ -22,6 +22,7 @@ const OF_OTHERS = {
   node_lost: ["Node", "is offline"],
   lost: ["Node", "is offline"],
   disconnected: ["Host", "is lost, and its attempts may still run"],
+  repeats: ["Node", "keeps causing repeated runs"],
   clock: ["Node", "has a wrong clock"],
   disk: ["Node", "is short of disk space"],
   certificate: ["Node", "needs a new certificate"],
@@ -40,6 +41,7 @@ export const stateOf = (kind) => (BAD.includes(kind) ? "failed" : "warning");
 /** @param {string} kind @param {string} subject */
 export function pageOf(kind, subject) {
   if (kind === "dead_letters") return href("queue", subject);
+  if (kind === "repeats") return href("runs", "", { node: subject });
   if (kind === "disconnected") return href("cluster", "", { tab: "hosts", q: subject });
   if (kind === "workers_faulty") return href("cluster", "", { tab: "hosts", group: subject, state: "faulty" });
   if (subject.includes("/")) return href("job", subject);

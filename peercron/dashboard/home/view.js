@@ -106,7 +106,7 @@ function draw({ found, activity }) {
   const since = () => ["Since ", time(from, { day: true })];
   const meta = [
     h("span", { class: "desk-only" }, h("span", {}, dotted(since(), countsText(found)))),
-    h("span", { class: "phone-only" }, h("span", {}, dotted(since(), `cluster ${word}`))),
+    h("span", { class: "phone-only" }, h("span", {}, dotted(since(), `cluster ${word}`, repeatsText(found)))),
   ];
   const periods = segments("Period", PERIODS, name, (period) => live.setParams({ period }), "desk-only");
   const chart = chartCard(activity, name === "7d" ? "Last 7 days" : "Last 24 hours", name ? undefined : from);
@@ -149,7 +149,15 @@ function headline(found) {
 }
 
 /** @param {Api.Problems} found */
-function countsText({ counts, history_error }) {
+function repeatsText({ repeated }) {
+  const { certain = 0, possible = 0 } = repeated ?? {};
+  if (!certain) return possible > 0 && `${counted(possible, "run")} may have begun more than once`;
+  return `${counted(certain, "run")} began more than once${possible ? `, ${numberText(possible)} more may have` : ""}`;
+}
+
+/** @param {Api.Problems} found */
+function countsText(found) {
+  const { counts, history_error } = found;
   const { succeeded = 0, failed = 0, timed_out = 0, lost = 0, missed = 0, skipped = 0 } = counts;
   const failures = failed + timed_out + lost;
   const parts = [
@@ -157,6 +165,7 @@ function countsText({ counts, history_error }) {
     failures && `${numberText(failures)} failed`,
     missed && `${counted(missed, "was", "were")} missed`,
     skipped && `${counted(skipped, "was", "were")} skipped`,
+    repeatsText(found),
   ];
   return history_error || parts.filter(Boolean).join(", ");
 }

@@ -129,7 +129,7 @@ class HistoryCopy(TypedDict):
 
 
 _TROUBLES: Final = (
-    "failed", "missed", "waiting", "running", "lost", "away", "history", "stopped",
+    "failed", "missed", "waiting", "running", "lost", "away", "history", "stopped", "repeated", "repeats",
     "stalled", "flapping", "unfinished", "workers_lost", "workers_faulty", "disconnected", "not_planning",
     "flow", "flow_late", "late", "long", "no_success", "no_spare", "dead_letters", "clock", "disk", "certificate",
 )  # fmt: skip
@@ -141,10 +141,11 @@ class ReportTrouble(TypedDict):
     what: kind of trouble: "failed" or "missed" slots, a run "waiting" for a node, a run that has been "running"
         for a long time, a "lost" node, or a node that was "away" and is back, a "history" that lacks a part of the
         period, an "unfinished" step of a flow, or a step that a user has "stopped" by a pause or a cancel; a node
-        with "disconnected" attempts; other values are kinds of open problems
+        with "disconnected" attempts; "repeated" runs of a job, which began more than once or may have;
+        other values are kinds of open problems
     name: the job, queue, node or cluster
-    at: for "failed", "missed", "waiting", "unfinished" and "stopped": the time of the slot; for "running": the start
-        of the run; for all other kinds: when the trouble began
+    at: for "failed", "missed", "waiting", "unfinished", "stopped" and "repeated": the time of the slot; for
+        "running": the start of the run; for all other kinds: when the trouble began
     count: how often it happened: for example, how many slots of the job failed
     command: a command that helps; empty: there is none
     repair: that command as data; missing: there is none
@@ -163,6 +164,18 @@ class ReportTrouble(TypedDict):
     wrong: bool
 
 
+class RepeatedRuns(TypedDict):
+    """The live runs, and those that ended in the period, whose work began again because an attempt was lost.
+
+    certain: number of the runs that began more than once
+    possible: number of the others that may have: an attempt was lost before its node reported a start, or the history
+        lacks the details of their attempts
+    """
+
+    certain: Count
+    possible: Count
+
+
 class Report(TypedDict):
     """A report of the runs, slots and nodes in a period.
 
@@ -177,6 +190,7 @@ class Report(TypedDict):
     since: Instant
     until: Instant
     counts: dict[str, Count]
+    repeated: NotRequired[RepeatedRuns]
     jobs: Count
     wrong: bool
     troubles: list[ReportTrouble]

@@ -7,7 +7,7 @@ from msgspec import Meta
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Endpoint
 from peercron.formats.api.field_types import Count, Instant, Key, Query
-from peercron.formats.api.history import SINCE, MissingTime, Since
+from peercron.formats.api.history import SINCE, MissingTime, RepeatedRuns, Since
 from peercron.formats.api.overview import ComingSlot, RecentSlot, polled
 from peercron.formats.api.parameters import QueryDuration
 from peercron.formats.api.repairs import RepairView, Verdict
@@ -139,6 +139,7 @@ class Problems(TypedDict):
     ended_count: number of all problems that have ended
     more_ended: true if there may be even more, because the report of the period is cut
     counts: number of the runs and slots of the period with each outcome; empty if the history cannot be read
+    repeated: missing if the history cannot be read
     history_error: why this node cannot read its history; empty: it can
     """
 
@@ -152,6 +153,7 @@ class Problems(TypedDict):
     ended_count: Count
     more_ended: bool
     counts: dict[str, Count]
+    repeated: NotRequired[RepeatedRuns]
     history_error: str
 
 

@@ -24,7 +24,8 @@ class RepairView(TypedDict):
 
     kind: "look": no request repairs the problem, so the command shows more about it
     command: the same step for a shell
-    note: names the later steps that run again although they have succeeded, and what must be resumed first
+    note: names the later steps that run again although they have succeeded, and what must be resumed first;
+        for "look": what removes the cause
     job: the job that the step concerns; for a backfill of a flow, its first job
     run: id of the run to retry, or to look at
     alone: true if the retry must not start the jobs after it; else missing

@@ -48,11 +48,11 @@ _STEPS: Final = 100_000
 #: lacks such details, for example the start time and the exit code.
 _ADD_RUN: Final = """
 INSERT INTO runs (job, slot_ms, name, manual, outcome, ended_ms, started_ms, attempts, exit_code, cpu_ms, peak_bytes,
-  nodes, reason, flow, last_line, token, revision_number)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+  nodes, reason, flow, last_line, token, revision_number, is_repeated)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms, exit_code = excluded.exit_code,
   cpu_ms = excluded.cpu_ms, peak_bytes = excluded.peak_bytes, nodes = excluded.nodes, flow = excluded.flow,
-  last_line = excluded.last_line
+  last_line = excluded.last_line, is_repeated = excluded.is_repeated
 WHERE started_ms IS NULL AND excluded.started_ms IS NOT NULL
 """
 
@@ -158,6 +158,7 @@ class HistoryFile:
             self.path.parent.mkdir(mode=0o700, exist_ok=True)
             self._connection = connect_for_writing(self.path, durable=self._durable)
             self._connection.executescript(f"BEGIN; {TABLES} PRAGMA user_version = {FORMAT}; COMMIT")
+            add_late_columns(self._connection)
             if loss is not None:
                 self._note("lost_ms", loss.at_ms)
                 self._note("lost_why", loss.why)
@@ -266,6 +267,7 @@ class HistoryFile:
                 _utf8(row.last_line),
                 row.token,
                 row.revision_number,
+                row.is_repeated,
             ),
         )
 

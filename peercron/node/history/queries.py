@@ -8,16 +8,16 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import Any, Final, NamedTuple
 
-from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.model.history_rows import HistoryRow, Incident, Repeats
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
 from peercron.core.terminal_text import last_shown_line
 from peercron.node.history.history_file import OWN_FLOW, Gap
-from peercron.node.history.schema import OUTCOMES, UNSERVED
+from peercron.node.history.schema import MAY_BE_REPEATED, OUTCOMES, UNSERVED
 
 _COLUMNS: Final = (
     "jobs.uid, jobs.key, runs.slot_ms, runs.name, manual, runs.outcome, reason, attempts, nodes, started_ms,"
-    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number"
+    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated"
 )
 #: Matches a slot in milliseconds. In a run id, the part after the slash is either such a slot or another name.
 _SLOT: Final = re.compile("[0-9]{1,18}")
@@ -117,7 +117,7 @@ def _row(
     nodes: str,
     *rest: Any,
 ) -> HistoryRow:
-    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number = rest
+    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated = rest
     run_id = f"{uid}/{name or slot_ms}"
     return HistoryRow(
         *(run_id, uid, key, slot_ms, bool(manual), OUTCOMES[outcome].value, reason, attempts),
@@ -131,6 +131,7 @@ def _row(
         peak_bytes=peak_bytes,
         token=token,
         revision_number=revision_number,
+        is_repeated=None if is_repeated is None else bool(is_repeated),
     )
 
 
@@ -191,6 +192,20 @@ def count_outcomes(connection: sqlite3.Connection, since_ms: int, until_ms: int)
     for outcome, count in troubles:
         found[(RunState.MISSED if outcome == UNSERVED else OUTCOMES[outcome]).value] += count
     return {RunState.SUCCEEDED.value: total - found.total()} | found
+
+
+def count_repeats(connection: sqlite3.Connection, since_ms: int, until_ms: int) -> list[Repeats]:
+    """Count for each job the runs that ended in this period and began more than once, and those that may have."""
+    found = connection.execute(
+        "SELECT key, is_repeated, COUNT(*), uid, name, MAX(slot_ms)"  # noqa: S608
+        " FROM runs INDEXED BY repeats_by_end CROSS JOIN jobs ON jobs.id = job"
+        f" WHERE ended_ms BETWEEN ? AND ? AND {MAY_BE_REPEATED} GROUP BY key, is_repeated",
+        (since_ms, until_ms),
+    )
+    return [
+        Repeats(key, bool(is_certain), runs, f"{uid}/{name or slot_ms}", slot_ms)
+        for key, is_certain, runs, uid, name, slot_ms in found
+    ]
 
 
 def count_jobs(connection: sqlite3.Connection, since_ms: int) -> int:

@@ -32,7 +32,7 @@ CREATE TABLE runs (
   outcome INTEGER NOT NULL, ended_ms INTEGER NOT NULL, started_ms INTEGER, attempts INTEGER NOT NULL,
   exit_code INTEGER, cpu_ms INTEGER, peak_bytes INTEGER,
   nodes TEXT NOT NULL, reason TEXT NOT NULL, flow TEXT NOT NULL, last_line TEXT NOT NULL,
-  token INTEGER NOT NULL, revision_number INTEGER NOT NULL DEFAULT 0,
+  token INTEGER NOT NULL, revision_number INTEGER NOT NULL DEFAULT 0, is_repeated INTEGER,
   PRIMARY KEY (job, slot_ms, name)
 ) WITHOUT ROWID;
 CREATE INDEX runs_by_end ON runs (ended_ms, outcome);
@@ -48,10 +48,17 @@ CREATE TABLE gaps (
 """
 
 
+#: Selects the runs that began more than once, or may have. Older releases leave `is_repeated` NULL: unknown.
+MAY_BE_REPEATED: Final = "attempts > 1 AND is_repeated IS NOT 0"
+_LATE_COLUMNS: Final = {"revision_number": "INTEGER NOT NULL DEFAULT 0", "is_repeated": "INTEGER"}
+
+
 def add_late_columns(connection: sqlite3.Connection) -> None:
-    """Add the columns that a file of release 0.3.0 lacks. FORMAT stays, because that release can still use the file."""
-    if not connection.execute("SELECT 1 FROM pragma_table_info('runs') WHERE name = 'revision_number'").fetchone():
-        connection.execute("ALTER TABLE runs ADD COLUMN revision_number INTEGER NOT NULL DEFAULT 0")
+    """Add the columns and indexes that came after release 0.3.0. FORMAT stays, because it can still use the file."""
+    for name, declaration in _LATE_COLUMNS.items():
+        if not connection.execute("SELECT 1 FROM pragma_table_info('runs') WHERE name = ?", (name,)).fetchone():
+            connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {declaration}")
+    connection.execute(f"CREATE INDEX IF NOT EXISTS repeats_by_end ON runs (ended_ms) WHERE {MAY_BE_REPEATED}")
 
 
 def connect_for_writing(path: Path, *, durable: bool) -> sqlite3.Connection:

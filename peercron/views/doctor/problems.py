@@ -35,6 +35,7 @@ CHECKS: Final[dict[str, tuple[str, str]]] = {
     ProblemKind.WORKERS_FAULTY: ("workers_faulty", "group"),
     ProblemKind.NODE_LOST: ("member_unreachable", "node"),
     DISCONNECTED: ("attempts_disconnected", "node"),
+    ProblemKind.REPEATS: ("runs_repeated", "node"),
     ProblemKind.CLOCK: ("clock_off", "node"),
     ProblemKind.DISK: ("disk_full", "node"),
     ProblemKind.CERTIFICATE: ("certificate_expires", "node"),

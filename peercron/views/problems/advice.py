@@ -23,6 +23,7 @@ from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, Problem, Standi
 from peercron.views.problems.problem_list import problem_of_alert
 from peercron.views.problems.repair_notes import with_note
 from peercron.views.problems.repairs import Backfill, Look, Repair, ReplayQueue, RestoreRevision
+from peercron.views.problems.repeating_nodes import repair_of_node
 from peercron.views.problems.run_repairs import (
     allows_backfill,
     dead_letters_of,
@@ -56,6 +57,8 @@ def advice_for(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
 def _advice(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
     if problem.standing is Standing.OVER or problem.known_repair is not None:
         return Advice(problem.known_repair)
+    if problem.kind == ProblemKind.REPEATS:
+        return Advice(repair_of_node(state, problem.subject))
     if not problem.is_of_job:
         return Advice(_repair_without_job(problem))
     job = _job(state, problem.subject)

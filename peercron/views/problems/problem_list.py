@@ -36,6 +36,7 @@ from peercron.views.problems.problem import (
     Standing,
 )
 from peercron.views.problems.repairs import ConfirmDown, Look
+from peercron.views.problems.repeating_nodes import repeating_nodes
 from peercron.views.problems.run_repairs import dead_letters_of, is_repeated_by_queue, takes_requests
 from peercron.views.problems.unfinished_flows import Unfinished, lacking_partner, unfinished_problems
 from peercron.views.worker_faults import fault_lines
@@ -105,6 +106,7 @@ def list_problems(state: ClusterState, past: Past, now_ms: int) -> Iterator[Prob
     yield from (_dead_letters(state, key, consumers.get(key)) for key in tuple(state.queues))
     yield from list(_lost_members(state))
     yield from (_disconnected(state, node_id) for node_id in tuple(state.live_attempts))
+    yield from repeating_nodes(state, now_ms)
     yield from _absences(past.incidents)
 
 
@@ -157,7 +159,7 @@ def _is_found_otherwise(alert: Alert, known: Open) -> bool:
     """Return whether the history or another table of the state gives this problem, and knows more about it."""
     if alert.kind in (ProblemKind.FAILED, ProblemKind.MISSED):
         return (alert.kind, alert.subject) in known
-    return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.DEAD_LETTERS)
+    return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.DEAD_LETTERS, ProblemKind.REPEATS)
 
 
 def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> Problem:

@@ -18,6 +18,7 @@ from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import PeercronError
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
+from peercron.views.repeat_texts import repeats_text
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import Report, ReportTrouble
@@ -42,6 +43,8 @@ def report(since: str | None) -> int:
     troubles = answer["troubles"]
     if options.for_people:
         print_message(options, _summary(answer, now))
+        if repeats := repeats_text(answer.get("repeated")):
+            print_message(options, repeats)
         if troubles:
             print_table(options, (troubles,), _columns(now))
         if sum(row["what"] == "failed" and row["wrong"] for row in troubles) > 1:

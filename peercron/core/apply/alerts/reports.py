@@ -16,6 +16,7 @@ from peercron.core.queries.expectations import broken_expectations
 from peercron.core.queries.runs import attempts_of
 from peercron.core.queries.stalled_jobs import is_by_calendar, newest_held_up_slot, stall_of
 from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import coded, stored
 
 
@@ -41,9 +42,15 @@ def _exists(state: ClusterState, report: ProblemReport) -> bool:
     """Return False if the report is about a job or a node that no longer exists."""
     if report.kind in OF_JOBS:
         return report.subject in state.job_uids
+    if report.kind is ProblemKind.REPEATS and (not report.is_open or worker_named(state, report.subject) is not None):
+        return True  # the problem of a removed worker must still end
     if report.kind in OF_NODES:
-        return any(member.info.name == report.subject for member in state.members.values())
+        return _is_member(state, report.subject)
     return True
+
+
+def _is_member(state: ClusterState, name: str) -> bool:
+    return any(member.info.name == name for member in state.members.values())
 
 
 def _open(state: ClusterState, report: ProblemReport) -> None:
@@ -61,6 +68,11 @@ def _open(state: ClusterState, report: ProblemReport) -> None:
 
 def _close(state: ClusterState, problem: Problem) -> None:
     """Close a problem. For a job this is no all-clear: a success would have closed the problem already."""
+    if problem.kind is ProblemKind.REPEATS and not _is_member(state, problem.subject):
+        worker = worker_named(state, problem.subject)
+        is_online = worker is not None and worker.open
+        close_problem(state, problem.kind, problem.subject, why="" if is_online else coded("over_gone"))
+        return
     if problem.kind not in OF_JOBS or state.level < OUTCOMES_LEVEL:
         close_problem(state, problem.kind, problem.subject)
         return
