@@ -85,7 +85,7 @@ def repeat_lines(repeats: Iterable[Repeats]) -> Iterator[ReportLine]:
     for each in nlargest(REPEATS_NAMED, repeats, key=lambda each: (each.is_certain, each.runs)):
         why = "began again after a lost attempt" if each.is_certain else "may have begun more than once"
         yield ReportLine(
-            "repeated", each.job_key, each.slot_ms, why, Look(run=each.run_id), False, each.run_id, each.runs
+            "repeated", each.job_key, each.slot_ms, f"run {each.run_id} {why}", None, False, each.run_id, each.runs
         )
 
 
