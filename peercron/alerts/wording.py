@@ -50,6 +50,7 @@ _WORDS: Final = {
     ProblemKind.NO_SPARE: _Words("stops if one more voter is lost", "no spare voter", "has a voter to spare again"),
     ProblemKind.NO_LEADER: _Words("has no leader", "no leader", "has a leader again"),
     ProblemKind.NOT_PLANNING: _Words("plans no slots", "no planning", "plans slots again"),
+    ProblemKind.TIME_AHEAD: _Words("plans no slots: its time is ahead", "its time", "has the time of its clocks again"),
 }
 
 

@@ -63,7 +63,7 @@ def _some_channel(dice: Random, name: str) -> Command:
 
 
 def _some_report(dice: Random, state: ClusterState) -> ProblemReport:
-    stored = [kind for kind in ProblemKind if kind is not ProblemKind.NOT_PLANNING]
+    stored = [kind for kind in ProblemKind if kind not in (ProblemKind.NOT_PLANNING, ProblemKind.TIME_AHEAD)]
     kinds = [kind for kind in stored if level_of(kind) <= max(3, state.level)]
     return ProblemReport(dice.choice(kinds), dice.choice(SUBJECTS), dice.random() < 0.7, reason="why")
 

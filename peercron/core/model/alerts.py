@@ -22,7 +22,9 @@ SUCCESS: Final = "."
 TOO_SLOW: Final = "s"
 
 
-@values_since(stalled=4, flapping=4, unfinished=4, workers_lost=4, not_planning=5, workers_faulty=5, repeats=6)
+@values_since(
+    stalled=4, flapping=4, unfinished=4, workers_lost=4, not_planning=5, workers_faulty=5, repeats=6, time_ahead=6
+)
 class ProblemKind(StrEnum):
     FAILED = "failed"  # A run failed, timed out or was lost, and has no retry left.
     MISSED = "missed"  # A slot was missed: it got no run.
@@ -52,10 +54,11 @@ class ProblemKind(StrEnum):
     NOT_PLANNING = "not_planning"  # The leader plans no slots. Like NO_LEADER, this problem is never stored.
 
     REPEATS = "repeats"  # A member or a worker keeps losing attempts, so runs begin again. The leader reports this.
+    TIME_AHEAD = "time_ahead"  # The cluster's time is ahead of most clocks, so no slot comes due. Never stored.
 
 
-#: Problems of a cluster that may be unable to write. Each node finds them by itself.
-OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING})
+#: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.
+OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, ProblemKind.TIME_AHEAD})
 #: Problems whose subject is a job. Notices of them go to the channels in the job's `notify`. Notices of all other
 #: problems go to the channels of the cluster.
 OF_JOBS: Final = frozenset(

@@ -54,6 +54,8 @@ class AlertSender:
         self._retries: dict[str, tuple[float, float]] = {}
         #: Channel -> the last try, if the receiver has accepted only a part of the message.
         self._begun: dict[str, Delivery] = {}
+        #: Channel -> the number of its oldest notice, and when this node first saw it, in monotonic seconds.
+        self._oldest_seen: dict[str, tuple[int, float]] = {}
         self._deferred = DeferredMails(node, clock, outbox)
 
     async def look(self) -> None:
@@ -71,6 +73,7 @@ class AlertSender:
         if not state.channels or self._node.leader() != self._node.name:
             return deferred
         self._begun = {name: each for name, each in self._begun.items() if name in state.channels}
+        self._oldest_seen = {name: each for name, each in self._oldest_seen.items() if name in state.notices}
         self._sending = {name: task for name, task in self._sending.items() if not task.done()}
         for name, channel in state.channels.items():
             if name not in self._sending and self._is_due(name, channel):
@@ -87,8 +90,16 @@ class AlertSender:
             return self._clock.monotonic() >= self._retries[name][0]
         if channel.sending or _due_digest(channel, now_ms):
             return True
-        oldest = next(iter(waiting.values())) if waiting else None
-        return oldest is not None and now_ms >= max(oldest.at_ms + GATHER_MS, channel.sent_ms + PAUSE_MS)
+        assert waiting, "a channel without a due digest has notices here"
+        number, oldest = next(iter(waiting.items()))
+        return now_ms >= max(oldest.at_ms + GATHER_MS, channel.sent_ms + PAUSE_MS) or self._has_waited(name, number)
+
+    def _has_waited(self, name: str, number: int) -> bool:
+        """Return whether a notice has waited long enough by the monotonic clock. The cluster's time may be ahead."""
+        now_s, seen = self._clock.monotonic(), self._oldest_seen.get(name)
+        if seen is None or seen[0] != number:
+            seen = self._oldest_seen[name] = number, now_s
+        return (now_s - seen[1]) * 1000 >= max(GATHER_MS, PAUSE_MS)
 
     async def _send(self, name: str) -> None:
         """Send one message, and let the cluster record whether it was sent."""

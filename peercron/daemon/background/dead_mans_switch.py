@@ -75,7 +75,7 @@ class WatcherPings:
             self._retry_s.clear()
             return []
         self._tasks = {uid: task for uid, task in self._tasks.items() if not task.done()}
-        if node.settings.beat and now_s >= self._next_beat_s and node.planning_stop() is None:
+        if node.settings.beat and now_s >= self._next_beat_s and node.status().get("planning", True):
             self._next_beat_s = now_s + BEAT_EVERY_S
             self._tasks[""] = start_task(self._beat())
         while self._recent_s and next(iter(self._recent_s.values()))[-1] <= now_s - WINDOW_S:

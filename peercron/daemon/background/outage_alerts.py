@@ -1,4 +1,4 @@
-"""Sends an alert if the cluster has no leader, or if its leader plans no slots.
+"""Sends an alert if the cluster has no leader, if its leader plans no slots, or if its time is ahead.
 
 The state may be unable to change then, so each node decides by itself. Of the nodes that reach each other, the first
 by name sends the alert. Each later node waits longer, and sends the alert only if no earlier node has sent it.
@@ -72,11 +72,13 @@ class OutageAlerts:
         """Send the alerts that are due now."""
         node, now_s = self._node, self._clock.monotonic()
         self._deferred.send_due()
-        has_leader = node.leader() is not None
-        if has_leader and node.planning_stop() is None:
+        kind = self._outage()
+        # A wrong time needs a repair of its own, so it is also told after another outage, such as a power cut.
+        if kind is None or (kind is ProblemKind.TIME_AHEAD and kind is not self._kind):
             if self._since is not None and self.told:
                 self._ended[self._kind, self._since[1]], self._next_try_s = self.told, now_s
             self._since, self.told = None, ()
+        if kind is None:
             if self._ended and now_s >= self._next_try_s:
                 await self._tell_ends()
                 self._next_try_s = now_s + RETRY_S
@@ -84,8 +86,9 @@ class OutageAlerts:
         if self._since is None:
             self._since = now_s, self._clock.wall_ms()
         if not self.told:
-            self._kind = ProblemKind.NOT_PLANNING if has_leader else ProblemKind.NO_LEADER
-        earlier, wait_s = self._earlier_nodes(), NOT_PLANNING_TOLD_AFTER_S if has_leader else TOLD_AFTER_S
+            self._kind = kind
+        earlier = self._earlier_nodes()
+        wait_s = TOLD_AFTER_S if kind is ProblemKind.NO_LEADER else NOT_PLANNING_TOLD_AFTER_S
         due_s = self._since[0] + wait_s + NEXT_NODE_S * len(earlier)
         state, wall_ms = node.state, self._clock.wall_ms()
         left = [
@@ -99,6 +102,14 @@ class OutageAlerts:
             return
         self.told += await self._send(NoticeKind.OPENED, tuple(left), self._kind, self._since[1])
         self._next_try_s = now_s + RETRY_S
+
+    def _outage(self) -> ProblemKind | None:
+        """Return why no slots are planned, or None if they are."""
+        if self._node.leader() is None:
+            return ProblemKind.NO_LEADER
+        if self._node.planning_stop() is not None:
+            return ProblemKind.NOT_PLANNING
+        return ProblemKind.TIME_AHEAD if self._node.status().get("time_ahead_ms") else None
 
     async def _tell_ends(self) -> None:
         """Send the pending recovery messages. Each stays pending until it is accepted, or its channel is deleted."""
@@ -143,7 +154,7 @@ class OutageAlerts:
         node = self._node
         cluster, state, now_ms = node.settings.cluster, node.state, self._clock.wall_ms()
         notes = dict(zip(node.status()["note_codes"], node.status()["notes"], strict=True))
-        reason = notes.get("no_leader", notes.get("not_planning", "")) if kind is NoticeKind.OPENED else ""
+        reason = notes.get(self._outage() or outage, "") if kind is NoticeKind.OPENED else ""
         notice = Notice(kind, Problem(outage, cluster, since_ms, now_ms, 1, reason=reason), now_ms)
         url = Context(node.settings.dashboard_url).link("cluster")
         lines = [f"reported by node {node.name}"]

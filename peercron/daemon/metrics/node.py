@@ -77,8 +77,14 @@ def _free_bytes(path: Path) -> float | None:
 
 def _consensus(node: NodePort, current: Gauges, status: Status, now_ms: int) -> Iterator[Metric]:
     yield gauge("peercron_has_leader", "1 if this node knows a leader.", node.leader() is not None)
-    is_planning = node.leader() is not None and node.planning_stop() is None
+    ahead_ms = status.get("time_ahead_ms", 0)
+    is_planning = node.leader() is not None and node.planning_stop() is None and not ahead_ms
     yield gauge("peercron_planning", "1 if this node knows a leader, and that leader plans slots.", is_planning)
+    yield gauge(
+        "peercron_time_ahead_seconds",
+        "How far the cluster's time is ahead of most clocks, which stops all schedules. 0 if it is not.",
+        ahead_ms / MS_PER_S,
+    )
     yield gauge("peercron_is_leader", "1 if this node is the leader.", current.leads)
     yield gauge(
         "peercron_survives_members",

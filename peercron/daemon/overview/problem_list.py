@@ -18,7 +18,13 @@ from peercron.node.history.unfinished_slots import unfinished_slots
 from peercron.node.port import NodePort
 from peercron.views.doctor.members import lacks_spare
 from peercron.views.problems.problem import Problem, verdict_of
-from peercron.views.problems.problem_list import Past, list_problems, problem_of_planning, with_running_members
+from peercron.views.problems.problem_list import (
+    Past,
+    list_problems,
+    problem_of_planning,
+    problem_of_time,
+    with_running_members,
+)
 
 #: Maximum number of problems of failed and missed slots that the history gives, and of those of unfinished flows.
 TROUBLES_MAX: Final = 200
@@ -61,6 +67,8 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
     ]
     if stop := node.planning_stop():
         problems.append(problem_of_planning(node.settings.cluster, stop, now_ms))
+    if ahead_ms := status.get("time_ahead_ms"):
+        problems.append(problem_of_time(node.settings.cluster, ahead_ms, now_ms))
     return ProblemList(problems, since_ms, is_cut, history_error)
 
 

@@ -50,7 +50,7 @@ SLOTS_SHOWN: Final = 12
 NODES_NAMED: Final = 3
 #: These kinds come first, in this order. All others follow.
 _URGENT: Final = (
-    *("not_planning", "node_lost", DISCONNECTED, "no_spare", "workers_lost", "workers_faulty", "repeats"),
+    *("time_ahead", "not_planning", "node_lost", DISCONNECTED, "no_spare", "workers_lost", "workers_faulty", "repeats"),
     *("flow", "failed", "missed", "unfinished", "long", "late", "waiting"),
 )
 _FAILURES: Final = (ProblemKind.FAILED, ProblemKind.FLOW)

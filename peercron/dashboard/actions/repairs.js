@@ -12,6 +12,7 @@ import { retryFlow } from "./flows.js";
 import { readForDialog, runJob, startedSummary } from "./jobs.js";
 import { queuePath, replayDeadLetters } from "./queues.js";
 import { restoreRevision } from "./revisions.js";
+import { rewind } from "./rewind.js";
 import { runAgain } from "./runs.js";
 import { forEach } from "./several.js";
 
@@ -91,6 +92,7 @@ const KINDS = {
     ask: ({ node, node_kind }) => confirmDown(node_kind, { name: node }),
   },
   restore_revision: { label: "Restore…", scope: "jobs", ask: askToRestore },
+  rewind: { label: "Rewind…", scope: "admin", ask: rewind },
 };
 
 /** @param {Api.RepairView | null | undefined} repair @returns {Kind | undefined} */

@@ -31,9 +31,11 @@ const OF_OTHERS = {
   workers_faulty: ["Group", "has faulty workers"],
   no_spare: ["Cluster", "stops if one more member fails"],
   not_planning: ["Cluster", "plans no slots"],
+  time_ahead: ["Cluster", "is ahead of its clocks"],
   dead_letters: ["Queue", "has dead letters"],
 };
-const BAD = ["failed", "missed", "flow", "unfinished", "node_lost", "lost", "disconnected", "not_planning"];
+const OUTAGES = ["not_planning", "time_ahead"];
+const BAD = ["failed", "missed", "flow", "unfinished", "node_lost", "lost", "disconnected", ...OUTAGES];
 
 /** Return the state whose icon stands for a kind. @param {string} kind */
 export const stateOf = (kind) => (BAD.includes(kind) ? "failed" : "warning");

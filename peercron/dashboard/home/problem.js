@@ -67,6 +67,7 @@ function details({ kind, since, last, reason, last_line, flow, change, jobs: [jo
   const start = ["Since ", time(since, { day: toMs(since) < new Date(now()).setHours(0, 0, 0, 0) })];
   const changed = change && ["changed ", change.by && ["by ", h("b", {}, change.by), " "], "at ", time(change.at)];
   const why = (!last_line || recovered || job?.outcome !== "failed") && reason;
+  if (kind === "time_ahead") return [capitalized(reason)]; // its start is unknown
   if (kind === "disconnected") return [start, "if the host is off, confirm that to move them now"];
   if (kind === "long" && job?.outcome === "running" && job.started_at) {
     const usual = job.usual_ms !== undefined && `usually ${roughDuration(job.usual_ms)}`;
@@ -110,7 +111,7 @@ function silenceButton({ kind, flow, silenced_until, recovered }, subjects) {
     // The job that begins a flow has an alert of its own.
     if (keys) await silence([...new Set([...keys, ...(flow ? [flow.job] : [])])]);
   }
-  if (silenced_until || recovered || kind === "history") return null;
+  if (silenced_until || recovered || kind === "history" || kind === "time_ahead") return null;
   return button({ label: "Silence…", scope: "jobs", icon: "mute", class: "square", onclick });
 }
 

@@ -44,6 +44,7 @@ export function health() {
   }
   if (!status || problem) return described("unknown", "The node of this page does not answer");
   if (!status.leader) return described("no_leader", "No majority of the members is connected");
+  if (status.time_ahead_ms) return described("not_planning", "Its time is ahead of the clocks");
   if (status.planning === false) return described("not_planning", `The leader ${status.leader} cannot plan`);
   const members = status.members.filter(({ state }) => state !== "invited" && state !== "removed");
   const up = `${members.filter(isWell).length} of ${counted(members.length, "member")} ${members.length === 1 ? "is" : "are"} up`;
@@ -78,7 +79,7 @@ export function alarms() {
     status.notes.map((note, index) => {
       const code = status.note_codes[index];
       if (["no_leader", "member_unreachable"].includes(code)) return null;
-      return notice(code === "not_planning" ? "bad" : "warn", capitalized(note));
+      return notice(code === "not_planning" || code === "time_ahead" ? "bad" : "warn", capitalized(note));
     }),
     isOld && notice("warn", [h("b", {}, "This page is not up to date. "), capitalized(viewProblem.message)], tryNow),
   ];

@@ -129,7 +129,7 @@ class HistoryCopy(TypedDict):
 
 
 _TROUBLES: Final = (
-    "failed", "missed", "waiting", "running", "lost", "away", "history", "stopped", "repeated", "repeats",
+    "failed", "missed", "waiting", "running", "lost", "away", "history", "stopped", "repeated", "repeats", "time_ahead",
     "stalled", "flapping", "unfinished", "workers_lost", "workers_faulty", "disconnected", "not_planning",
     "flow", "flow_late", "late", "long", "no_success", "no_spare", "dead_letters", "clock", "disk", "certificate",
 )  # fmt: skip

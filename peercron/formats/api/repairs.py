@@ -15,6 +15,7 @@ RepairKind = Literal[
     "replay_queue",
     "confirm_down",
     "restore_revision",
+    "rewind",
     "look",
 ]
 

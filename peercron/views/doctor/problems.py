@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.alerts import OUTAGES, ProblemKind
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.runs import find_entry
@@ -36,6 +36,7 @@ CHECKS: Final[dict[str, tuple[str, str]]] = {
     ProblemKind.NODE_LOST: ("member_unreachable", "node"),
     DISCONNECTED: ("attempts_disconnected", "node"),
     ProblemKind.REPEATS: ("runs_repeated", "node"),
+    ProblemKind.TIME_AHEAD: ("time_ahead", "cluster"),
     ProblemKind.CLOCK: ("clock_off", "node"),
     ProblemKind.DISK: ("disk_full", "node"),
     ProblemKind.CERTIFICATE: ("certificate_expires", "node"),
@@ -63,8 +64,9 @@ def finding_of(state: ClusterState, problem: Problem, since_ms: int, now_ms: int
     """Return the finding of a problem that has a check. `since_ms`: the start of the list's period."""
     check, thing = CHECKS[problem.kind]
     repair = advice_for(state, problem, since_ms).repair
+    severity = Severity.CRITICAL if problem.kind in OUTAGES else Severity.WARNING
     return Finding(
-        *((Severity.WARNING, check) if problem.is_open else (Severity.NOTE, UNDONE)),
+        *((severity, check) if problem.is_open else (Severity.NOTE, UNDONE)),
         where=f"{thing} {problem.subject}",
         what=problem.with_notes(_what(state, problem, now_ms)),
         advice=_advice(problem, repair),

@@ -116,7 +116,7 @@ def verdict_of(problems: Iterable[Problem], *, has_leader: bool, members_are_wel
     if not has_leader:
         return "no_leader"
     kinds = {problem.kind for problem in problems if problem.standing is Standing.OPEN}
-    if ProblemKind.NOT_PLANNING in kinds:
+    if ProblemKind.NOT_PLANNING in kinds or ProblemKind.TIME_AHEAD in kinds:
         return "not_planning"
     if not members_are_well or kinds - _OF_JOBS - {ProblemKind.DEAD_LETTERS}:
         return "degraded"

@@ -35,7 +35,7 @@ from peercron.views.problems.problem import (
     Problem,
     Standing,
 )
-from peercron.views.problems.repairs import ConfirmDown, Look
+from peercron.views.problems.repairs import ConfirmDown, Look, Rewind
 from peercron.views.problems.repeating_nodes import repeating_nodes
 from peercron.views.problems.run_repairs import dead_letters_of, is_repeated_by_queue, takes_requests
 from peercron.views.problems.unfinished_flows import Unfinished, lacking_partner, unfinished_problems
@@ -114,6 +114,13 @@ def problem_of_planning(cluster: str, stop: PlanningStop, now_ms: int) -> Proble
     """Return the problem without the advice of its reason, which the status and the doctor give."""
     reason = stop.reason.rpartition("; ")[0] or stop.reason
     return Problem(ProblemKind.NOT_PLANNING.value, cluster, now_ms - stop.lasts_ms, now_ms, reason)
+
+
+def problem_of_time(cluster: str, ahead_ms: int, now_ms: int) -> Problem:
+    """Return the problem of a cluster whose time is ahead of most clocks. Nobody knows when it began."""
+    reason = f"the cluster's time is {span(ahead_ms)} ahead of most clocks, so no slot comes due"
+    repair = Rewind(note="first check that the clocks are right")
+    return Problem(ProblemKind.TIME_AHEAD.value, cluster, now_ms, now_ms, reason, known_repair=repair)
 
 
 def with_running_members(problem: Problem, running: Collection[str]) -> Problem:

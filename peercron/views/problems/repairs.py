@@ -135,6 +135,17 @@ class RestoreRevision(_Noted):
 
 
 @dataclass(frozen=True, slots=True)
+class Rewind(_Noted):
+    """Take the cluster's time back to that of the clocks."""
+
+    kind: ClassVar[RepairKind] = "rewind"
+
+    @property
+    def command(self) -> str:
+        return _command("rewind")
+
+
+@dataclass(frozen=True, slots=True)
 class Look(_Noted):
     """No request repairs the problem, so a person must look. The first field that is set says where."""
 
@@ -164,7 +175,16 @@ class Look(_Noted):
 
 
 Repair = (
-    RetryRun | RetryFailedParts | RetryFlow | Backfill | RunJob | ReplayQueue | ConfirmDown | RestoreRevision | Look
+    RetryRun
+    | RetryFailedParts
+    | RetryFlow
+    | Backfill
+    | RunJob
+    | ReplayQueue
+    | ConfirmDown
+    | RestoreRevision
+    | Rewind
+    | Look
 )
 
 

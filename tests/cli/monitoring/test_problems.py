@@ -14,7 +14,7 @@ from peercron.client import Connection
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.commands.message_queues import PutItem
-from peercron.core.commands.runs import Backfill, CancelRun
+from peercron.core.commands.runs import Backfill, CancelRun, RunJob
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind
 from peercron.core.model.policies import Mode, Require
 from peercron.core.model.runs import AttemptState
@@ -23,9 +23,9 @@ from peercron.core.queries.packed_flows import find_flow
 from peercron.views.repair_texts import repair_text
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.troubled_cluster import HOURLY, JOBS, TOKEN, WORKERS, TroubledCluster, error_of, step
-from tests.core.builders import HOUR, definition, finished
+from tests.core.builders import HOUR, definition, finished, started
 
-WORDS = {"healthy": "healthy", "attention": "needs attention", "degraded": "degraded"}
+WORDS = {"healthy": "healthy", "attention": "needs attention", "degraded": "degraded", "not_planning": "plans no slots"}
 
 
 @pytest.fixture
@@ -380,3 +380,21 @@ def test_nothing_is_called_fine_while_a_recovered_cluster_waits_for_its_workers(
     assert (status.exit_code, shell.json("status")["healthy"]) == (0, True)
     assert (status.stdout.split()[2], shell.ok("top").split()[1]) == ("degraded", "degraded")
     assert '"workers_awaited"' in doctor.stdout
+
+
+def test_all_views_name_a_worker_that_keeps_causing_repeated_runs(cluster: TroubledCluster) -> None:
+    cluster.add(step("bill", workers=("web",), nodes=("w2",)))
+    for _ in range(3):
+        run_id = cluster.do(RunJob("default/bill")).value
+        cluster.do(started(cluster.state.runs[run_id]))
+        cluster.shell.clock.step_wall(60_000)
+        cluster.do(finished(cluster.state.runs[run_id], AttemptState.LOST))
+        cluster.settle()
+    assert agreed_problems(cluster) == {("w2", f"peercron run show {run_id}")}
+    assert "3 runs began more than once." in cluster.run("peercron report --since 2027-01-15").stdout
+
+
+def test_all_views_name_a_time_that_is_ahead(cluster: TroubledCluster) -> None:
+    cluster.shell.node.time_ahead_ms = 2 * HOUR
+    assert agreed_problems(cluster) == {("peercron", "peercron rewind")}
+    assert {cluster.run(f"peercron {view}").exit_code for view in ("status", "doctor", "report")} == {5}

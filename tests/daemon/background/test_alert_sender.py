@@ -226,3 +226,14 @@ async def test_a_mail_waits_until_its_sender_is_accepted(site, serve, refusal):
     server.answers = {}
     await a_minute_later(site, sender)
     assert [b"job a failed" in each.content for each in server.got] == [True]
+
+
+async def test_alerts_are_sent_and_paced_while_the_clusters_time_is_ahead(site, receiver, pagerduty):
+    sender = await sender_with(site, **pagerduty)
+    site.node.state.now_ms += 7_200_000
+    for before, name in enumerate("ab"):
+        await fail(site, name)
+        await send_due(sender)
+        assert len(receiver.got) == before
+        await a_minute_later(site, sender)
+        assert len(receiver.got) == before + 1

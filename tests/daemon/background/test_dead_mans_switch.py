@@ -46,7 +46,9 @@ async def test_the_leader_requests_the_url_each_minute(site: Site, watcher: Watc
         await send_due(pings)
         site.clock.advance(BEAT_EVERY_S / 2)
     assert watcher.got == ["/beat"] * 2
-    site.node.has_leader = False
+    site.node.time_ahead_ms = 7_200_000
+    await send_due(pings)
+    site.node.time_ahead_ms, site.node.has_leader = 0, False
     await send_due(pings)
     assert len(watcher.got) == 2
 

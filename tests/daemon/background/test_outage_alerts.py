@@ -64,6 +64,16 @@ async def test_a_leader_that_plans_nothing_is_reported_although_nothing_can_be_w
     assert site.node.state.index == index
 
 
+async def test_a_time_ahead_is_reported_also_after_another_outage(site: Site, outage: Outage) -> None:
+    assert len(await outage.pass_time(TOLD_AFTER_S)) == 1
+    site.node.has_leader, site.node.time_ahead_ms = True, 7_200_000
+    assert (await outage.pass_time(15))[1:] == ["[peercron] cluster peercron plans no slots: its time is ahead"]
+    assert len(await outage.pass_time(3_600)) == 2
+    site.node.time_ahead_ms = 0
+    ends = [title.removeprefix("[peercron] cluster peercron ") for title in (await outage.pass_time(1))[2:]]
+    assert ends == ["has a leader again", "has the time of its clocks again"]
+
+
 async def test_a_short_outage_is_not_reported(site: Site, outage: Outage) -> None:
     await outage.pass_time(TOLD_AFTER_S - 1)
     site.node.has_leader = True

@@ -70,6 +70,7 @@ class FakeNode:
         self.term = 7
         self.fails: PeercronError | None = None
         self.has_leader = True
+        self.time_ahead_ms = 0
         self.stop: PlanningStop | None = None
         self.checks = [("leader", True, "n1"), ("applied", True, "0 behind")]
         self.lives = True
@@ -166,6 +167,8 @@ class FakeNode:
         status |= {"node": self.name, "tzdata": TZDATA_VERSION, "runs_as": "root"}
         if state.pause_end_ms:
             status["paused_until"] = views.instant(shown_end_ms(state.pause_end_ms))
+        if self.time_ahead_ms:
+            status |= {"time_ahead_ms": self.time_ahead_ms, "healthy": False, "planning": False}
         of_stop = {"notes": [self.stop.reason], "note_codes": ["not_planning"]} if self.stop else {}
         status |= {"notes": [], "note_codes": []} | (of_stop and of_stop | {"healthy": False, "planning": False})
         return status | {
