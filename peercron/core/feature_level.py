@@ -17,7 +17,8 @@ from typing import Any, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
-from peercron.core.model.members import MemberInfo
+from peercron.core.commands.members import SkipLateFounders
+from peercron.core.model.members import VOTING, MemberInfo, Seat
 from peercron.core.reasons import coded
 from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
@@ -35,6 +36,8 @@ def objection(state: ClusterState, command: Command) -> str:
     """Return why the cluster's feature level is too low for the command, or "" if the command is allowed."""
     if state.level >= LEVEL or (needed := level_of(command)) <= state.level:
         return ""
+    if type(command) is SkipLateFounders and can_skip_founders(state):
+        return ""
     return coded("needs_release", type(command).__name__, RELEASES[needed], joined(members_behind(state, needed)))
 
 
@@ -48,6 +51,32 @@ def members_behind(state: ClusterState, level: int) -> list[str]:
         elif member.info.level < level:
             found.append(coded("member_runs", member.info.name, member.info.version))
     return found
+
+
+def missing_seats(state: ClusterState) -> list[Seat]:
+    """Return the seats of the members that have never opened a session, so that their releases are unknown."""
+    return [seat for seat in state.seats.values() if seat.id not in state.members]
+
+
+def awaits_founders(state: ClusterState) -> bool:
+    """Return whether a new cluster lacks founders, and all that have joined know how to begin without them."""
+    return (
+        state.level == 1
+        and bool(missing_seats(state))
+        and all(member.info.level >= SINCE[SkipLateFounders] for member in state.members.values())
+    )
+
+
+def can_skip_founders(state: ClusterState) -> bool:
+    """Return whether the founders that have joined are a majority, which goes on even if all others are too old."""
+    voters = [seat.id for seat in state.seats.values() if seat.role in VOTING]
+    return awaits_founders(state) and 2 * sum(voter in state.members for voter in voters) > len(voters)
+
+
+def with_missing_members(state: ClusterState, refusal: str) -> str:
+    """Return the sentence that refuses a feature, with the addresses of the members for which the level waits."""
+    addresses = " and at ".join(seat.address for seat in missing_seats(state))
+    return f"{refusal}; start the missing member at {addresses}, or remove it" if addresses else refusal
 
 
 def joined(reasons: Sequence[str]) -> str:

@@ -256,7 +256,7 @@ class Node:
         self._application.start_node = start_node
 
     async def ready(self, timeout_s: float = 30.0) -> None:
-        """Wait until there is a leader, the node has caught up, and all founders of a new cluster have joined.
+        """Wait until there is a leader, the node has caught up, and a new cluster takes calls.
 
         Raises TimeoutError after `timeout_s` seconds. If only a founder is missing then, it logs a warning and returns,
         because a majority already runs jobs.
@@ -290,7 +290,7 @@ class Node:
                 replace(connection, addresses=connection.addresses[:1]).request("GET", "/readyz")
         except PeercronError:
             return "the node of this host has not caught up with it yet"
-        # A new cluster stays at feature level 1, which has no queues, until it knows the level of each founder.
+        # A new cluster stays at feature level 1, which has no queues, until each founder has joined or is skipped.
         missing = [member["name"] for member in status["members"] if member.get("level", 1) is None]
         return f"{FOUNDERS_MISSING}: {', '.join(missing)}" if missing and status["level"] == 1 else ""
 

@@ -12,7 +12,7 @@ from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done, Refusal
 from peercron.core.commands import Command, Proposal
 from peercron.core.commands.older_levels import command_for_level
-from peercron.core.feature_level import level_of_named_field, objection
+from peercron.core.feature_level import awaits_founders, level_of_named_field, with_missing_members
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
@@ -99,7 +99,7 @@ class NodeApi:
     async def propose(self, command: Command, timeout_s: float, once: Once | None = None, by: str = "") -> Done:
         """Wait for a leader and for this node's session, then submit the command. Retry if the session was replaced.
 
-        In a new cluster, a command that needs a higher feature level also waits for the remaining founders.
+        In the first moments of a new cluster, also wait for its feature level.
         """
         node = self._node
         until_s = node.clock.monotonic() + timeout_s
@@ -109,8 +109,8 @@ class NodeApi:
                 await node.leadership.wait_for_leader(timeout_s)
             if not node.sessions.is_open:
                 await self._wait_for_session(until_s)
-            if self.state.level == 1:
-                await self._wait_for_founders(command, until_s)
+            if awaits_founders(self.state):
+                await node.late_founders.wait_for_level(until_s)
             left_s = max(0.0, until_s - node.clock.monotonic())
             supported_once = once if self.state.level >= ONCE_LEVEL else None
             supported_by = by if self.state.level >= AUDIT_LEVEL else ""
@@ -119,12 +119,18 @@ class NodeApi:
             if isinstance(verdict, Done):
                 return verdict
             if verdict.code is not Refusal.STALE_SESSION:
-                raise RefusedError(str(verdict.code), words(verdict.detail), verdict.index)
+                detail = words(verdict.detail)
+                if verdict.code is Refusal.UNSUPPORTED:
+                    detail = with_missing_members(self.state, detail)
+                raise RefusedError(str(verdict.code), detail, verdict.index)
 
     async def read_barrier(self, timeout_s: float) -> None:
         self._check_membership()
         await self._node.leadership.wait_for_leader(timeout_s)
-        await self._node.driver.read_barrier(self._node.clock.monotonic() + timeout_s)
+        until_s = self._node.clock.monotonic() + timeout_s
+        await self._node.driver.read_barrier(until_s)
+        if awaits_founders(self.state):
+            await self._node.late_founders.wait_for_level(until_s)
 
     async def wait_changed(self, index: int, timeout_s: float) -> None:
         await self._node.state_waiters.wait_beyond(index, timeout_s)
@@ -151,17 +157,6 @@ class NodeApi:
             left_s = until_s - self._node.clock.monotonic()
             if left_s <= 0:
                 raise NoLeader("this node has no open session with the cluster")
-            await self.wait_changed(self.state.index, left_s)
-
-    async def _wait_for_founders(self, command: Command, until_s: float) -> None:
-        """Wait while the command would be refused and a founder has not joined, at most until `until_s`.
-
-        A majority of the founders elects a leader, but the feature level rises only when all of them have joined.
-        """
-        while self.state.seats.keys() - self.state.members.keys() and objection(self.state, command):
-            left_s = until_s - self._node.clock.monotonic()
-            if left_s <= 0:
-                return
             await self.wait_changed(self.state.index, left_s)
 
     # Methods that change the members or the leader.

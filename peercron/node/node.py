@@ -38,6 +38,7 @@ from peercron.node.gradual_release import release_gradually
 from peercron.node.health_checks import HealthReporter
 from peercron.node.history_writer import History
 from peercron.node.injected_dependencies import NodeDependencies
+from peercron.node.late_founders import LateFounders
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.leadership import HANDOVER_S, Leadership
 from peercron.node.member_sessions import NodeSessions
@@ -160,13 +161,17 @@ class Node:
         self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms)
         self._health = HealthReporter(self.member_id, self.machine, self.proposals.submit, dependencies.prober())
 
-        # Duties of this node while it leads.
+        self._build_leader_duties()
+        self._tasks = Tasks()
+
+    def _build_leader_duties(self) -> None:
+        timers = self.settings.timers
         self.planner = PlannerLoop(self.machine, self.proposals.submit, self._cluster_clock)
         self._planning = self._build_planning()
         self._suspects = SuspectMembers(self.driver, timers, self.proposals.submit, self.clock.monotonic)
         self.leases = self._build_leases()
+        self.late_founders = LateFounders(self.driver, self._state, self.proposals.submit_as_leader, self.clock)
         self.leadership = self._build_leadership()
-        self._tasks = Tasks()
 
     def _build_membership(self) -> Membership:
         membership = Membership(
@@ -301,6 +306,7 @@ class Node:
             self.membership.own.keep_seat_current,
             self._run_periodic_checks,
             self._count_processes,
+            self.late_founders.run,
         ):
             self._tasks.start(duty())
 

@@ -11,7 +11,7 @@ import msgspec
 
 from peercron.core.apply.shared_state_history import LEVEL
 from peercron.core.cluster_state import ClusterState
-from peercron.core.feature_level import RELEASES
+from peercron.core.feature_level import RELEASES, with_missing_members
 from peercron.core.model.shared_state import Change
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Compacted, Refused
@@ -108,7 +108,7 @@ class StateFeed:
         """
         if state.level < LEVEL:
             detail = f"cannot watch keys: some members are older than peercron {RELEASES[LEVEL]}; upgrade them"
-            raise Refused("unsupported", detail)
+            raise Refused("unsupported", with_missing_members(state, detail))
         if index < state.changes_floor:
             raise Compacted(state.index)
         self._update(state)

@@ -67,7 +67,7 @@ class StateMachine:
     def objection(self, command: Command) -> str:
         """Return why the command must not be proposed yet, or "" if all members support it."""
         reason = feature_level.objection(self.state, command)
-        return words(reason) if reason else ""
+        return feature_level.with_missing_members(self.state, words(reason)) if reason else ""
 
     def configured(self, configuration: Configuration) -> None:
         """Apply a change of the cluster's members. Raises TooOld like `apply`."""

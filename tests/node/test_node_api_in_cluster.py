@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.shared_state import PutKey
-from peercron.errors import NoLeader, Refused
+from peercron.errors import NoLeader
 from peercron.node import NodeApi
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
@@ -106,31 +105,3 @@ def test_every_node_shows_the_modules_that_another_node_cannot_import() -> None:
     for host in quiet.cluster.up:
         notes = quiet.api(host).status()["notes"]
         assert f"{node.settings.name} cannot import the jobs of shop: ValueError: no database" in notes
-
-
-class LateFounder(QuietCluster):
-    """A new cluster that has a leader, although its third founder has not started yet."""
-
-    def prepare(self) -> None:
-        *_, self.late = self.cluster.hosts.values()
-        self.start_late = self.late.start
-        self.late.start = lambda: None  # type: ignore[method-assign]
-
-
-@pytest.mark.parametrize("who", ["leader", "follower"])
-def test_a_write_to_a_new_cluster_waits_for_a_founder_that_starts_a_moment_later(who: str) -> None:
-    quiet = LateFounder(profile="lan")
-    host = quiet.leader if who == "leader" else quiet.followers[0]
-    quiet.cluster.time.after(1, quiet.start_late)
-    quiet.ask(host, write(PutItem("default", "calls", b"1")))
-    assert quiet.api(quiet.leader).state.item_count == 1
-
-
-def test_a_write_that_needs_a_missing_founder_is_refused_in_time_and_other_writes_do_not_wait() -> None:
-    quiet = LateFounder(profile="lan")
-    began_s = quiet.cluster.time.now_s
-    quiet.ask(quiet.leader, write(PutKey("default", "k", b"1")))
-    assert quiet.cluster.time.now_s < began_s + 0.5
-    with pytest.raises(Refused, match="has not joined yet"):
-        quiet.ask(quiet.leader, lambda api: api.propose(PutItem("default", "calls", b"1"), 5.0))
-    assert quiet.cluster.time.now_s < began_s + 6

@@ -14,7 +14,6 @@ from peercron.core.cluster_state import ClusterState
 from peercron.node import Node
 from peercron.node.state_machine import StateMachine
 from peercron.system.config.settings import Timers
-from tests.core.state_digest import digest
 from tests.sim.nodes.event_loop import SimulationTime
 from tests.sim.nodes.guardian import AttemptRecord, PreparedAttempt
 from tests.sim.nodes.host import Host, Process, SimDependencies
@@ -44,7 +43,8 @@ class Plan:
     #: The kind of work that the clients do: a key of `run.WORKS`.
     work: str = "plain"
     #: For `--work modes`: names of the job families (`modes/jobs.py`) and client programs (`modes/workload.py`)
-    #: that run. For `--work operator`: names of mistakes (`operator/mistakes.py`). Empty: the seed chooses them.
+    #: that run. For `--work operator`: names of mistakes (`operator/mistakes.py`). For `--work days`: names of
+    #: troubles (`days/troubles.py`). Empty: the seed chooses them.
     families: tuple[str, ...] = ()
 
 
@@ -164,7 +164,7 @@ class Cluster:
     # Nodes.
 
     def make_node(self, process: Process, dependencies: SimDependencies) -> Node:
-        node = self.node_type(process.settings, dependencies)
+        node = (process.node_type or self.node_type)(process.settings, dependencies)
         node.process = process
         name = process.host.name
         self._watch(name, node.machine, node.driver.replica)
@@ -204,7 +204,8 @@ class Cluster:
             self.violation("lost while alive", f"the log has ended {self.alive.pop(token)}")
 
     def _compare(self, name: str, machine: StateMachine, index: int, *, restored: bool = False) -> None:
-        found = digest(machine.state)
+        process = self.hosts[name].process if name in self.hosts else None
+        found = (process or Process).digest(machine.state)
         if self._digests.setdefault(index, found) != found:
             self.violation(
                 "state machine safety", f"{name} and others differ in their states at {index} (restored: {restored})"

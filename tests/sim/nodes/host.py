@@ -25,6 +25,7 @@ from peercron.node import Node, NodeApi
 from peercron.node.data_dir import DataDir, Identity
 from peercron.node.injected_dependencies import NodeDependencies, OnFinished, OnStarted
 from peercron.system.config.settings import PROFILES, Settings, Timers
+from tests.core.state_digest import digest
 from tests.sim.nodes.event_loop import ProcessLoop
 from tests.sim.nodes.guardian import LINE_S, PLACES, Guardian, SimSupervisor
 from tests.sim.simulated_disk import Crash, SimDisk
@@ -251,6 +252,10 @@ class SimTransport(Transport):
 
 class Process:
     """The process of a node, from its start to its death."""
+
+    #: The class of its node. None: the cluster chooses it.
+    node_type: Any = None
+    digest = staticmethod(digest)
 
     def __init__(self, host: Host) -> None:
         cluster = host.cluster

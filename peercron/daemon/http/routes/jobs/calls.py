@@ -6,7 +6,7 @@ from typing import Final
 
 from aiohttp import web
 
-from peercron.core.feature_level import RELEASES
+from peercron.core.feature_level import RELEASES, with_missing_members
 from peercron.core.queries.calls import CALL_RESULTS_LEVEL
 from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.disconnects import is_disconnected
@@ -33,7 +33,8 @@ async def get_call(request: web.Request, _: api.CallQuery) -> api.CallView:
     state, queue, id_ = await fresh_state(request), path_key(request), int(request.match_info["id"])
     if state.level < CALL_RESULTS_LEVEL:
         release = RELEASES[CALL_RESULTS_LEVEL]
-        raise Refused("unsupported", f"results of calls are not kept until all members run peercron {release}")
+        detail = f"results of calls are not kept until all members run peercron {release}"
+        raise Refused("unsupported", with_missing_members(state, detail))
     if not 0 < id_ <= state.last_place:
         raise Refused("not_found", f"this cluster never had an item {id_}")
     while is_pending(node.state, queue, id_) and (left_s := until_s - clock.monotonic()) > 0:

@@ -14,7 +14,7 @@ from peercron.core.apply.jobs import checks_of_file, find, refusal_of_put
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs, PutJob, StageJobs
 from peercron.core.commands.older_levels import ZONES_LEVEL, definition_for_level
-from peercron.core.feature_level import SINCE, objection
+from peercron.core.feature_level import SINCE, objection, with_missing_members
 from peercron.core.limits import NAME_LENGTH_MAX, PRUNED_OWNERS_MAX
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Job
@@ -86,7 +86,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
         if refused is not None:
             raise Refused(refused.code.value, words(refused.detail))
     if detail := objection(state, command):
-        raise Refused("unsupported", words(detail))
+        raise Refused("unsupported", with_missing_members(state, words(detail)))
     await asyncio.sleep(0)
     answer: api.Plan = {"changes": await _changes(request, state, document, owned, prune)}
     if document.resources:
@@ -104,7 +104,7 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     if refused := refusal_of_put(state, find(state, spec.key), command):
         raise Refused(refused.code.value, words(refused.detail))
     if detail := objection(state, command):
-        raise Refused("unsupported", words(detail))
+        raise Refused("unsupported", with_missing_members(state, words(detail)))
     now_ms, uid = request.app[CLOCK].wall_ms(), job.uid if job is not None else ""
     change = _difference(job, spec, now_ms) if job is not None else api.Change(job=spec.key, action="create")
     previewed: api.Preview = change

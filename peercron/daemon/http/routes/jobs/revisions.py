@@ -10,7 +10,7 @@ from peercron.core.apply.jobs import plan_rollback, unknown_revision
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused as RefusedCommand
 from peercron.core.commands.jobs import RollBackJob
-from peercron.core.feature_level import objection
+from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.revisions import Revision
 from peercron.core.queries.revisions import change_of, find_revision, revisions_of
@@ -94,7 +94,7 @@ async def roll_back_job(request: web.Request, body: api.RollbackBody) -> Reply[a
 
 def _planned_rollback(request: web.Request, state: ClusterState, command: RollBackJob) -> api.RolledBack:
     if detail := objection(state, command):
-        raise Refused("unsupported", words(detail))
+        raise Refused("unsupported", with_missing_members(state, words(detail)))
     found = plan_rollback(state, command)
     if isinstance(found, RefusedCommand):
         raise Refused(found.code.value, words(found.detail))
