@@ -58,6 +58,7 @@ def test_the_demo_misses_and_repeats_no_slot_when_its_leader_is_killed(tmp_path:
     (takeover,) = summary["takeovers"]
     assert takeover["leader"] != takeover["killed"]
     assert "hello from n" in messages
+    assert "attempt 2 of a report" in messages
     assert "these jobs fail on purpose: billing/charge" in messages
     assert "on purpose: OperationalError" in messages
     assert "\x1b" not in messages

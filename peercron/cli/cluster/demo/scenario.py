@@ -21,7 +21,7 @@ from urllib.parse import quote
 import click
 
 from peercron.cli.cluster.demo.check import LedgerCheck, SampleJob
-from peercron.cli.cluster.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
+from peercron.cli.cluster.demo.jobs import FAILING, MOVING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
 from peercron.cli.cluster.demo.nodes import DemoNode, NodeEnded, ended_on_exit, make_nodes, move_to_free_ports
 from peercron.cli.cluster.demo.output import attempt_line, local_time, start_of
 from peercron.cli.errors import FAILED, OK
@@ -53,6 +53,8 @@ PRINT_EVERY = 3
 LEADER_POLL_S = 0.005
 #: The sample job `once` starts about this long after its creation.
 AT_AHEAD_MS = 6_000
+#: A run goes to the least busy node. So this many runs for each node reach the leader, unless it is far busier.
+MOVING_TRIES_PER_NODE = 4
 ON_PURPOSE = f"these jobs fail on purpose: {', '.join(FAILING)}"
 
 
@@ -220,6 +222,7 @@ class Scenario:
         self._print_attempts()
         before = self._status()
         killed = next(node for node in self.demo_nodes if node.name == before["leader"])
+        self._start_run_on(killed.name)
         self._print(f"{self._now()}  killing {killed.name}, the leader of term {before['term']} (kill -9)")
         killed.kill()
         self.restart_at_s[killed.name] = restart_at_s
@@ -239,6 +242,14 @@ class Scenario:
         leader, term = led[0]["leader"] or "", led[0]["term"]
         self.takeovers.append(Takeover(killed.name, leader, term, after_ms))
         self._print(f"{self._now()}  {leader} leads term {term}, {after_ms} ms after the kill")
+
+    def _start_run_on(self, name: str) -> None:
+        """Run a job until this node gets one of its runs, so that the demo can show how a run moves."""
+        with contextlib.suppress(Refused):  # the user may have removed the job
+            for _ in range(MOVING_TRIES_PER_NODE * self.nodes):
+                run: RunView = self._connection().request("POST", f"{_path(MOVING)}:run", {}).json
+                if any(attempt["node"] == name for attempt in run["attempts"]):
+                    return
 
     def _print_attempts(self) -> None:
         """Print a line for each attempt that has ended since the last call."""
