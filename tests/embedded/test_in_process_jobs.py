@@ -310,6 +310,23 @@ def impatient(monkeypatch):
     monkeypatch.setattr(attempts, "RENEW_S", 0.01)
 
 
+async def attach_with_lease(host):
+    """Give the node a lease with an end, as one of several members has."""
+    ends_s = SystemClock().monotonic() + 3_600
+    host.supervisor.set_lease(ends_s, ends_s)
+    return await host.attach()
+
+
+async def test_a_job_needs_renewals_only_while_its_node_needs_a_lease(host, impatient):
+    process = await host.attach()
+    await host.wrote(host.call("waits"), "waits")
+    await until(lambda: process.renewals > 1)
+    (attempt,) = process.jobs._attempts.values()
+    assert attempt.expiry is None
+    await attach_with_lease(host)
+    await until(lambda: attempt.expiry is not None)
+
+
 async def test_a_process_without_a_node_cancels_its_jobs(host, impatient):
     process = await host.attach()
     key = host.call("waits")
@@ -323,7 +340,7 @@ async def test_a_process_without_a_node_cancels_its_jobs(host, impatient):
 @pytest.mark.parametrize("name", ["waits", "blocks"])
 @pytest.mark.parametrize("node", ["fails at its start", "never gets a lease", "is frozen"])
 async def test_a_connection_to_a_node_that_does_not_work_keeps_no_job_alive(host, impatient, caplog, node, name):
-    process = await host.attach()
+    process = await attach_with_lease(host)
     key = host.call(name)
     await host.wrote(key, "waits")
     if node == "is frozen":
@@ -341,7 +358,7 @@ async def test_a_connection_to_a_node_that_does_not_work_keeps_no_job_alive(host
 
 
 async def test_a_job_goes_on_while_its_node_works_even_if_the_event_loop_was_blocked(host, impatient):
-    process = await host.attach()
+    process = await attach_with_lease(host)
     key = host.call("blocks")
     await host.wrote(key, "waits")
     process.renewals = 0
@@ -352,7 +369,7 @@ async def test_a_job_goes_on_while_its_node_works_even_if_the_event_loop_was_blo
 
 
 async def test_a_node_of_the_last_release_confirms_a_job_by_its_connection(host, impatient):
-    process = await host.attach()
+    process = await attach_with_lease(host)
     key = host.call("waits")
     await host.wrote(key, "waits")
     process.peer = None

@@ -15,7 +15,7 @@ from peercron.clock import Clock, ManualClock, SystemClock
 from peercron.core.command_result import Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.members import ExpireSession
-from peercron.core.model.members import Member, MemberInfo, Role
+from peercron.core.model.members import Configuration, Member, MemberInfo, Role, Seat
 from peercron.errors import NoLeader
 from peercron.node.data_dir import Identity
 from peercron.node.member_sessions import NodeSessions
@@ -102,6 +102,19 @@ async def test_a_session_is_renewed_with_a_new_leader_at_once() -> None:
         stage.led_by(None)
         stage.led_by("c")
         assert await sent_in_some_turns(stage, "c") > 0
+
+
+async def test_the_lease_of_the_only_member_gets_an_end_as_soon_as_its_log_has_a_second_one() -> None:
+    stage = Stage("b", "a")
+    replica, own = stage.driver.replica, Seat("b", "b", "b:7400")
+    stage.sessions._machine.state.seats, replica.configuration = {"b": own}, Configuration((own,))
+    stage.led_by("a")
+    async with running(stage):
+        await until(lambda: stage.sent_to("a"))
+        stage.confirm("a")
+        replica.configuration = Configuration((own, Seat("c", "c", "c:7400", Role.LEARNER)))
+        stage.sessions.after_turn()
+        assert [kill_at_s == float("inf") for _, kill_at_s in stage.leases] == [True, False]
 
 
 async def sent_in_some_turns(stage: Stage, leader: str = "a") -> int:

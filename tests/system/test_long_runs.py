@@ -120,6 +120,18 @@ def test_a_long_run_outlives_an_outage(tmp_path: Path, whom: str, end) -> None:
         run.finish()
 
 
+@pytest.mark.parametrize(("size", "keys"), [(3, {}), (1, {}), (1, {"lost_after": "0s"})], ids=str)
+def test_a_job_that_pauses_its_node_with_its_first_command_starts_once(tmp_path: Path, size: int, keys: dict) -> None:
+    with cluster_in(tmp_path, size=size) as cluster:
+        for node in cluster.nodes:
+            (tmp_path / f"{node.name}.pid").write_text(str(node.process.pid))
+        pause = f"read pid < $PEERCRON_NODE.pid; trap 'kill -CONT $pid' EXIT TERM; kill -STOP $pid; sleep {OUTAGE_S}"
+        shell = f"echo start >> steps; [ $PEERCRON_ATTEMPT = 1 ] || exit 0; {pause}; echo end >> steps"
+        cluster.add_job({"name": "short", "shell": shell, "cwd": str(tmp_path), **keys})
+        run = ended(cluster, cluster.request("POST", "/v1/jobs/short:run")["id"])
+        assert ((tmp_path / "steps").read_text().split(), len(run["attempts"])) == (["start", "end"], 1)
+
+
 @pytest.mark.root
 def test_a_long_run_outlives_a_partition(tmp_path: Path) -> None:
     if reason := unavailable_reason():

@@ -89,7 +89,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option(
     "--lost-after",
     metavar="DURATION",
-    help="Let an attempt go on for this long when its node loses the cluster.  [default: grows with its age]",
+    help="Let an attempt go on for this long when its node loses the cluster.  [default: 30s, and more with age]",
 )
 @click.option(
     "--mode",

@@ -326,7 +326,7 @@ class Reconciler:
     async def _report_start(self, command: AttemptStarted) -> None:
         """Report a start again and again, until the state has it or the attempt is over."""
         while self._is_unstarted(command.run_id, command.token):
-            if self._session and not self._lacks_session():
+            if self._source.state_of((command.run_id, command.token)) and not self._lacks_session():
                 await self._report_once(self._with_first_value(command))
             if self._is_unstarted(command.run_id, command.token):
                 await asyncio.sleep(REPORT_PAUSE_S)

@@ -519,7 +519,7 @@ class JobTable(Table):
     lost_after: Annotated[
         str | None,
         Key(
-            "how long a started attempt goes on, and keeps its run, after its node has lost the cluster",
+            "how long an attempt goes on, and keeps its run, after its node has lost the cluster",
             duration=True,
             stored_as="lost_after_ms",
         ),

@@ -286,3 +286,33 @@ def test_a_session_is_stopping_until_it_ends() -> None:
     done(state, ExpireSession("id-a", 1))
     assert not state.members["id-a"].stopping
     assert refused(state, StopSession("id-a", 1)) is Refusal.STALE_SESSION
+
+
+@pytest.mark.parametrize(
+    ("keys", "waits"),
+    [({}, True), ({"guarantee": Guarantee.AT_MOST_ONCE}, False), ({"mode": Mode.PARALLEL, "sync": True}, False)],
+    ids=["plain", "at most once", "at a barrier"],
+)
+def test_an_attempt_without_a_start_is_disconnected_unless_it_cannot_have_started(keys: dict, waits: bool) -> None:
+    state = two_nodes()
+    done(state, OpenSession(replace(HOST, lost_after_max_ms=VALUE_MS), 1))
+    put(state, trigger=ManualTrigger(), **keys)
+    done(state, RunJob("default/job"))
+    (run_id,) = state.live_attempts["id-a"]
+    assert attempt_of(state.runs[run_id]).lost_after_ms == VALUE_MS
+    done(state, ExpireSession("id-a", 1))
+    assert bool(all_disconnected(state)) == waits
+
+
+@pytest.mark.parametrize("setting", [{"lost_after_max_ms": -1}, {"lease_ms": -1}, {"lease_ms": 10**9}], ids=str)
+def test_a_node_cannot_report_an_impossible_time(setting: dict) -> None:
+    assert apply(two_nodes(), OpenSession(replace(HOST, **setting), 1), NOW).code is Refusal.INVALID
+
+
+@pytest.mark.parametrize(("level", "recoveries", "waits"), [(6, 0, False), (5, 0, True), (6, 1, True)])
+def test_the_only_member_is_believed_unless_it_may_be_a_recovered_clone(level, recoveries, waits) -> None:
+    state, _ = running()
+    configure(state, Configuration((Seat("id-a", "a", HOST.address),), recoveries))
+    state.level = level
+    done(state, OpenSession(CLONE, 2))
+    assert bool(all_disconnected(state)) == waits

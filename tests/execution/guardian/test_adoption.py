@@ -63,3 +63,12 @@ def test_all_attempts_end_if_the_socket_for_the_next_node_cannot_be_created(host
     host.report(3.0, 1, **SUCCESS | {"idle": False})
     assert host.run(90.0)
     assert host.log_of(1) == [(2.0, {"kill_at": 7.0}), (3.0, "closed")]
+
+
+def test_a_lease_without_an_end_ends_with_its_node(host) -> None:
+    host.lease(0.5, float("inf"), float("inf"))
+    host.launch(1.0, "a", attempt={}, lost_after_s=30)
+    host.lose_node(100.0)
+    host.report(130.2, 1, **SUCCESS | {"ended_at": 130.2, "idle": False})
+    assert host.run(200.0)
+    assert host.log_of(1) == [(130.0, {"kill_at": 130.5}), (130.2, "closed")]

@@ -177,3 +177,18 @@ def test_workers_learn_that_the_voters_have_changed(voters) -> None:
     voters.ask(voters.leader, lambda node: node.remove_member(gone.address, 10))
     voters.until(lambda: len(line.all(Welcome)) == 2)
     assert set(line.got[0].voters) - set(line.all(Welcome)[1].voters) == {f"http://{gone.name}:8400"}
+
+
+def test_a_session_from_an_older_level_gets_its_missing_setting_when_the_level_rises(single) -> None:
+    state, plain = single.api(single.leader).state, hello_of("w")
+    hello = replace(plain, info=replace(plain.info, level=state.level, lost_after_max_ms=7_000))
+    level, state.level = state.level, 5
+    single.run(1)
+    assert isinstance(single.answer_to(hello), Welcome)
+    before, served = state.workers[hello.info.id], single.leader.node.workers.served[hello.info.id]
+    assert (before.info.lost_after_max_ms, served.is_closed) == (None, False)
+    state.level = level
+    single.run(1)
+    assert served.is_closed
+    assert isinstance(single.answer_to(hello), Welcome)
+    assert state.workers[hello.info.id] == replace(before, info=replace(before.info, lost_after_max_ms=7_000))
