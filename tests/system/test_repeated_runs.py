@@ -27,7 +27,7 @@ def test_report_status_and_metrics_tell_of_a_run_that_began_several_times(tmp_pa
 
         wait_for(lambda: leader.status().get("level") == LEVEL, "the feature level")
         # The line comes so late that the pauses count as separate interruptions.
-        shell = f"test -e {release} && exit; sleep 4; echo >> {starts}; sleep 600"
+        shell = f"test -e {release} && exit; sleep 5; echo >> {starts}; sleep 600"
         cluster.add_job({"name": "invoices", "nodes": [paused.name], "lost_after": "0s", "shell": shell})
         run_id = cluster.request("POST", "/v1/jobs/invoices:run")["id"]
         for n in (1, 2, 3):
