@@ -105,6 +105,9 @@ SECTIONS = {
         "snapshot": LazyCommand(
             "peercron.cli.administration.snapshots:snapshot", "Save the whole cluster to a file, or restore it."
         ),
+        "rewind": LazyCommand(
+            "peercron.cli.administration.rewinds:rewind", "Take the cluster's time back after a clock was ahead."
+        ),
         "recover": LazyCommand(
             "peercron.cli.administration.recover:recover", "Start a new cluster from one node if the majority is lost."
         ),

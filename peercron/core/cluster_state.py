@@ -29,6 +29,7 @@ from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
 from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.revisions import Revision
+from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import Run, ShardCounts
 from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
@@ -57,7 +58,7 @@ class ClusterState:
     """
 
     index: int = 0
-    #: The largest now_ms of any command. Time in the state never goes back.
+    #: The largest now_ms of any command. Only a rewind takes it back; see `model.rewinds`.
     now_ms: int = 0
     #: Job uid -> job.
     jobs: dict[str, Job] = field(default_factory=Table)
@@ -309,6 +310,10 @@ class ClusterState:
     awaited_grace_ms: int = since(5, default=0)
     #: Token -> session, of the attempts that the last restore has left disconnected. See `apply.old_cluster_nodes`.
     restored_attempts: dict[int, int] = since(5, default_factory=dict)
+    #: As `Job.pause_set_ms`, for the pause of all schedules.
+    pause_set_ms: int = since(6, default=0)
+    #: The last rewind of the time. None: there was none.
+    rewind: Rewind | None = since(6, default=None)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

@@ -267,6 +267,10 @@ RESTORE_PARTS_MAX = 65_536
 CLOCK_BOUND_MS = 1_000
 #: The cluster's time is wrong if it is more than this ahead of most clocks.
 TIME_AHEAD_MS_MAX = 5 * CLOCK_BOUND_MS
+#: After a rewind, a job remembers this many slots that ran too early. Further ones are remembered as one period.
+EARLY_SPANS_MAX = 2 * LEDGER_KEPT_PER_JOB
+#: If nothing tells where a jump of the time has ended, the slots of this time before the ledger count as having run.
+UNKNOWN_SLOTS_MS_MAX = 86_400_000
 #: Length of the guard band: the last part of a slice, in which nothing runs. The band covers the greatest difference
 #: between two clocks (2 * CLOCK_BOUND_MS) plus the time that a killed process takes to exit.
 SLICE_GUARD_MS = 2_500

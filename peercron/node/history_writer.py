@@ -29,6 +29,7 @@ from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_JOBS_KEPT
 from peercron.core.model.history_rows import HistoryRow, Incident, Unwritten
+from peercron.core.model.rewinds import Rewind
 from peercron.core.queries.history_rows import known_moves, known_rows
 from peercron.errors import Refused
 from peercron.node.history.damage import Loss, aside_path, damage_of, delete
@@ -43,9 +44,11 @@ from peercron.node.history.limits import (
     WAITING_MAX,
 )
 from peercron.node.history.queries import gaps
+from peercron.node.history.rewinds import has_rewound
 from peercron.system.background_tasks import Tasks
 from peercron.system.host.file_status import exists
 from peercron.system.host.full_disk_errors import free_space
+from peercron.system.host.retention_clock import RetentionClock
 
 log = logging.getLogger(__name__)
 
@@ -239,6 +242,7 @@ class History:
     async def _keep_writing(self, file: HistoryFile) -> None:
         loop = asyncio.get_running_loop()
         trimmed_s = loop.time() - TRIM_EVERY_S
+        clock = RetentionClock(file.path.with_name("time"), self._wall_ms(), loop.time())
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(TRIM_EVERY_S):
@@ -254,7 +258,9 @@ class History:
                     if loop.time() - trimmed_s >= TRIM_EVERY_S:
                         trimmed_s = loop.time()
                         keep_ms_of = partial(_keep_ms, self._machine.state)
-                        await loop.run_in_executor(self._writer, file.trim, self._machine.state.now_ms, keep_ms_of)
+                        now_ms = await loop.run_in_executor(self._writer, clock.now_ms, self._wall_ms(), trimmed_s)
+                        now_ms = min(now_ms, self._machine.state.now_ms)
+                        await loop.run_in_executor(self._writer, file.trim, now_ms, keep_ms_of)
                         await self._read_gaps(file)
             except Exception as error:  # noqa: BLE001 - a node must also work without its history
                 if self._damage and not was_damaged:
@@ -290,6 +296,8 @@ class History:
         loop = asyncio.get_running_loop()
         while (until_ms := self._behind_to_ms) is not None:
             state = self._machine.state
+            if state.rewind is not None and state.rewind not in self._waiting:  # a snapshot may have brought it
+                await loop.run_in_executor(self._writer, _follow_rewind, file, state.rewind)
             await loop.run_in_executor(self._writer, self._catch_up, file, state, tuple(state.ledger), until_ms)
             await self._read_gaps(file)
             if self._behind_to_ms == until_ms:
@@ -332,6 +340,11 @@ class History:
         file.begin_generation(state.generation)
 
 
+def _follow_rewind(file: HistoryFile, rewind: Rewind) -> None:
+    if not file.read(partial(has_rewound, rewind=rewind)):
+        file.add([rewind])
+
+
 def _all_gaps(connection: sqlite3.Connection) -> list[Gap]:
     return gaps(connection, 0, 1 << 60)
 
@@ -358,6 +371,8 @@ def _applied_ms(rows: Iterable[Unwritten]) -> int | None:
     for row in rows:
         if isinstance(row, HistoryRow):
             return row.ended_ms
+        if isinstance(row, Rewind):
+            return row.to_ms
         if not isinstance(row, Incident) or row.kind != "leader":
             return row.at_ms
     return None

@@ -51,6 +51,7 @@ from peercron.node.module_import_problems import ImportProblems
 from peercron.node.open_data_dir import identify, member_info, open_replica
 from peercron.node.planner_loop import PlannerLoop
 from peercron.node.proposals import Proposals
+from peercron.node.rewinds import AutomaticRewinds
 from peercron.node.slice_mode.clock_check import ClockCheck
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.runner import SliceRunner
@@ -118,6 +119,7 @@ class Node:
         self._was_moved = self._data_dir.was_moved()
         identity = self._identity = self._data_dir.next_session(identity)
         self._last_old_index = replica.journal.last[0]
+        self.machine.note_start(self._last_old_index)
         self._access_tokens = AccessTokens(self.machine.state, replica.unapplied)
 
         # The consensus, and the parts that submit commands to its log.
@@ -589,6 +591,8 @@ class Node:
 
     def _clock_problem(self, now_ms: int, seen_ms: int) -> str:
         self._cluster_clock.read()
+        if len(self.machine.state.seats) == 1:
+            self._clock_check.follow(self.machine.state.rewind)
         return self._clock_check.problem(now_ms, seen_ms)
 
     # Statistics and periodic checks.
@@ -610,8 +614,11 @@ class Node:
             await keep_count_reported(application.processes, self.member_id, open_session, self.proposals.submit)
 
     async def _run_periodic_checks(self) -> None:
+        rewinds = AutomaticRewinds(
+            self.machine, self.driver.replica, self._cluster_clock, self.proposals.submit_as_leader, self._can_propose
+        )
         checks = (
-            *(self._planning.check, self.membership.check),
+            *(self._planning.check, self.membership.check, rewinds.check),
             *(self.import_problems.send, self.disks.send, self.status.send),
             *(self.leadership.check_clock, self.slices.check_clock, self.leadership.warn_without_leader),
         )

@@ -10,8 +10,9 @@ from peercron.core import feature_level
 from peercron.core.apply import apply_proposal
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Verdict
+from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import Command, Proposal
+from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, StageSnapshot
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.event_statistics import Statistics
@@ -42,11 +43,17 @@ class StateMachine:
         self.state = ClusterState(event_log=EventLog(0))
         self._staging = Staging()
         self._tally = Statistics()
-        #: Counts how often a snapshot has replaced `state` or its tables.
+        #: Counts how often a snapshot has replaced `state` or its tables, or a rewind has changed them all.
         self.generation = 0
+        #: The generation and the time of the state after the last entry from before this process, and that entry.
+        self.before_start, self._last_old_index = (0, 0), 0
         #: (session, sequence number, verdict) of this member's proposals. The node takes them after each turn of the
         #: consensus loop.
         self.verdicts: list[tuple[int, int, Verdict]] = []
+
+    def note_start(self, last_old_index: int) -> None:
+        """Keep `before_start` current while the log is applied up to this index."""
+        self.before_start, self._last_old_index = (self.state.generation, self.state.now_ms), last_old_index
 
     def apply(self, index: int, now_ms: int, payloads: tuple[bytes, ...]) -> None:
         """Apply the proposals of one log entry. Malformed proposals are skipped; all members skip the same ones.
@@ -62,6 +69,8 @@ class StateMachine:
                 self._log_internal_error(index, proposal.command)
             if proposal.member == self._me:
                 self.verdicts.append((proposal.session, proposal.seq, verdict))
+        if index <= self._last_old_index:
+            self.note_start(self._last_old_index)
         self._log_new_level(before)
 
     def objection(self, command: Command) -> str:
@@ -126,6 +135,10 @@ class StateMachine:
             verdict = apply_proposal(state, proposal, now_ms)
             if kind in _STAGING:
                 self._staging.read_on(state)
+            elif kind is RewindTime and state.rewind is not None and verdict == Done(state.index):
+                self.generation += 1
+                if index > self._last_old_index:
+                    log.warning("time_rewound", extra={"ms": state.rewind.by_ms})
             return verdict
         generation = state.generation
         try:

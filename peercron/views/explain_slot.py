@@ -26,7 +26,7 @@ MINUTE_MS: Final = 60_000
 #: The explanation names at most this many slots of the minute.
 SLOTS_NAMED: Final = 5
 #: The kinds of cluster-wide incidents that the explanation mentions.
-_CHANGES: Final = frozenset({"paused", "resumed", "recovered", "restored"})
+_CHANGES: Final = frozenset({"paused", "resumed", "recovered", "restored", "rewound"})
 #: The explanation mentions only incidents within this time before or after the requested time.
 NEAR_MS: Final = 30 * MINUTE_MS
 

@@ -18,6 +18,7 @@ from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.pieces import TIME_RECORD
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
 from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.host.retention_clock import RetentionClock
 
 log = logging.getLogger(__name__)
 
@@ -51,13 +52,15 @@ def _read(path: Path, request: ReadOutput, offset: int) -> OutputPiece:
 
 async def keep_removing(folder: Path, settings: WorkerSettings, executor: Executor, clock: Clock) -> None:
     """Apply --keep-output and --output-max until the task is cancelled. Outputs of running attempts stay."""
+    age = RetentionClock(folder.with_name("output-time"), clock.wall_ms(), clock.monotonic())
     while True:
         await asyncio.sleep(REMOVE_EVERY_S)
         if not os.path.isdir(folder):  # noqa: ASYNC240 - a worker without outputs needs no thread
             continue
         live = {f"{file_stem(*key)}.log" for key in executor.running}
         try:
-            await asyncio.to_thread(_remove_old, folder, settings, live, clock.wall_ms())
+            now_ms = await asyncio.to_thread(age.now_ms, clock.wall_ms(), clock.monotonic())
+            await asyncio.to_thread(_remove_old, folder, settings, live, now_ms)
         except OSError as error:
             log.warning("outputs_not_removed", extra={"reason": str(error)})
 

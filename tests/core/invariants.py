@@ -197,7 +197,7 @@ def _attempts(state: ClusterState) -> Iterator[str]:
     if max(tokens, default=0) > state.last_token or state.last_token > state.index:
         yield "a token is higher than the last token or the index"
     for run in _known_runs(state):
-        if any((attempt.session == NO_SESSION) != (attempt.token == run.slot_ms) for attempt in run.attempts):
+        if any((attempt.session == NO_SESSION) != _is_slot_token(state, run, attempt) for attempt in run.attempts):
             yield f"{run.id}: an attempt must have either a session, or its slot as the token"
         if [attempt.n for attempt in run.attempts] != list(range(1, len(run.attempts) + 1)):
             yield f"attempts of {run.id} are not numbered from 1 on"
@@ -205,6 +205,11 @@ def _attempts(state: ClusterState) -> Iterator[str]:
             yield f"tokens of {run.id} do not grow"
         if any(attempt.state in LIVE_ATTEMPT_STATES for attempt in run.attempts[:-1]):
             yield f"an attempt of {run.id} is live, although a later attempt exists"
+
+
+def _is_slot_token(state: ClusterState, run: Run, attempt: Attempt) -> bool:
+    """A rewind raises the tokens of slots, so that they still grow."""
+    return attempt.token == run.slot_ms or (state.rewind is not None and attempt.token > max(run.slot_ms, state.index))
 
 
 def _live_attempts(state: ClusterState) -> Iterator[str]:
@@ -302,8 +307,12 @@ def _ledger_entry(state: ClusterState, entry: LedgerEntry, run: Run | None, curs
     if entry.outcome in NO_RUN_STATES and not entry.reason:
         yield f"slot {run_id} was {entry.outcome} without a reason"
     leaderless = run_id.partition("/")[0] in state.slices
-    if cursor is not None and _is_scheduled(entry) and not leaderless and entry.slot_ms > cursor.after_ms:
+    if cursor is not None and _is_scheduled(entry) and not leaderless and not _is_decided(cursor, entry.slot_ms):
         yield f"slot {run_id} has an outcome, but the cursor has not reached it"
+
+
+def _is_decided(cursor: Cursor, slot_ms: int) -> bool:
+    return slot_ms <= cursor.after_ms or any(first <= slot_ms <= last for first, last in cursor.ran_early)
 
 
 def _creation(uid: str) -> tuple[int, int]:

@@ -31,6 +31,8 @@ def some_command_with_long_runs(dice: Random, state: ClusterState) -> Command:
     everywhere = [each for tokens in state.live_attempts.values() for each in tokens.items()]
     adopt = tuple(each for each in [*everywhere, *held, ("1/1", 1)] if dice.random() < 0.4)
     info = replace(member.info, place=dice.choice(("", "p", "q")), machine=dice.choice(("", "m")))
+    if state.level >= 6:
+        info = replace(info, lost_after_max_ms=dice.choice((None, 0, 60_000, 60_000)))
     return dice.choice(
         (
             *[AttemptStarted(run_id, token, state.now_ms, dice.choice(VALUES_MS))] * 4,

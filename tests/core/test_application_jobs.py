@@ -16,6 +16,7 @@ from peercron.core.commands.alerts import ReportProblems
 from peercron.core.commands.application_jobs import ClaimRun, DeclareJob, FinishClaimedRun, OpenScheduler, WithdrawJob
 from peercron.core.commands.jobs import DeleteJob, PauseJob, PutJob
 from peercron.core.commands.leases import ExpireLease
+from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import Backfill, CancelRun, RunJob
 from peercron.core.model.application_jobs import Timing
 from peercron.core.model.jobs import Definition
@@ -174,3 +175,12 @@ def test_random_commands_keep_the_invariants(seed):
         assert history.violations(state, command) == [], command
     place(state)
     assert violations(state) == []
+
+
+def test_after_a_rewind_only_the_slot_that_ran_early_is_taken(state):
+    (session,) = state.schedulers
+    done(state, FinishClaimedRun(claim(state, session, NOW + HOUR), session, AttemptState.SUCCEEDED))
+    done(state, RewindTime(NOW + HOUR, NOW))
+    done(state, FinishClaimedRun(claim(state, session, NOW + 1_000), session, AttemptState.SUCCEEDED))
+    assert claim(state, session, NOW + HOUR) == "taken"
+    assert state.cursors[job(state).uid].next_ms == NOW + HOUR + 1_000

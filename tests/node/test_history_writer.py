@@ -13,6 +13,7 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import DeleteJob
+from peercron.core.commands.rewinds import RewindTime
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.policies import Keep
@@ -554,3 +555,38 @@ async def test_the_history_is_complete_up_to_the_last_row_from_the_log(tmp_path:
     await member.rows()
     assert file.through_ms == incidents[1].at_ms
     await member.close()
+
+
+async def test_a_jump_of_the_clock_trims_nothing_even_at_a_start(tmp_path: Path) -> None:
+    state = cluster("n1")
+    put(state, keep=Keep(history_ms=HOUR))
+    for nth in (1, 10**8):
+        run_slots(state, [nth])
+        writer = History(SimpleNamespace(state=state, generation=0), closed_file(tmp_path), lambda: state.now_ms)
+        writer.start()
+        rows = await writer.ask(all_runs)
+        await writer.close()
+    assert len(rows) == 2
+
+
+@pytest.mark.parametrize("way", ["log", "log twice", "snapshot"])
+async def test_a_slot_that_was_missed_in_a_false_future_gets_its_real_outcome(member: Member, way: str) -> None:
+    state, log = member.state, []
+
+    async def written(*, is_seen: bool = True) -> list[tuple[int, str, int]]:
+        log.extend(state.unwritten)
+        if not is_seen:
+            state.unwritten.clear()
+        member.history.after_turn()
+        return sorted((each.slot_ms - NOW, each.outcome, each.ended_ms - NOW) for each in await member.rows())
+
+    fired(state, NOW + 1_000, NOW + 2_000, NOW + HOUR)
+    done(state, finished(only_run(state)))
+    await written()
+    done(state, RewindTime(NOW + HOUR, NOW + 500))
+    member.machine.generation += 1
+    await written(is_seen=way != "snapshot")
+    run_slots(state, [1])
+    await written()
+    state.unwritten.extend(log if way == "log twice" else ())
+    assert await written() == [(1_000, "succeeded", 1_000), (HOUR, "succeeded", 500)]

@@ -379,6 +379,10 @@ class DeclaredJobs(ClaimingStore):
                 self._remove(entry)
         elif job.next_run_time is not None and row["next_ms"] not in (None, to_ms(job.next_run_time)):
             self._move(entry, job, from_ms(row["next_ms"], zone_of(job, self._scheduler.timezone)))
+        elif job.next_run_time is not None and row["next_ms"] is None and not row["paused"]:
+            # The cluster's time was taken back, and the store still has an instant of the wrong time.
+            following = next_run_time_of(job, row, self._scheduler.timezone)
+            self._move(entry, job, min(job.next_run_time, following or job.next_run_time))
 
     def _meet_other_version(self, entry: _Entry, job: Any, row: Any, now: datetime) -> None:
         """Leave the job to the process that has declared it last. If that process is gone, declare the job again."""

@@ -65,6 +65,7 @@ from peercron.core.apply.modes import (  # noqa: F401
     contend,
     slice_mode,
 )
+from peercron.core.apply.rewinds import rewind_time  # noqa: F401
 from peercron.core.apply.triggers import events  # noqa: F401
 from peercron.core.apply.workers import (  # noqa: F401
     reports as worker_reports,

@@ -10,6 +10,7 @@ from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.limits import PAUSE_MS_MAX
 from peercron.core.queries.admission import has_repairs
 from peercron.core.queries.pauses import paused_until_ms
+from peercron.core.queries.rewinds import set_now_ms
 
 
 @applies(PauseCluster)
@@ -21,6 +22,7 @@ def pause_cluster(state: ClusterState, command: PauseCluster) -> Verdict:
     end_ms = end_of_pause_ms(state, for_ms=command.for_ms, until_ms=command.until_ms)
     if isinstance(end_ms, Refused):
         return end_ms
+    state.pause_set_ms = set_now_ms(state, is_named=bool(command.until_ms)) if end_ms else 0
     if end_ms != state.pause_end_ms:
         state.pause_end_ms = end_ms
         _touch_slices(state)
@@ -32,6 +34,8 @@ def resume_cluster(state: ClusterState, command: ResumeCluster) -> Verdict:
     """Resume the schedules. Slots that became due in the pause are skipped."""
     if command.pause_end_ms and command.pause_end_ms != state.pause_end_ms:
         return refuse(state.index, Refusal.STALE_PLAN, "other_cluster_pause")
+    if not command.pause_end_ms:
+        state.pause_set_ms = 0
     return _set_paused(state, paused=False)
 
 

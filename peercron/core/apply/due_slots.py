@@ -17,12 +17,14 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands.jobs import Fire
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
+from peercron.core.model.rewinds import REWINDS_LEVEL, Span
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.misfire_and_overlap import Gap, misses, window_ms
 from peercron.core.queries.pauses import paused_until_ms
+from peercron.core.queries.rewinds import has_run_early
 from peercron.core.queries.runs import entries_of
 from peercron.core.reasons import code_of, coded
 from peercron.core.schedule.dropped_slots import is_rescheduled
@@ -62,6 +64,8 @@ def fire_slots(state: ClusterState, command: Fire) -> Verdict:
         return Refused(state.index, Refusal.INVALID, flaw)
     if command.backlog is not None:
         command = replace(command, slots=_without_known(state, job, command.slots))
+    if cursor.ran_early:
+        command = _without_early_slots(cursor, command)
     fired = _decide_slots(state, job, cursor, command)
     if command.dropped:
         _record_dropped_slots(state, job, command)
@@ -86,6 +90,13 @@ def _without_known(state: ClusterState, job: Job, slots: tuple[int, ...]) -> tup
         return ()
     known = {entry.run_id for entry in entries_of(state, job.uid)}.union(state.live_runs.get(job.uid, ()))
     return tuple([at_ms for at_ms in dict.fromkeys(slots) if ledger.run_id_of_slot(job.uid, at_ms) not in known])
+
+
+def _without_early_slots(cursor: Cursor, command: Fire) -> Fire:
+    """Return the plan without the slots that have run before a rewind."""
+    slots = tuple([slot_ms for slot_ms in command.slots if not has_run_early(cursor, slot_ms)])
+    unlisted_ms = 0 if has_run_early(cursor, command.unlisted_through_ms) else command.unlisted_through_ms
+    return replace(command, slots=slots, unlisted_through_ms=unlisted_ms)
 
 
 def _record_dropped_slots(state: ClusterState, job: Job, command: Fire) -> None:
@@ -140,8 +151,20 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
         # run. Open a problem to tell people that the job has not run.
         run_id = ledger.run_id_of_slot(job.uid, due[-1])
         note_missed_slot(state, job.uid, run_id, _outcome_without_run(command, due[-1], missed[-1])[1])
+    if len(chosen) < len(command.slots) and command.backlog is None and state.level >= REWINDS_LEVEL:
+        cursor = replace_row(cursor, long_gap=_long_gap(cursor.long_gap, command, chosen))
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
     return sum(admit(state, job, ledger.run_id_of_slot(job.uid, slot_ms), slot_ms) for slot_ms in chosen)
+
+
+def _long_gap(known: Span | None, command: Fire, chosen: list[int]) -> Span | None:
+    """Return `Cursor.long_gap` after a plan. A gap yields to a longer one, or once it is older than it is long."""
+    first_ms, last_ms = command.after_ms + 1, chosen[0] - 1 if chosen else command.through_ms
+    if known is not None and known[1] == command.after_ms:
+        return known[0], last_ms
+    if len(command.slots) > 1 and (known is None or last_ms - known[1] > known[1] - known[0]):
+        return first_ms, last_ms
+    return known
 
 
 def _already_past(state: ClusterState, job: Job, slot_ms: int) -> str:
@@ -173,6 +196,9 @@ def _moved(cursor: Cursor, command: Fire, *, walked: int, fired: int) -> Cursor:
         last_slot_ms=included[-1] if included else cursor.last_slot_ms,
         last_origin_ms=max(command.last_origin_ms, cursor.last_origin_ms),
         backlogs=cursor.backlogs,
+        long_gap=cursor.long_gap,
+        ran_early=cursor.ran_early and tuple([span for span in cursor.ran_early if span[1] > command.through_ms]),
+        token_offset_ms=cursor.token_offset_ms,
     )
 
 

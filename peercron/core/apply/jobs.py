@@ -68,6 +68,7 @@ from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
+from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.queries.run_params import params_of_retry
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
@@ -229,16 +230,17 @@ def pause_job(state: ClusterState, command: PauseJob) -> Verdict:
     for name, text in (("why", command.why), ("by", command.by)):
         if len(text) > REASON_LENGTH_MAX:
             return refuse(state.index, Refusal.INVALID, "chars_max", name, REASON_LENGTH_MAX)
-    _pause(state, job, end_ms, note=command.why, by=command.by)
+    _pause(state, job, end_ms, note=command.why, by=command.by, is_named=bool(command.until_ms))
     return Done(state.index, job.revision)
 
 
-def _pause(state: ClusterState, job: Job, end_ms: int, *, note: str, by: str) -> None:
+def _pause(state: ClusterState, job: Job, end_ms: int, *, note: str, by: str, is_named: bool = True) -> None:
     _set_paused(state, job, paused=True)
     paused = state.jobs[job.uid]
     if (end_ms, note, by) != (paused.pause_end_ms, paused.pause_note, paused.paused_by):
         noted = replace(paused, pause_end_ms=end_ms, pause_note=note, paused_by=by)
-        state.jobs[job.uid] = replace(noted, updated_ms=state.now_ms)
+        set_ms = set_now_ms(state, is_named=is_named) if end_ms else 0
+        state.jobs[job.uid] = replace(noted, updated_ms=state.now_ms, pause_set_ms=set_ms)
         state.touch(job.uid)
 
 
@@ -481,8 +483,9 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
     """
     if job.paused is paused:
         return
+    set_ms = job.pause_set_ms if 0 < job.pause_end_ms <= state.now_ms else 0
     state.jobs[job.uid] = replace(
-        job, paused=paused, updated_ms=state.now_ms, pause_end_ms=0, pause_note="", paused_by=""
+        job, paused=paused, updated_ms=state.now_ms, pause_end_ms=0, pause_set_ms=set_ms, pause_note="", paused_by=""
     )
     if not paused:
         # Store the end of the pause, so that slots from the pause that have no outcome yet are skipped too. The pause

@@ -87,14 +87,10 @@ def record_slot(
         state.ended.append(End(key, run_id, slot_ms, outcome, flow, has_run=False, reason=kept))
 
 
-def record_run(state: ClusterState, run: Run) -> None:
-    """Record a run that has just ended.
-
-    Besides the ledger entry, store the complete run. The job's oldest stored runs are dropped if they exceed
-    RUNS_KEPT_PER_JOB or the job's share of RUNS_KEPT_BYTES.
-    """
+def entry_of_run(state: ClusterState, run: Run) -> LedgerEntry:
+    """Return the ledger entry of a run that ends now."""
     last: Sequence[Attempt] = run.tries[-1:]
-    entry = LedgerEntry(
+    return LedgerEntry(
         run_id=run.id,
         slot_ms=run.slot_ms,
         manual=run.manual,
@@ -107,6 +103,15 @@ def record_run(state: ClusterState, run: Run) -> None:
         revision_number=run.revision_number,
         origin=origin_in_ledger(run) if state.level >= REPAIRS_LEVEL else "",
     )
+
+
+def record_run(state: ClusterState, run: Run) -> None:
+    """Record a run that has just ended.
+
+    Besides the ledger entry, store the complete run. The job's oldest stored runs are dropped if they exceed
+    RUNS_KEPT_PER_JOB or the job's share of RUNS_KEPT_BYTES.
+    """
+    entry = entry_of_run(state, run)
     note_run(state, run, entry)
     if not run.flow:
         note_slot(state, run.id, run.state)

@@ -53,6 +53,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import is_expected
 from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded
 
 #: Called with (state, queue, item) for each item that has entered a queue. The function must not start an attempt,
@@ -84,16 +85,21 @@ def enqueue(
     id_min: int = 0,
     callee: str = "",
     has_one_run: bool = False,
+    has_date: bool = False,
 ) -> int | Refused:
     """Put an item into a queue, and create the queue if necessary. Returns the id of the item, or a refusal.
 
     If the queue has, or recently had, an item with the same unique key, this function puts nothing and returns the id
     of the known item. A command may call this function for several items.
+
+    `has_date`: the sender has named the instant at which the delay ends.
     """
     queue_key = f"{namespace}/{name}"
     if key and (present := item_with_key(state, queue_key, key)) is not None:
         return present
     item = Item(0, 0, payload, binary, key, priority, group, state.now_ms, state.now_ms + delay_ms, callee=callee)
+    if delay_ms:
+        item = replace(item, delay_set_ms=set_now_ms(state, is_named=has_date))
     refused = _refused_item(state, item, delay_ms) or refused_queue(state, namespace, name)
     if refused is not None:
         return refused
@@ -206,6 +212,7 @@ def put_item(state: ClusterState, command: PutItem) -> Verdict:
         delay_ms=delay_of(state, command),
         callee=command.callee,
         has_one_run=command.has_one_run,
+        has_date=command.at_ms is not None,
         id_min=state.now_ms * 1_000 if command.has_lasting_id else 0,
     )
     return put if isinstance(put, Refused) else Done(state.index, put)

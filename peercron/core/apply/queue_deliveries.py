@@ -41,6 +41,7 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.calls import has_had_its_run
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.retries import ITEM_PAUSES_LEVEL, has_failed_for_good, item_pause_ms
+from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded, free_text, shortened, stored
 
 VISIBILITY_TIMEOUT = coded("visibility_timeout")
@@ -162,7 +163,8 @@ def return_items(
             state.items[queue_key][id_] = item
             move_to_dead_letters(state, queue_key, item)
         else:
-            _return_item(state, queue_key, replace(item, token=0, not_before_ms=state.now_ms + delay_ms))
+            delayed = replace(item, token=0, not_before_ms=state.now_ms + delay_ms, delay_set_ms=set_now_ms(state))
+            _return_item(state, queue_key, delayed)
 
 
 def settle_item(state: ClusterState, token: int, reason: str, *, done: bool, delay_ms: int = 0) -> None:

@@ -58,6 +58,7 @@ KEPT: Final = GROWING | frozenset({
     "members", "seats", "removed", "former_names", "invitations", "drained",  # Members.
     "workers", "removed_workers", "awaited_grace_ms",  # Workers.
     "recoveries", "roster_revision",  # Forced recoveries, and the last change of the members.
+    "rewind",  # The last rewind of the time, which the history files have followed.
     "level",  # The feature level that all members support.
     "results", "floors", "answers", "answer_keys", "answer_count", "answers_floor",  # Results for repeated requests.
     "changes", "change_count", "changes_bytes", "changes_floor",  # The change history of the keys; a restore clears it.

@@ -15,6 +15,7 @@ from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import RunState
 from peercron.core.queries.calls import CANCELLED
 from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.rewinds import set_now_ms
 
 
 @applies(CancelItem)
@@ -44,7 +45,8 @@ def reschedule_item(state: ClusterState, command: RescheduleItem) -> Verdict:
         return refuse(state.index, Refusal.CONFLICT, "item_in_group", item.id)
     index = queue_index(state, queue)
     index.discard(item, state.now_ms)
-    index.items[item.id] = replace(item, not_before_ms=state.now_ms + delay_ms)
+    set_ms = set_now_ms(state, is_named=command.at_ms is not None and delay_ms > 0)
+    index.items[item.id] = replace(item, not_before_ms=state.now_ms + delay_ms, delay_set_ms=set_ms)
     index.add(index.items[item.id], state.now_ms)
     state.touch_queue(command.namespace, command.name)
     return Done(state.index, item.id)

@@ -3,7 +3,7 @@
 A command is applied as a whole or refused as a whole. A refusal changes nothing, with two exceptions: a late
 `AttemptFinished` leaves a note on its attempt, and a bug can stop a command halfway.
 
-The leader adds a timestamp to each batch of commands. Time in the state never goes back.
+The leader adds a timestamp to each batch of commands. Only `RewindTime` takes the time of the state back.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from peercron.core.commands import (  # noqa: F401
     members,
     message_queues,
     pools,
+    rewinds,
     runs,
     shared_state,
     slice_mode,

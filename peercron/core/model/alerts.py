@@ -157,6 +157,8 @@ class Silence:
     until_ms: int
     #: The reason for the silence, as free text.
     why: str = ""
+    #: When the silence was set; see `model.rewinds`.
+    set_ms: int = since(6, default=0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,7 +33,7 @@ KINDS: Final[dict[str, tuple[str, ...]]] = {
     "pool": ("set", "deleted"),
     "calendar": ("set", "deleted"),
     "token": ("created", "revoked"),
-    "cluster": ("paused", "resumed", "level_raised", "recovered", "restored"),
+    "cluster": ("paused", "resumed", "level_raised", "recovered", "restored", "rewound"),
     # In an audit event, `what` names the change, such as "put_key". The possible names are not listed here.
     AUDIT: (),
 }

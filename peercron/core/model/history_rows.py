@@ -5,6 +5,7 @@ The rows are not replicated. Each member collects them while it applies the log,
 
 from __future__ import annotations
 
+from peercron.core.model.rewinds import Rewind
 from peercron.core.struct_rows import as_struct
 
 
@@ -80,4 +81,4 @@ class JobMove:
     key: str
 
 
-Unwritten = HistoryRow | Incident | JobMove
+Unwritten = HistoryRow | Incident | JobMove | Rewind

@@ -36,6 +36,7 @@ from peercron.core.model.policies import (
     Require,
     Retry,
 )
+from peercron.core.model.rewinds import Span
 from peercron.core.model.task_kinds import Reference, Task
 from peercron.core.model.triggers import ProbeTrigger, Trigger
 from peercron.core.stored_format import since
@@ -217,6 +218,8 @@ class Job:
     former_calendars: tuple[FormerCalendars, ...] = since(5, default=())
     #: If the job has a queue: the earlier names of its function, the oldest first. It still runs their calls.
     former_targets: tuple[str, ...] = since(5, default=())
+    #: When `pause_end_ms` was set; see `model.rewinds`. It outlasts a pause that ends by itself, but not a `resume`.
+    pause_set_ms: int = since(6, default=0)
 
     @property
     def key(self) -> str:
@@ -254,3 +257,10 @@ class Cursor:
     last_origin_ms: int = since(4, default=0)
     #: The exceptions to `after_ms`. The leader decides them first, in this order.
     backlogs: tuple[Backlog, ...] = since(5, default=())
+    #: A recent period whose slots got no run, such as one that a jump of the time has passed over. The ledger can be
+    #: too short to tell that to a rewind.
+    long_gap: Span | None = since(6, default=None)
+    #: Slots after `after_ms` that have run before a rewind, in order. They get neither a run nor an entry again.
+    ran_early: tuple[Span, ...] = since(6, default=())
+    #: Mode slice: the fencing token of a slot is the slot plus this. Each rewind raises it, so that tokens still grow.
+    token_offset_ms: int = since(6, default=0)

@@ -76,6 +76,8 @@ class Item:
     callee: str = since(5, default="")
     #: True: the item becomes a dead letter when the first run with an attempt has not succeeded.
     has_one_run: bool = since(5, default=False)
+    #: When `not_before_ms` was set; see `model.rewinds`. 0: the item was never delayed or returned.
+    delay_set_ms: int = since(6, default=0)
 
 
 @dataclass(frozen=True, slots=True)

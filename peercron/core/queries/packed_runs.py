@@ -183,6 +183,11 @@ def is_of_request(packed: bytes) -> bool:
     return packed.startswith(b'["m')
 
 
+def is_of_schedule(packed: bytes) -> bool:
+    """Return whether a packed row is named after its slot, without unpacking it."""
+    return packed.startswith(b'["",')
+
+
 def unpack_entry(job_uid: str, packed: bytes) -> LedgerEntry:
     """Return the entry that `pack_entry` packed."""
     named, slot_ms, outcome, reason, attempts, member, token, *newer, decided_ms = loads(packed)
@@ -228,6 +233,11 @@ def slot_ms_of(packed: bytes) -> int:
 def decided_ms_of(packed: bytes) -> int:
     """Return the last field of a packed ledger entry: when the entry was decided."""
     return int(packed[packed.rindex(b",") + 1 : -1])
+
+
+def with_decided_ms(packed: bytes, decided_ms: int) -> bytes:
+    """Return a packed ledger entry with another time of its decision."""
+    return b"%b,%d]" % (packed[: packed.rindex(b",")], decided_ms)
 
 
 def packed_rows_of(table: dict[str, tuple[bytes, ...]], run_id: str) -> Iterator[bytes]:

@@ -226,6 +226,8 @@ TEXTS: Final[dict[str, str]] = {
     "exit_codes_range": "exit_codes: each code must be from 1 to {0}, and in only one of success, retry and no_retry",
     "exit_codes_both": "exit_codes: give only one of retry and no_retry; codes that are not in retry are never retried",
     "pause_until_range": "until: must be in the future, and at most {0} days from now",
+    "time_not_ahead": "the cluster's time was not taken back: it has changed meanwhile; see `peercron rewind --dry-run`",
+    "over_rewound": "a wrong clock had caused it, and the cluster's time was taken back",
     "other_cluster_pause": "the cluster was paused again or resumed since this plan was made",
     "calendar_rule_invalid": "{0} must be a date (2026-12-25), a range of dates (2026-12-24..2027-01-01), a day of each year (12-25) or a weekday (sat)",
     "calendars_too_many": "calendar: must name at most {0} calendars, each once",

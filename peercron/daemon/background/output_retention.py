@@ -14,6 +14,7 @@ from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.outputs.retention import prune, remove_expired
 from peercron.execution.outputs.search import attempt_of
 from peercron.node.port import NodePort
+from peercron.system.host.retention_clock import RetentionClock
 
 #: How often old outputs are removed.
 REMOVE_EVERY_S: Final = 600.0
@@ -25,6 +26,7 @@ class OutputRetention:
     def __init__(self, node: NodePort, clock: Clock, copies: Path) -> None:
         self._node, self._clock = node, clock
         self._folders = (node.settings.data_dir / "output", copies)
+        self._age = RetentionClock(node.settings.data_dir / "output-time", clock.wall_ms(), clock.monotonic())
 
     async def remove_old(self) -> None:
         for folder in self._folders:
@@ -34,7 +36,7 @@ class OutputRetention:
     def _remove_from(self, folder: Path) -> None:
         settings = self._node.settings
         live = {name for name in os.listdir(folder) if self._is_live(name)}
-        now_ms, keep_ms = self._clock.wall_ms(), settings.keep_output_ms
+        now_ms, keep_ms = self._age.now_ms(self._clock.wall_ms(), self._clock.monotonic()), settings.keep_output_ms
         remove_expired(folder, keep=live, now_ms=now_ms, keep_ms=keep_ms, limits_of=self._limits_of)
         prune(folder, keep=live, files_max=OUTPUT_FILES_MAX, bytes_max=settings.output_bytes_max)
 

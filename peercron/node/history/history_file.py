@@ -14,10 +14,12 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from peercron.core.model.event_statistics import label_for
 from peercron.core.model.history_rows import HistoryRow, Incident, JobMove, Unwritten
+from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
 from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside
 from peercron.node.history.limits import GAPS_MAX, QUESTION_S_MAX
+from peercron.node.history.rewinds import rewind_rows
 from peercron.node.history.schema import (
     FORMAT,
     OUTCOMES,
@@ -44,6 +46,7 @@ JOBS_REMEMBERED_MAX: Final = 10_000
 #: A query checks its time limit each time SQLite's virtual machine has executed this many steps.
 _STEPS: Final = 100_000
 
+_ADD_INCIDENT: Final = "INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)"
 #: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
 #: lacks such details, for example the start time and the exit code.
 _ADD_RUN: Final = """
@@ -196,7 +199,7 @@ class HistoryFile:
         to leave `self.through_ms` unchanged, for example if more rows are still to come.
         """
         with self._transaction() as connection:
-            runs, incidents = list[tuple[Any, ...]](), []
+            runs, incidents, known_ms = list[tuple[Any, ...]](), [], self.through_ms
             for row in rows:
                 if isinstance(row, Incident):
                     incidents.append((row.at_ms, row.kind, row.what, row.name))
@@ -204,14 +207,18 @@ class HistoryFile:
                     connection.executemany(_ADD_RUN, runs)
                     runs.clear()
                     self._move(connection, row)
+                elif isinstance(row, Rewind):
+                    connection.executemany(_ADD_RUN, runs)
+                    connection.executemany(_ADD_INCIDENT, incidents)
+                    runs, incidents, known_ms = [], [], min(known_ms, row.to_ms)
+                    rewind_rows(connection, row)
                 else:
                     runs.append(self._values(connection, row))
             connection.executemany(_ADD_RUN, runs)
-            connection.executemany("INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)", incidents)
-            if through_ms is not None and through_ms > self.through_ms:
+            connection.executemany(_ADD_INCIDENT, incidents)
+            if through_ms is not None and through_ms > known_ms:
                 self._note("through_ms", through_ms)
-        if through_ms is not None:
-            self.through_ms = max(self.through_ms, through_ms)
+        self.through_ms = max(known_ms, through_ms or 0)
 
     def begin_generation(self, generation: int) -> None:
         """Record the `ClusterState.generation` from which the next rows come."""

@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from peercron.consensus.clock_offsets import ClockOffsets, MovedClock
 from peercron.core.limits import CLOCK_BOUND_MS
+from peercron.core.model.rewinds import Rewind
 
 
 class ClockCheck:
@@ -36,6 +37,13 @@ class ClockCheck:
         #: While no peer is connected, `problem` uses this pair to estimate how far the clock is off.
         #: If there was only one peer and its clock jumped, the pair dates from when the two clocks last agreed.
         self._last = (0, 0)
+        self._rewind: Rewind | None = None
+
+    def follow(self, rewind: Rewind | None) -> None:
+        """Trust the clock of a lone node again if the cluster's time has just been taken back to it."""
+        if rewind != self._rewind:
+            self._last = (0, self._clocks.set_ms)
+        self._rewind = rewind
 
     def problem(self, now_ms: int, seen_ms: int) -> str:
         """Return a sentence that says why this node's clock is not trusted, or "" if it is trusted.

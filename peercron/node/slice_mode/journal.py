@@ -142,6 +142,13 @@ class SliceJournal:
         if any(slot <= through_ms for slot in self._entries.get(uid, ())) or through_ms > self.latest(uid):
             self._add(SlotsReportedRecord(uid, through_ms))
 
+    def rewind(self, uid: str, through_ms: int) -> bool:
+        """Take the job's latest slot back. Returns False, and does nothing, while a slot of it is not reported."""
+        if uid in self._begun or uid in self._entries:
+            return False
+        self._latest[uid], self._must_rewrite = through_ms, True
+        return True
+
     def end_lost(self, reason: str) -> None:
         """Record the outcome LOST for every slot that has begun but not ended. Called after a restart of the node."""
         for uid, slot_ms in self.begun():

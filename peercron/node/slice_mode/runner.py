@@ -13,9 +13,10 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
-from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX
+from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX, TIME_AHEAD_MS_MAX
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.slice_mode import SliceEntry
+from peercron.core.queries.rewinds import has_run_early
 from peercron.core.reasons import stored
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot, decide, local_ineligibility, plan_of
@@ -154,6 +155,19 @@ class SliceRunner:
         jumped.
         """
         self._check_clock(self._clock.wall_ms())
+        if self._machine.state.rewind is not None and not (self._problem or self.behind):
+            self._follow_rewind(self._clock.wall_ms())
+
+    def _follow_rewind(self, now_ms: int) -> None:
+        """Go back in each job whose slots of the false future are all reported. Its plan then lists those that ran."""
+        limit_ms, through = now_ms + TIME_AHEAD_MS_MAX, self._machine.state.slices_through
+        self._started_ms = min(self._started_ms, now_ms)
+        self._last_problem = min(self._last_problem[0], now_ms), self._last_problem[1]
+        for uid in [uid for uid in self._journal.plans if self._journal.latest(uid) > limit_ms]:
+            if self._journal.rewind(uid, through.get(uid, {}).get(self._name(), now_ms)):
+                self._searched.pop(uid, None)
+                self._check_job(uid)
+        self._run_due()
 
     def is_running(self, run_id: str, token: int) -> bool:
         """Return whether this runner has started this attempt, and the attempt is alive."""
@@ -231,6 +245,7 @@ class SliceRunner:
         state = self._machine.state
         state.changed_slices = {}
         self._was_behind, self._generation, self._old_name = self.behind, self._machine.generation, self._name()
+        self._searched.clear()  # after a rewind, slots that were handled come due again
         for uid in {**state.slices, **self._journal.plans}:
             self._check_job(uid)
 
@@ -344,6 +359,7 @@ class SliceRunner:
         uid, after_ms = plan.job.uid, self._after_ms(plan)
         own = plan.own(self._name())
         slots = own.between(self._known(own, after_ms).through_ms, now_ms, GAP_SLOTS_MAX)
+        slots = tuple([slot_ms for slot_ms in slots if not has_run_early(plan.cursor, slot_ms)])
         refusal = self._problem and f"node {self._name()} refuses its slices: {self._problem}"
         refusal = refusal or local_ineligibility(self._machine.state, plan, self._name())
         alive = sum(live.uid == uid for live in self._running.values())
@@ -363,10 +379,11 @@ class SliceRunner:
     def _launch(self, plan: SlicePlan, start: StartSlot, now_s: float) -> None:
         job, slot_ms, now_ms = plan.job, start.slot_ms, self._clock.wall_ms()
         run_id, given = f"{job.uid}/{slot_ms}", job.definition.params
-        attempt = Attempt(1, self._name(), 0, slot_ms, AttemptState.STARTED, slot_ms)
+        token = slot_ms + plan.cursor.token_offset_ms
+        attempt = Attempt(1, self._name(), 0, token, AttemptState.STARTED, slot_ms)
         run = Run(run_id, job.uid, job.key, slot_ms, False, RunState.RUNNING, now_ms, (attempt,), params=given)
         until = Until(now_s + start.time_left.stop_ms / 1000, now_s + start.time_left.kill_ms / 1000)
-        self._running[run_id, slot_ms] = RunningSlot(job.uid, job.key, slot_ms)
+        self._running[run_id, token] = RunningSlot(job.uid, job.key, slot_ms)
         self._supervisor.launch(replace(self._spec(AttemptRows(run, attempt, job.definition)), until=until))
         log.info("slice_started", extra={"job": job.key, "run": run_id})
 

@@ -275,7 +275,8 @@ def test_a_plan_at_the_limits_is_applied(slots: tuple[int, ...], changes: dict[s
     row = put(state)
     plan = fire(state, *slots, **changes)
     done(state, plan, LATER)
-    assert state.cursors[row.uid] == Cursor(plan.through_ms, plan.next_ms)
+    gap = (plan.after_ms + 1, slots[-1] - 1) if len(slots) > 1 else None
+    assert state.cursors[row.uid] == Cursor(plan.through_ms, plan.next_ms, long_gap=gap)
 
 
 def test_a_slot_that_a_calendar_leaves_out_is_skipped_with_the_reason() -> None:

@@ -140,7 +140,7 @@ def test_every_table_is_either_restored_or_kept() -> None:
             "application_jobs",
             "deleted_application_jobs",
         ),
-        *("application_changes", "application_changes_floor", "claimed_runs"),
+        *("application_changes", "application_changes_floor", "claimed_runs", "pause_set_ms"),
         *("done_keys", "followers", "joins", "pools", "pool_lines", "paused", "paused_through_ms", "calendars"),
         *("flows", "flow_steps", "live_flows", "ended_flows", "problems", "channels", "notices", "cluster_alerts"),
         *("silences", "pings", "start_pings", "failure_pings", "streaks", "nights", "upstream_ends", "pause_end_ms"),

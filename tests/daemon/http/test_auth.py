@@ -40,6 +40,7 @@ ROUTES_BY_SCOPE = {
     """,
     "read": """
         GET /metrics | GET /v1/calendars | GET /v1/calendars/{name} | GET /v1/clients | GET /v1/digest | GET /v1/doctor
+        | GET /v1/cluster/rewind
         | GET /v1/events | GET /v1/export | GET /v1/fence/{name} | GET /v1/health | GET /v1/jobs | GET /v1/jobs/{name}
         | GET /v1/jobs/{name}/explain | GET /v1/jobs/{name}/ledger | GET /v1/jobs/{name}/next | GET /v1/jobs/{name}/runs
         | GET /v1/locks | GET /v1/locks/{namespace}/{name} | GET /v1/members | GET /v1/pools | GET /v1/pools/{name}
@@ -95,7 +96,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/members/{name}:confirm-down | DELETE /v1/workers/{name} | POST /v1/workers:remove-offline
         | POST /v1/workers/{name}:drain | POST /v1/workers/{name}:undrain | POST /v1/workers/{name}:confirm-down
         | POST /v1/leader:transfer | PUT /v1/snapshot | POST /v1/cluster:pause | PUT /v1/outputs/{name}
-        | POST /v1/cluster:resume | POST /v1/tokens | DELETE /v1/tokens/{name}
+        | POST /v1/cluster:rewind | POST /v1/cluster:resume | POST /v1/tokens | DELETE /v1/tokens/{name}
     """,
 }
 SCOPE_BY_ROUTE = {" ".join(key.split()): scope for scope, keys in ROUTES_BY_SCOPE.items() for key in keys.split("|")}

@@ -133,6 +133,7 @@ async def read_views(walk: Walk) -> None:
         GET /openapi.json
         GET /v1/status
         GET /v1/digest
+        GET /v1/cluster/rewind
         GET /v1/report
         GET /v1/doctor
         GET /v1/alerts
@@ -345,6 +346,7 @@ async def administer(walk: Walk) -> None:
         POST /v1/leader:transfer
         POST /v1/cluster:pause
         POST /v1/cluster:resume
+        POST /v1/cluster:rewind
         GET /v1/tokens
     """)
     token = "pcr_" + "a" * 40

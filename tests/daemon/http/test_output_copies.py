@@ -282,18 +282,22 @@ async def test_the_archive_has_each_output_and_is_read_if_the_file_is_gone(
     assert [(await owner.get(log)).body for log in logs] == [b"short\n", OUTPUT]
 
 
+@pytest.mark.parametrize("jump_ms", [0, 365 * 86_400_000])
 async def test_outputs_and_their_copies_are_removed_after_the_time_that_their_job_sets(
-    start_site: StartSite, tmp_path: Path
+    start_site: StartSite, tmp_path: Path, jump_ms: int
 ) -> None:
     owner, other = await two_sites(start_site, tmp_path)
     log = await ended_attempt(owner, OUTPUT, keep={"output": "2h"})
     await sender_of(owner).send_new()
     for copy in (tmp_path / "data2" / "output-copies").iterdir():
         os.utime(copy, (NOW_MS / 1_000, NOW_MS / 1_000))
+    sites = [(site, OutputRetention(site.node, site.clock, site.app[OUTPUT_COPIES].folder)) for site in (owner, other)]
     for is_kept in (True, False):
-        for site in (owner, other):
+        for site, retention in sites:
             site.clock.advance(90 * 60)
-            await OutputRetention(site.node, site.clock, site.app[OUTPUT_COPIES].folder).remove_old()
+            site.clock.step_wall(jump_ms)
+            await retention.remove_old()
+            site.clock.step_wall(-jump_ms)
         assert ((await other.get(log)).body == OUTPUT) == is_kept
         assert len(copies(tmp_path)) == is_kept
 

@@ -56,6 +56,7 @@ from peercron.core.commands.members import (
     Invite,
     OpenSession,
     SetProcesses,
+    SkipLateFounders,
     StopSession,
     SuspectSession,
     Uninvite,
@@ -75,6 +76,7 @@ from peercron.core.commands.message_queues import (
     TakeItem,
 )
 from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import (
     AttemptFinished,
     AttemptReady,
@@ -423,4 +425,7 @@ COMMANDS: tuple[commands.Command, ...] = (
     ApplyJobs((CALL,), "file", more_prune_owners=("web", "db"), **FILE_FIELDS),
     StageJobs("f1", job_file_uploads.JobsPart(2, (CALL,), **FILE_FIELDS)),
     AdoptJobs("f1", 3, "file", ("web", "db")),
+    SkipLateFounders(),
+    OpenSession(dataclasses.replace(INFO, lost_after_max_ms=60_000, lease_ms=4_000, lease_revision=2), 8),
+    RewindTime(1_800_007_200_000, 1_800_000_000_000),
 )

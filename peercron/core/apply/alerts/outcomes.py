@@ -19,6 +19,7 @@ from peercron.core.queries.expectations import duration_of_flow, expected_start_
 from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import has_left
 from peercron.core.queries.packed_runs import id_of_packed
+from peercron.core.queries.rewinds import is_of_false_future
 from peercron.core.queries.runs import find_entry
 from peercron.core.queries.stalled_jobs import is_by_calendar, is_running_service, is_skipped_unheard
 from peercron.core.queries.streaks import FLAPPING_WINDOW, STABLE_OUTCOMES, is_flapping, problem_of, streak_of
@@ -91,6 +92,8 @@ def _reason_of(run: Run) -> str:
 
 
 def _note_run(state: ClusterState, job: Job, run: Run, entry: LedgerEntry) -> None:
+    if is_of_false_future(state, run.slot_ms):  # otherwise no success would be newer, and close its problem
+        run = replace(run, slot_ms=min(run.created_ms, state.now_ms))
     expect = job.definition.expect
     is_plain = not (run.manual or run.flow or expect.start_ms or expect.end_ms or job.uid in state.streaks)
     if run.state is RunState.SUCCEEDED and is_plain:  # most runs: there is no streak to keep
@@ -246,6 +249,8 @@ def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Ste
         else:
             close_problem(state, ProblemKind.FLOW, job.key)
         return
+    if is_of_false_future(state, flow.slot_ms):  # as in `_note_run`
+        flow = replace(flow, slot_ms=flow.created_ms)
     streak = state.streaks[job.uid] = _with_flow(state, job, flow, steps)
     is_complete = all(step.state is RunState.SUCCEEDED or step.needless for step in steps.values())
     is_newest = flow.slot_ms >= streak.slot_ms

@@ -25,6 +25,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.names import matches
 from peercron.core.portable_text import is_printable
 from peercron.core.queries.alert_recipients import channels_to_remind, times_in_a_row, untold_channels
+from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded, coded_again, shortened
 
 #: From this feature level on, the state stores problems, and the notices about them.
@@ -83,7 +84,7 @@ def silence_alerts(state: ClusterState, command: SilenceAlerts) -> Verdict:
     if command.for_ms:
         if len(silences) >= SILENCES_MAX:
             return refuse(state.index, Refusal.LIMIT, "too_many_silences", SILENCES_MAX)
-        silences[pattern] = Silence(until_ms, command.why)
+        silences[pattern] = Silence(until_ms, command.why, set_now_ms(state))
         if present is not None and present.until_ms > until_ms and state.level >= LONGER_SILENCE_LEVEL:
             silences[pattern] = present
         waiting = {name: waiting_notices(state, name) for name in state.channels}

@@ -29,6 +29,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.queries.application_jobs import is_application_job, settled_claim, task_of
 from peercron.core.queries.pauses import paused_until_ms
+from peercron.core.queries.rewinds import has_run_early
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import coded, free_text, stored
 from peercron.core.struct_rows import replace
@@ -62,6 +63,8 @@ def claim_run(state: ClusterState, command: ClaimRun) -> Verdict:
     run_id = ledger.run_id_of_slot(job.uid, command.slot_ms)
     state.cursors[job.uid] = replace(state.cursors[job.uid], after_ms=command.slot_ms)
     set_next(state, job, command.next_ms, command.scheduler)
+    if has_run_early(state.cursors[job.uid], command.slot_ms):
+        return Done(state.index, ClaimOutcome.TAKEN.value)
     outcome, reason = _decision(state, job, command)
     if outcome is ClaimOutcome.GRANTED:
         _start(state, state.jobs[job.uid], run_id, command)

@@ -20,6 +20,7 @@ from peercron.core.model.runs import LIVE_RUN_STATES, NO_RUN_STATES, Attempt, At
 from peercron.core.model.slice_mode import Share, SliceEntry, Slices, is_leaderless
 from peercron.core.placement.modes.slice_mode import ITS_SLICE
 from peercron.core.queries.job_nodes import slice_nodes
+from peercron.core.queries.rewinds import is_of_false_future, joined_spans
 from peercron.core.queries.runs import find_entry
 from peercron.core.reasons import stored
 from peercron.core.schedule.slice_mode import rearranged
@@ -87,11 +88,35 @@ def record_slices(state: ClusterState, command: RecordSlices) -> Verdict:
     through_ms = reported_through.get(command.node, -1)
     # A slot has one entry. If two nodes had different assignments and both fired the slot, the first report counts.
     new = [entry for entry in command.entries if entry.slot_ms > through_ms and not _known(state, command, entry)]
+    reported_ms = command.through_ms
+    if is_of_false_future(state, reported_ms):
+        new = _note_early_slots(state, command.job_uid, new)
+        reported_ms = max([-1, *[entry.slot_ms for entry in new if not is_of_false_future(state, entry.slot_ms)]])
     for entry in new:
         _record_entry(state, command, entry)
-    reported_through[command.node] = max(through_ms, command.through_ms)
+    reported_through[command.node] = max(through_ms, reported_ms)
     state.touch(command.job_uid)
     return Done(state.index, len(new))
+
+
+def _note_early_slots(state: ClusterState, uid: str, entries: list[SliceEntry]) -> list[SliceEntry]:
+    """Remember the runs in a report from before a rewind. Returns its entries without those that come due again."""
+    kept = [
+        each for each in entries if each.outcome not in NO_RUN_STATES or not is_of_false_future(state, each.slot_ms)
+    ]
+    if (cursor := state.cursors.get(uid)) is not None:
+        spans = (*cursor.ran_early, *[(entry.slot_ms, entry.slot_ms) for entry in kept])
+        state.cursors[uid] = replace(cursor, ran_early=joined_spans(spans, state.now_ms))
+    now_ms = state.now_ms
+    return [replace(each, started_ms=now_ms, finished_ms=now_ms) if each.slot_ms > now_ms else each for each in kept]
+
+
+def _token(state: ClusterState, uid: str, slot_ms: int) -> int:
+    """Return the fencing token that the node has given to the attempt of a slot."""
+    offset_ms = state.cursors[uid].token_offset_ms if uid in state.cursors else 0
+    if state.rewind is not None and (slot_ms <= state.rewind.to_ms or is_of_false_future(state, slot_ms)):
+        offset_ms = max(0, offset_ms - state.rewind.token_offset_ms)  # it began before the rewind
+    return slot_ms + offset_ms
 
 
 def _known(state: ClusterState, command: RecordSlices, entry: SliceEntry) -> bool:
@@ -106,7 +131,7 @@ def _record_entry(state: ClusterState, command: RecordSlices, entry: SliceEntry)
         return
     member = next((id_ for id_, row in state.members.items() if row.info.name == command.node), command.node)
     attempt = Attempt(
-        *(1, member, NO_SESSION, entry.slot_ms, AttemptState(entry.outcome.value), entry.slot_ms),
+        *(1, member, NO_SESSION, _token(state, uid, entry.slot_ms), AttemptState(entry.outcome.value), entry.slot_ms),
         started_ms=entry.started_ms,
         finished_ms=entry.finished_ms,
         exit_code=entry.exit_code,

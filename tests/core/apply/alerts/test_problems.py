@@ -531,7 +531,7 @@ def test_a_silenced_problem_is_as_if_no_channel_had_been_notified() -> None:
     assert (verdict.value, list(state.problems.values())) == (NOW + HOUR, [problem])
     done(state, SilenceAlerts("backup", HOUR, "why"))
     assert list(state.problems.values()) == [replace(problem, told=(), told_ms=0)]
-    assert state.silences == {"other": Silence(NOW + HOUR, "why"), "backup": Silence(NOW + HOUR, "why")}
+    assert state.silences == {"other": Silence(NOW + HOUR, "why", NOW), "backup": Silence(NOW + HOUR, "why", NOW)}
 
 
 def test_a_silence_ends_with_the_last_year_that_has_a_date() -> None:

@@ -1,0 +1,1 @@
+"""Takes the cluster's time back; see `model.rewinds`."""
