@@ -4,7 +4,7 @@
 
 Twenty times a second, the job writes its step and the time to a file and then saves a checkpoint. The benchmark reports
 the time from kill -9 to the first line that the next attempt writes. That attempt must start from the last acknowledged
-checkpoint or from a later one.
+checkpoint or from a later one. The job has `lost_after = "0s"`, so it moves as soon as the lease has ended.
 """
 
 from __future__ import annotations

@@ -13,6 +13,7 @@ STEP_S = 0.05
 
 class Steps(Job):
     name = "steps"
+    lost_after = "0s"
 
     def run(self, ctx: PlainRunContext) -> None:
         last = ctx.last_checkpoint_as(int)

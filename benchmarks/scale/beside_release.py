@@ -6,6 +6,8 @@
 
 idle       The processor time of three voters without workers. Both clusters run at the same time.
 failover   The write gap of `benchmarks/failover.py`. The trials alternate between both clusters.
+death      After SIGKILL: writes and new slots, the takeover of a standby, and the move of a run. The trials alternate
+           between two new clusters, because a node that has hung before has a longer lease.
 start      A run on all workers of `benchmarks.scale.workers`. Each checkout runs its own voters and workers, one
            checkout after the other. The last run has a long script, and gives the size of a snapshot.
 """
@@ -25,9 +27,11 @@ from pathlib import Path
 from statistics import mean, median
 
 from benchmarks import failover
+from benchmarks.faults import moved_runs
 from benchmarks.scale.worker_fleet import REAL_WORKERS, cluster_and_fleet
 from benchmarks.support.cluster import (
     THIS_CHECKOUT,
+    BenchmarkFailed,
     Peercron,
     start_nodes,
     stop_nodes,
@@ -36,12 +40,21 @@ from benchmarks.support.cluster import (
 )
 from benchmarks.support.process_usage import core_percents, cpu_s
 from benchmarks.support.report import markdown_table
+from benchmarks.throughput.slot_lag import FrequentJobs
 
-PARTS = ("idle", "failover", "start")
+PARTS = ("idle", "failover", "death", "start")
 SETTLE_S = 3.0
 IDLE_S = 20.0
 PACE_S = 0.002
 SCRIPT_BYTES = 30_000
+#: Title of a row -> the keys of a job whose node is killed.
+MOVES = {
+    "a standby takes over, ms": {"mode": "standby"},
+    'a run with lost_after = "0s" moves, ms': {"lost_after": "0s"},
+}
+SLOW_MOVES = {"a young run with defaults moves, ms": {}}
+#: Only this many trials have SLOW_MOVES, which take half a minute.
+SLOW_TRIALS = 2
 
 #: Title of a row -> its samples. The table shows their median.
 Samples = defaultdict[str, list[float]]
@@ -52,7 +65,7 @@ async def plain_clusters(folder: Path, checkouts: list[Path]) -> AsyncIterator[l
     async with AsyncExitStack() as stack:
         clusters = []
         for checkout in checkouts:
-            (own := folder / f"plain-{len(clusters)}").mkdir()
+            (own := folder / f"plain-{len(clusters)}").mkdir(parents=True)
             clusters.append(Peercron(own, checkout=checkout))
             stack.push_async_callback(stop_nodes, clusters[-1])
             await start_nodes(clusters[-1])
@@ -73,6 +86,26 @@ async def measure_failover(clusters: list[Peercron], columns: list[Samples], tri
             trial = await failover.trial(cluster, name, PACE_S, None)
             samples[f"write gap after {name}, ms"].append(trial.gap_ms)
             await wait_until_ready(cluster)  # a node that starts would slow the other cluster down
+
+
+async def measure_death(clusters: list[Peercron], columns: list[Samples], trials: int) -> None:
+    for number in range(trials):
+        moves = MOVES | (SLOW_MOVES if number < SLOW_TRIALS else {})
+        for cluster, samples in zip(clusters, columns, strict=True):
+            gaps_ms = await moved_runs.trial(cluster, list(moves.values()), kills_leader=number % 2 == 0)
+            for title, gap_ms in zip(moves, gaps_ms, strict=True):
+                samples[title].append(gap_ms)
+    jobs = FrequentJobs(2)
+    for cluster in clusters:
+        await jobs.create(cluster.nodes)
+    for _ in range(trials):
+        for cluster, samples in zip(clusters, columns, strict=True):
+            trial = await failover.trial(cluster, "KILL", PACE_S, jobs)
+            if trial.slots_missing:
+                raise BenchmarkFailed(f"{trial.slots_missing} slots got no process with {cluster.checkout}")
+            samples["write gap after the leader's death, ms"].append(trial.gap_ms)
+            samples["longest time from a new slot to its process, ms"].append(max(trial.started_lag_ms))
+            await wait_until_ready(cluster)
 
 
 async def measure_start(folder: Path, checkout: Path, samples: Samples, *, size: int, runs: int) -> None:
@@ -103,6 +136,9 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
                 await asyncio.gather(*map(measure_idle, clusters, columns))
             if "failover" in parts:
                 await measure_failover(clusters, columns, options.trials)
+    if "death" in parts:
+        async with plain_clusters(folder / "death", checkouts) as clusters:
+            await measure_death(clusters, columns, options.trials)
     if "start" in parts:
         for at, (checkout, samples) in enumerate(zip(checkouts, columns, strict=True)):
             await measure_start(folder / f"fleet-{at}", checkout, samples, size=options.workers, runs=options.runs)
@@ -119,7 +155,7 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--only", choices=PARTS, action="append", help="repeatable (all)")
     parser.add_argument("--workers", type=int, default=2_000, metavar="N", help="number of workers (2,000)")
     parser.add_argument("--runs", type=int, default=3, metavar="N", help="number of timed runs on all workers (3)")
-    parser.add_argument("--trials", type=int, default=10, metavar="N", help="number of failovers for each signal (10)")
+    parser.add_argument("--trials", type=int, default=10, metavar="N", help="number of failovers of each kind (10)")
     options, load = parser.parse_args(arguments), os.getloadavg()[0]
     if not (options.checkout / "peercron" / "__main__.py").is_file():  # Python would take the installed code instead
         parser.error(f"{options.checkout} is no checkout of peercron")

@@ -75,8 +75,10 @@ class NoProcesses:
     def held(self) -> list[tuple[str, int]]:
         return list(self.running)
 
-    def launch(self, spec: AttemptSpec) -> None:
+    def launch(self, spec: AttemptSpec, lost_after_s: float = 0.0) -> None:
         self.running[spec.run_id, spec.token] = spec
+        if lost_after_s:
+            self.extend(spec.run_id, spec.token, lost_after_s)
         self._events["started"] += 1
         loop = asyncio.get_running_loop()
         loop.call_soon(self._on_started, spec.run_id, spec.token, time.time_ns() // 1_000_000)

@@ -24,14 +24,14 @@ while os.getppid() == parent:
 
 
 @contextmanager
-def busy_cores(count: int | None = None) -> Iterator[None]:
-    """Keep `count` cores busy until the block ends. The default is all cores."""
+def busy_cores(count: int | None = None) -> Iterator[list[int]]:
+    """Keep `count` cores busy until the block ends. The default is all cores. Yields the process ids."""
     command = [sys.executable, "-c", PROGRAM]
     if count is None:
         count = os.cpu_count() or 1
     processes = [subprocess.Popen(command, stdin=subprocess.DEVNULL) for _ in range(count)]
     try:
-        yield
+        yield [process.pid for process in processes]
     finally:
         for process in processes:
             process.kill()

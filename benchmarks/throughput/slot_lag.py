@@ -17,7 +17,8 @@ EVERY_MS = 200
 #: Interval between two reads of the runs. A job keeps its last 20 runs, which cover four seconds.
 READ_INTERVAL_S = 0.5
 #: If the process of a slot has not started after this time, the slot counts as missing.
-START_TIMEOUT_S = 15.0
+#: It exceeds the longest lease, which a node gets after it has hung several times.
+START_TIMEOUT_S = 20.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,63 @@
+"""The troubles. Each one hits a host of peercron and the host of cron together, and returns what it has drawn."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from random import Random
+from typing import Final
+
+from benchmarks.faults.beside_cron.hosts import Host
+from benchmarks.faults.beside_cron.sites import Site
+from tests.system import netns
+
+CUT_S: Final = 10.0
+#: Each of the two lengths of a slow sync holds for this long.
+SLOW_S: Final = 8.0
+LIMIT_S: Final = 20.0
+#: A process gets as much time as in half a core beside 34 others, and several hosts fit into one machine.
+LIMIT_CORES, LIMIT_LOOPS = 0.1, 6
+
+
+def _pause(site: Site, host: Host, seconds: float) -> str:
+    with host.paused(), site.cron.paused():
+        time.sleep(seconds)
+    return f"{seconds:.1f} s"
+
+
+def short_pauses(site: Site, host: Host, rng: Random) -> str:
+    drawn = []
+    for _ in range(3):
+        drawn.append(_pause(site, host, rng.uniform(0.5, 3)))
+        time.sleep(rng.uniform(0.5, 3))
+    return ", ".join(drawn)
+
+
+def long_pause(site: Site, host: Host, rng: Random) -> str:
+    return _pause(site, host, rng.choice([20, rng.uniform(3, 20)]))
+
+
+def slow_syncs(site: Site, host: Host, rng: Random) -> str:
+    drawn_s = rng.sample([rng.uniform(0.3, 1), rng.choice([5, rng.uniform(1, 5)])], 2)
+    for seconds in drawn_s:
+        with host.slow_syncs(seconds), site.cron.slow_syncs(seconds):
+            time.sleep(SLOW_S)
+    return ", then ".join(f"{seconds:.1f} s" for seconds in drawn_s)
+
+
+def cut(site: Site, host: Host, _: Random) -> str:
+    site.network.cut(netns.between([host.link, site.cron.link], site.network.hosts))
+    time.sleep(CUT_S)
+    site.network.heal()
+    return f"{CUT_S:g} s"
+
+
+def cpu_limit(site: Site, host: Host, _: Random) -> str:
+    with host.limited(cores=LIMIT_CORES, loops=LIMIT_LOOPS), site.cron.limited(cores=LIMIT_CORES, loops=LIMIT_LOOPS):
+        time.sleep(LIMIT_S)
+    return f"{LIMIT_S:g} s"
+
+
+TROUBLES: Final[dict[str, Callable[[Site, Host, Random], str]]] = {
+    each.__name__.replace("_", "-"): each for each in (short_pauses, long_pause, slow_syncs, cut, cpu_limit)
+}
