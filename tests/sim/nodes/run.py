@@ -23,6 +23,7 @@ from tests.sim.nodes.checker import MARGIN_MS, HistoryEntry, Ledgers, violations
 from tests.sim.nodes.clients import Clients, commit
 from tests.sim.nodes.cluster import Cluster, Finding, Plan
 from tests.sim.nodes.copied_data import CopiedData
+from tests.sim.nodes.days.course import DaysWork
 from tests.sim.nodes.faults import EVERYTHING, Faults
 from tests.sim.nodes.host import Host
 from tests.sim.nodes.job_bursts import LEAD_S, PREFIX, JobBurst, JobBursts, check_bursts
@@ -109,6 +110,7 @@ WORKS: dict[str, type[Work]] = {
     "flows": FlowsWork,
     "workers": WorkersWork,
     "operator": OperatorWork,
+    "days": DaysWork,
 }
 
 
@@ -119,6 +121,10 @@ def plan_of(
     check_letters(faults, EVERYTHING)
     rng = random.Random(f"plan {seed}")
     journal_bytes_max, tail_entries = rng.choice(JOURNALS)
+    if work == "days":  # the default profile, on a network that fits it; the work has its own troubles
+        members, latency_s = members or rng.choice((1, 3, 3)), rng.choice(LATENCIES_S[:2])
+        journal = rng.choice(((3_000, 0), *JOURNALS))  # a short seed needs the first one to send snapshots
+        return Plan(seed, members, PROFILES["lan"], *journal, latency_s, "", seconds, work=work)
     narrow = rng.random() < 0.25
     if work == "modes":
         members = members or random.Random(f"modes members {seed}").choice(MODES_MEMBERS)
@@ -183,7 +189,7 @@ class Simulation:
         self.faults.settle_hosts()
         for host in cluster.hosts.values():
             time.at(rng.uniform(0, 2), host.start)
-        if isinstance(self.work, OperatorWork):
+        if isinstance(self.work, OperatorWork | DaysWork):
             self.work.play(self.faults)
             return self._result()
         self.work.start()

@@ -1,0 +1,1 @@
+"""`--work days`: the troubles of an ordinary day, one at a time, with default settings."""
