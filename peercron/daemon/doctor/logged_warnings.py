@@ -89,6 +89,7 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "open_access",
         "no_leader",
         "cannot_plan",
+        "time_ahead",
         "session_refused",
         "two_voters",
         "snapshot_failed",

@@ -29,7 +29,10 @@ export async function rewind() {
   return ask({
     title: "Are the clocks right?",
     text: `The cluster's time would go back from ${when(view.cluster_time)} to ${when(view.clock_time)}. Slots that ran early do not run again.`,
-    content: [view.total > 0 && affected(view.jobs.map(effect)), unlisted > 0 && `and ${counted(unlisted, "more job")}`],
+    content: [
+      view.total > 0 && affected(view.jobs.map(effect)),
+      unlisted > 0 && `and ${counted(unlisted, "more job")}`,
+    ],
     verb: "Rewind",
     danger: true,
     command: "rewind",
