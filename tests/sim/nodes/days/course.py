@@ -7,10 +7,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from peercron.core.commands.rewinds import RewindTime
-
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import RunJob
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.jobs import Definition
