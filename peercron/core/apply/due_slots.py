@@ -197,7 +197,7 @@ def _moved(cursor: Cursor, command: Fire, *, walked: int, fired: int) -> Cursor:
         last_origin_ms=max(command.last_origin_ms, cursor.last_origin_ms),
         backlogs=cursor.backlogs,
         long_gap=cursor.long_gap,
-        ran_early=cursor.ran_early and tuple([span for span in cursor.ran_early if span[1] > command.through_ms]),
+        ran_early=cursor.ran_early,
         token_offset_ms=cursor.token_offset_ms,
     )
 

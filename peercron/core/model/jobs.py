@@ -260,7 +260,8 @@ class Cursor:
     #: A recent period whose slots got no run, such as one that a jump of the time has passed over. The ledger can be
     #: too short to tell that to a rewind.
     long_gap: Span | None = since(6, default=None)
-    #: Slots after `after_ms` that have run before a rewind, in order. They get neither a run nor an entry again.
+    #: Slots that had run ahead of the last rewind, in order. They get neither a run nor an entry again. They stay when
+    #: the cursor passes them, because that may be another jump.
     ran_early: tuple[Span, ...] = since(6, default=())
     #: Mode slice: the fencing token of a slot is the slot plus this. Each rewind raises it, so that tokens still grow.
     token_offset_ms: int = since(6, default=0)

@@ -275,7 +275,7 @@ def test_a_plan_at_the_limits_is_applied(slots: tuple[int, ...], changes: dict[s
     row = put(state)
     plan = fire(state, *slots, **changes)
     done(state, plan, LATER)
-    gap = (plan.after_ms + 1, slots[-1] - 1) if len(slots) > 1 else None
+    gap = (plan.after_ms + 1, plan.through_ms) if len(slots) > 1 else None
     assert state.cursors[row.uid] == Cursor(plan.through_ms, plan.next_ms, long_gap=gap)
 
 

@@ -133,3 +133,12 @@ def test_slices_that_are_reported_after_the_rewind_do_not_stop_the_job():
     assert (early.token, real.outcome) == (NOW + DAY, RunState.SUCCEEDED)
     assert real.token > early.token
     assert state.cursors[uid].ran_early == ((NOW + DAY, NOW + DAY),)
+
+
+def test_a_second_jump_does_not_forget_the_slots_that_ran_in_the_first():
+    cluster = NightlyCluster(None, HOURLY, start_ms=START)
+    for by_ms, for_ms in ((2 * DAY, DAY), (365 * DAY, 0)):
+        jump(cluster, by_ms, for_ms)
+        rewind(cluster)
+    cluster.run_until(START + 80 * HOUR)
+    assert hours(cluster)[:-1] == list(range(24, 81))
