@@ -224,7 +224,8 @@ def _live_attempts(state: ClusterState) -> Iterator[str]:
                 yield f"the live attempt of {run.id} belongs to an unknown session"
             elif not attempt.lost_after_ms and (not member.open or member.session != attempt.session):
                 yield f"the live attempt of {run.id} has no lost_after, and belongs to a session that is not open"
-            if attempt.lost_after_ms and attempt.started_ms is None and not is_of_old_cluster(state, attempt):
+            needs_start = state.level < 6 and not is_of_old_cluster(state, attempt)  # later, the grant has the value
+            if attempt.lost_after_ms and attempt.started_ms is None and needs_start:
                 yield f"the live attempt of {run.id} has a lost_after, but has not started"
     if found != state.live_attempts:
         yield f"`live_attempts` are {state.live_attempts}, not {found}"
