@@ -20,7 +20,7 @@ class AttemptView(TypedDict):
 
     n: number of the attempt; the first is 1
     token: fencing token, which grows with each new attempt, lock or delivery in the cluster; if a node started the
-        attempt without a leader (mode slice), the token is the time of the slot in milliseconds
+        attempt without a leader (mode slice), the token is the time of the slot in milliseconds, or more after a rewind
     reason: the reason for the attempt's outcome
     reason_code: stable name of the reason, for programs; empty: it has none
     note: a result that its node reported after the attempt had been counted as lost
