@@ -132,6 +132,21 @@ def test_a_job_that_pauses_its_node_with_its_first_command_starts_once(tmp_path:
         assert ((tmp_path / "steps").read_text().split(), len(run["attempts"])) == (["start", "end"], 1)
 
 
+@pytest.mark.parametrize("keys", [{}, {"mode": "parallel", "sync": True}], ids=["plain", "after a barrier"])
+def test_the_next_process_reports_a_start_that_a_killed_node_has_not_reported(tmp_path: Path, keys: dict) -> None:
+    with cluster_in(tmp_path, size=1) as cluster:
+        (node,) = cluster.nodes
+        shell = f"echo start >> steps; until [ -e go ]; do sleep 0.01; done; kill -9 {node.process.pid}; exec sleep 60"
+        cluster.add_job({"name": "short", "shell": shell, "cwd": str(tmp_path), **keys})
+        run_id = cluster.request("POST", "/v1/jobs/short:run")["id"] + "#0" * bool(keys)
+        wait_for((tmp_path / "steps").exists, "the start")
+        (tmp_path / "go").touch()
+        node.process.wait(STOP_S)
+        cluster.start()
+        wait_for(lambda: [each["state"] for each in run_of(cluster, run_id)["attempts"]] == ["started"], "the report")
+        assert (tmp_path / "steps").read_text() == "start\n"
+
+
 @pytest.mark.root
 def test_a_long_run_outlives_a_partition(tmp_path: Path) -> None:
     if reason := unavailable_reason():

@@ -60,6 +60,8 @@ class Attempt:
         #: True: the node is gone. Then even an attempt with `keep` ends with the lease and its `lost_after_s`.
         self.has_no_node = False
         self.started_ms: int | None = None
+        #: True: the attempt can outlive its node before the log has its start. So the next node must hear of the start.
+        self.is_extended_early = bool(self.lost_after_s) or self.held
         #: True: the process was a waiting class process when the guardian assigned this attempt to it.
         self.used_waiting_class_process = False
         #: The time at which the guardian found all processes dead and began to wait for the shepherd's report.
@@ -69,6 +71,7 @@ class Attempt:
     def assign(self, launch: Launch, now: float) -> None:
         """Let this waiting class process run the attempt in `launch`."""
         self.launch, self.key, self.used_waiting_class_process = launch, launch["key"], True
+        self.is_extended_early = bool(self.lost_after_s)
         self.start_timeout(now)
 
     @property

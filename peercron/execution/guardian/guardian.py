@@ -164,7 +164,7 @@ class Guardian:
             attempt.has_no_node = False
             if holds := attempt.describe():
                 self._node.send({"is": "holds", **holds}, at_once=False)
-                if attempt.lost_after_s and attempt.started_ms is not None:  # the last node may not have reported it
+                if attempt.is_extended_early and attempt.started_ms is not None:
                     self._report_start(attempt, at_once=False)
         for holds, result in self._results:
             self._node.send({"is": "holds", **holds}, at_once=False)

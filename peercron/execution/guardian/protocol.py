@@ -4,7 +4,7 @@ After an upgrade, a node of the last release may still run. If it has to restart
 of this release. So keys keep their names and meanings, and a new key must be optional.
 
 A node also adopts attempts from the guardian of the last release. On the new connection, that guardian sends "holds"
-for each attempt, "started" for each extended one that has begun, "ended" for each result that it has kept, and then
+for each attempt, "started" for each start that the log may lack, "ended" for each result that it has kept, and then
 "ready" with ADOPTION_VERSION. The node sends it only "lease", "extend", "stop", "forget", "end_all", "close" and
 "ping".
 """

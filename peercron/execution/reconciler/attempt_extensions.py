@@ -10,6 +10,7 @@ from typing import Final
 from peercron.clock import Clock
 from peercron.core.commands.runs import ExtendAttempt
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.reconciler.assignments import AttemptTerms
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.errors import ProposalError
@@ -32,7 +33,7 @@ class _Extension:
     started_s: float | None = None
     #: The value that the executor has got.
     passed_ms: int = 0
-    #: True: the attempt waits at a barrier. It must not outlive the node, because the next one could not release it.
+    #: True: its process waits at a barrier. It must not outlive the node, because the next one could not release it.
     is_held: bool = False
 
 
@@ -64,8 +65,9 @@ class AttemptExtensions:
     def launch(self, spec: AttemptSpec) -> None:
         """Give the executor a new attempt, with the value of its grant."""
         key = spec.run_id, spec.token
-        granted_ms = 0 if spec.held else self._source.lost_after_ms(key)
-        self._attempts[key] = _Extension(passed_ms=granted_ms, is_held=spec.held)
+        is_held = spec.held and isinstance(spec.task, CommandTask)
+        granted_ms = 0 if is_held else self._source.lost_after_ms(key)
+        self._attempts[key] = _Extension(passed_ms=granted_ms, is_held=is_held)
         self._supervisor.launch(spec, granted_ms / 1000)
 
     def release(self, key: Key) -> None:
