@@ -59,7 +59,7 @@ async def test_a_held_call_is_ready_at_once_and_starts_at_its_release(
     node: NodeWithFakeGuardian, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started: list[bool] = []
-    monkeypatch.setattr(node.supervisor._calls, "launch", lambda spec, _: started.append(spec.held))
+    monkeypatch.setattr(node.supervisor._calls, "launch", lambda spec, *_: started.append(spec.held))
     ready: list[tuple[str, int]] = []
     node.supervisor.on_ready = lambda *key: ready.append(key)
     node.launch(CALL, held=True)
@@ -77,7 +77,7 @@ async def test_a_call_that_is_not_held_starts_at_once(
     node: NodeWithFakeGuardian, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started: list[int] = []
-    monkeypatch.setattr(node.supervisor._calls, "launch", lambda spec, _: started.append(spec.token))
+    monkeypatch.setattr(node.supervisor._calls, "launch", lambda spec, *_: started.append(spec.token))
     node.launch(CALL)
     assert started == [5]
 

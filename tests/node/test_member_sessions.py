@@ -62,6 +62,7 @@ class Boot:
             timers=replace(PROFILES["lan"], renew_ms=0, heartbeat_ms=0),
             clock=clock,
             was_moved=was_moved,
+            growth_max_ms=0,  # by this clock, each renewal is late
         )
         self.running = asyncio.get_running_loop().create_task(self.sessions.run())
 
@@ -111,7 +112,7 @@ async def test_a_lease_counts_from_the_first_try_to_open_its_session(monkeypatch
     """
     at = Boot(monkeypatch)
     at.unanswered = 3
-    first_s = 101.0  # The first request is sent at the second reading of the clock.
+    first_s = 102.0  # The first request is sent at the third reading of the clock.
     state, at.sessions._machine.state = at.state, ClusterState()  # This node has not applied OpenSession yet.
     await until(lambda: not at.unanswered and at.leases)
     at.sessions._machine.state = state

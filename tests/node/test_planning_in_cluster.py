@@ -141,6 +141,7 @@ def turns_fail(host: Host, patch: pytest.MonkeyPatch) -> None:
 
 def session_is_not_renewed(host: Host, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(host.node.sessions, "_renew", lambda: None)
+    patch.setattr(host.node.sessions, "_report_changes", lambda: None)  # nor does it get a longer lease
     patch.setattr(host.node.sessions, "_open", lambda: asyncio.sleep(1))
 
 

@@ -65,12 +65,12 @@ def test_the_start_and_the_end_of_an_attempt_are_reported() -> None:
     assert not quiet.api(host).runs_here(run(quiet).id, attempt.token)
 
 
-def test_the_run_of_a_killed_node_continues_elsewhere_when_its_lease_is_over() -> None:
+def test_the_run_of_a_killed_node_continues_elsewhere_when_its_lost_after_is_over() -> None:
     quiet = QuietCluster()
     host = begin(quiet, work(20))
     host.kill()
     lease_s = quiet.cluster.plan.timers.lease_ms / 1_000
-    quiet.run(lease_s - 2)
+    quiet.run(2 * lease_s + 30 - 2)
     assert attempts(quiet) == ["started"]
     quiet.run(lease_s)
     assert attempts(quiet) == ["lost", "started"]

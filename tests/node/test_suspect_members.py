@@ -55,6 +55,7 @@ def test_a_node_that_stalls_again_and_again_does_not_flood_the_log():
         follower.pause(0.7)
         quiet.run(1.5)
     assert state.members[follower.node.member_id].suspect
-    assert state.index - before <= 5
+    assert state.members[follower.node.member_id].info.lease_revision == 1
+    assert state.index - before <= 5 + 1, "the suspicions, and one longer lease"
     quiet.run(17)
     assert not state.members[follower.node.member_id].suspect
