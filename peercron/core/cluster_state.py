@@ -314,6 +314,8 @@ class ClusterState:
     pause_set_ms: int = since(6, default=0)
     #: The last rewind of the time. None: there was none.
     rewind: Rewind | None = since(6, default=None)
+    #: When this cluster took over from another, by a recovery or a restore. 0: never. See `queries.unknown_attempts`.
+    took_over_ms: int = since(6, default=0)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

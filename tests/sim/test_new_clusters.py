@@ -180,8 +180,12 @@ def test_each_rule_is_needed(play, rule, broken) -> None:
         assert play("recover").overlaps
 
 
-@pytest.mark.parametrize("how", ["recover", "restore"])
-def test_no_attempt_starts_while_the_guardian_of_an_old_member_holds_one(how) -> None:
+def test_the_wait_for_unknown_attempts_of_members_is_needed() -> None:
+    with patch("peercron.core.queries.unknown_attempts.WAIT_PERCENT", 50):
+        assert guardian_of_an_old_member_holds_an_attempt("recover").overlaps
+
+
+def guardian_of_an_old_member_holds_an_attempt(how):
     """Only the member's process is killed, and the new cluster is there at once. It does not know the attempt."""
     scene = TwoWorkers()
     scene.put_job(Definition("job", EveryTrigger(200_000), IGNORES_TERM))
@@ -201,8 +205,13 @@ def test_no_attempt_starts_while_the_guardian_of_an_old_member_holds_one(how) ->
         survivor.start()
         scene.until(lambda: survivor.node and survivor.node.machine.state.level == LEVEL, 5)
         scene.ask(survivor, lambda node: restore_snapshot(node, upload, force=False))
-    scene.until(lambda: len(scene.cluster.ran) == 2, 30)
-    assert scene.overlaps == []
+    scene.until(lambda: len(scene.cluster.ran) == 2, 40)
+    return scene
+
+
+@pytest.mark.parametrize("how", ["recover", "restore"])
+def test_no_attempt_starts_while_the_guardian_of_an_old_member_holds_one(how) -> None:
+    assert guardian_of_an_old_member_holds_an_attempt(how).overlaps == []
 
 
 def test_after_a_restore_the_attempt_of_an_old_member_waits_for_confirm_down_but_other_jobs_do_not() -> None:

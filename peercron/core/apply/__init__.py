@@ -77,6 +77,7 @@ from peercron.core.commands import COMMANDS, Command, Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import objection
 from peercron.core.limits import RESULTS_PER_SESSION_MAX
+from peercron.core.queries.unknown_attempts import NOT_YET
 from peercron.core.reasons import stored
 
 __all__ = ["apply", "apply_proposal"]
@@ -96,6 +97,8 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
     state.index += 1
     if now_ms > state.now_ms:
         state.now_ms = now_ms
+    if state.took_over_ms == NOT_YET:
+        state.took_over_ms = state.now_ms
     level = state.level  # the command that raises the feature level is itself applied at the old level
     try:
         if level < levels.LEVEL and (reason := objection(state, command)):

@@ -17,8 +17,9 @@ from peercron.core.apply.workers.rows import return_name
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, REMOVED_KEPT
 from peercron.core.model.members import Configuration, Seat
-from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL, all_disconnected
+from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL, PATIENCE_LEVEL, all_disconnected
 from peercron.core.queries.member_names_and_sessions import NAMES_LEVEL
+from peercron.core.queries.unknown_attempts import NOT_YET
 from peercron.core.reconciler.lost_after import lost_after_range
 
 
@@ -34,6 +35,8 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
         _forget_directories(state)
         begin_generation(state, state.generation + 1)
         await_workers(state)
+        if state.level >= PATIENCE_LEVEL:
+            state.took_over_ms = NOT_YET
         _extend_disconnected(state)
         state.record_event("cluster", "recovered", "", generation=state.generation)
     before, state.seats = state.seats, {seat.id: seat for seat in configuration.seats}

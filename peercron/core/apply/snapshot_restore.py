@@ -45,7 +45,12 @@ from peercron.core.limits import (
 from peercron.core.model.alerts import OF_JOBS, Problem
 from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.snapshot_restore import Stage
-from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL, attempts_before_restore, inherited_tokens
+from peercron.core.queries.disconnected_attempts import (
+    OLD_CLUSTER_LEVEL,
+    PATIENCE_LEVEL,
+    attempts_before_restore,
+    inherited_tokens,
+)
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import CODES_LEVEL, coded
 from peercron.units import counted
@@ -63,7 +68,7 @@ KEPT: Final = GROWING | frozenset({
     "results", "floors", "answers", "answer_keys", "answer_count", "answers_floor",  # Results for repeated requests.
     "changes", "change_count", "changes_bytes", "changes_floor",  # The change history of the keys; a restore clears it.
     "wellness", "lacking",  # The health history of the members, and the job classes that they lack.
-    "stage", "staged", "adopted", "restored_attempts",  # The restore itself.
+    "stage", "staged", "adopted", "restored_attempts", "took_over_ms",  # The restore itself.
     "staged_files",  # Job files that their senders may still be uploading.
     "health", "edges",  # The results of health checks and probes; a restore clears them.
     "watch_revision",  # The last change of the health checks and probes.
@@ -183,6 +188,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     tokens, is_older = state.tokens or restored.tokens, restored.level < REPAIRS_LEVEL <= state.level
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
     may_still_run = state.level >= OLD_CLUSTER_LEVEL and not is_same_cluster(state, restored)
+    may_run_unknown = may_still_run and min(state.level, restored.level) >= PATIENCE_LEVEL
     old_nodes, holders = (restored.members, restored.workers, restored.drained), tuple(state.live_attempts)
     inherited = {token: state.restored_attempts[token] for token in inherited_tokens(state)}
     for name in KEPT - GROWING:
@@ -195,6 +201,8 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     restored.index = max(state.index, restored.index + 1)
     begin_generation(restored, max(state.generation, restored.generation) + 1)
     restored.roster_revision = restored.index
+    if may_run_unknown:
+        restored.took_over_ms = restored.now_ms
     if is_older:
         adopt_repairs(restored)
     if may_still_run:

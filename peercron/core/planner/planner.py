@@ -59,6 +59,7 @@ from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.queries.capacity import awaited_members, job_full, node_full, pool_full
 from peercron.core.queries.disconnected_attempts import waits_for_workers
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
+from peercron.core.queries.unknown_attempts import unknown_attempts_end_ms
 from peercron.core.reasons import code_of, stored, words
 from peercron.core.schedule.edits import EDITS_LEVEL
 from peercron.core.schedule.moved_slots import last_origin_ms, skipped_slots
@@ -464,7 +465,10 @@ class Planner:
         run = self._state.runs[run_id]
         # Counted shards start in the order of their numbers. So thousands of them do not delay other runs either.
         at_once = AT_ONCE + (run.shard if run.parent in self._state.shard_counts else 0)
-        return (run.not_before_ms if run_id in self._state.unplaced else run.barrier_by_ms) or at_once
+        if run_id not in self._state.unplaced:
+            return run.barrier_by_ms or at_once
+        job = self._state.jobs[run.job_uid]
+        return max(run.not_before_ms, unknown_attempts_end_ms(self._state, job, run)) or at_once
 
     def _settle_fire(self, command: Fire, rest_ms: int, verdict: Verdict | None) -> None:
         if isinstance(verdict, Done) and not command.later and command.backlog is None:

@@ -16,6 +16,7 @@ from peercron.core.model.members import Member
 from peercron.core.model.policies import Backoff, Guarantee, Retry, RetryOn
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.queries.disconnected_attempts import waits_for_workers
+from peercron.core.queries.unknown_attempts import unknown_attempts_end_ms
 from peercron.core.reasons import coded
 
 FAILURES = frozenset({AttemptState.FAILED, AttemptState.TIMED_OUT})
@@ -157,11 +158,11 @@ def _wanted_since_ms(run: Run) -> int:
 
 
 def start_delay(state: ClusterState, job: Job, run: Run) -> str:
-    """Return why the run must not start yet (a retry pause, jitter or missing workers), or "" if it may start."""
+    """Return why the run must not start yet (a retry pause, jitter or a recovery), or "" if it may start."""
     if waits_for_workers(state, run.definition or job.definition):
         return coded("workers_awaited")
     if state.now_ms >= run.not_before_ms:
-        return ""
+        return coded("old_attempts_awaited") if unknown_attempts_end_ms(state, job, run) else ""
     return run.reason if run.attempts else coded("jitter", run.not_before_ms - _wanted_since_ms(run))
 
 

@@ -604,6 +604,7 @@ TEXTS: Final[dict[str, str]] = {
     "plan_through": "through_ms: must not be before the last slot",
     "plan_next": "next_ms: must be after through_ms",
     # Snapshots.
+    "old_attempts_awaited": "the cluster was recovered or restored, and waits up to 31 s for attempts of the old one",
     "workers_awaited": "the cluster was recovered or restored, and gives its workers time to return",
     "workers_not_awaited": "the cluster does not wait for the workers of generation {0}",
     "restored_over": "the restored snapshot was taken while this attempt was running",

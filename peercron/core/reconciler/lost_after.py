@@ -76,9 +76,15 @@ def granted_lost_after_ms(state: ClusterState, run: Run) -> int:
     most_ms, definition = node_of(state, run.attempts[-1].member).info.lost_after_max_ms, run.definition
     if not most_ms or definition is None:
         return 0
-    if definition.lost_after_ms is None:
-        most_ms = min(most_ms, max(_default_ms(run, definition), _after_losses_ms(run)))
-    return min(most_ms, lost_after_range(state, run).least_ms)
+    first_ms = max(first_lost_after_ms(run, definition), _after_losses_ms(run))
+    return min(most_ms, first_ms, lost_after_range(state, run).least_ms)
+
+
+def first_lost_after_ms(run: Run, definition: Definition) -> int:
+    """Return the largest value that the grant of the run's first attempt can have, on any node."""
+    if definition.lost_after_ms is not None:
+        return definition.lost_after_ms
+    return 0 if definition.mode in (Mode.SLICE, Mode.STANDBY) else _default_ms(run, definition)
 
 
 def _default_ms(run: Run, definition: Definition) -> int:

@@ -178,7 +178,7 @@ def test_the_restored_data_equal_the_saved_data(seed: int, steps: int) -> None:
     assert (new.live_attempts, len(all_disconnected(new))) == (old.live_attempts, len_of(old.live_attempts))
     assert not any(worker.open for worker in new.workers.values())
     assert attempts_before_restore(new) == 0
-    of_restore = {"stage", "staged", "adopted", "roster_revision", "restored_attempts"}
+    of_restore = {"stage", "staged", "adopted", "roster_revision", "restored_attempts", "took_over_ms"}
     for name in KEPT - GROWING - changes - joined - of_restore:
         assert getattr(new, name) == here[name], name
     names = {member_id: member.info.name for member_id, member in old.members.items()}

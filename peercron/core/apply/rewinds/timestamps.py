@@ -36,7 +36,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
         *("members", "workers", "invitations", "health", "incumbents", "wellness", "slices_through", "backfills"),
         *("items", "deliveries", "call_results", "lock_grants", "lock_waiters", "tokens"),
         *("stage", "payload_uploads", "staged_files", "flows", "flow_steps", "upstream_ends", "nights"),
-        *("problems", "channels", "notices", "silences", "streaks"),
+        *("problems", "channels", "notices", "silences", "streaks", "took_over_ms"),
     ),
     Attempt: ("assigned_ms", "started_ms", "finished_ms"),
     BackfillRow: ("created_ms", "ended_ms"),
