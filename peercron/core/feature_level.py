@@ -17,14 +17,16 @@ from typing import Any, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
-from peercron.core.commands.members import SkipLateFounders
 from peercron.core.model.members import VOTING, MemberInfo, Seat
+from peercron.core.queries.late_founders import is_placeholder, joined_member, joined_members
 from peercron.core.reasons import coded
 from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
 
 #: The highest level that this release supports.
 LEVEL: Final = 6
+#: The level of a new cluster that lacks a founder, because that founder may run the previous release.
+LATE_FOUNDER_LEVEL: Final = LEVEL - 1
 #: The release that introduced each level.
 RELEASES: Final[dict[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0", 6: "0.6.0"}
 
@@ -36,17 +38,18 @@ def objection(state: ClusterState, command: Command) -> str:
     """Return why the cluster's feature level is too low for the command, or "" if the command is allowed."""
     if state.level >= LEVEL or (needed := level_of(command)) <= state.level:
         return ""
-    if type(command) is SkipLateFounders and can_skip_founders(state):
-        return ""
     return coded("needs_release", type(command).__name__, RELEASES[needed], joined(members_behind(state, needed)))
 
 
-def members_behind(state: ClusterState, level: int) -> list[str]:
-    """Return a reason for each member that does not support the level: it runs an old release or has not joined."""
+def members_behind(state: ClusterState, level: int, *, to_store: bool = False) -> list[str]:
+    """Return a reason for each member that does not support the level: it runs an old release or has not joined.
+
+    `to_store`: word them like release 0.5.0, which takes a placeholder for a member.
+    """
     found: list[str] = []
     for member_id in state.seats or state.members:
         member, seat = state.members.get(member_id), state.seats.get(member_id)
-        if member is None:
+        if member is None or (is_placeholder(member.info) and not to_store):
             found.append(coded("member_not_seen", seat.name if seat else member_id))
         elif member.info.level < level:
             found.append(coded("member_runs", member.info.name, member.info.version))
@@ -55,22 +58,22 @@ def members_behind(state: ClusterState, level: int) -> list[str]:
 
 def missing_seats(state: ClusterState) -> list[Seat]:
     """Return the seats of the members that have never opened a session, so that their releases are unknown."""
-    return [seat for seat in state.seats.values() if seat.id not in state.members]
+    return [seat for seat in state.seats.values() if joined_member(state, seat.id) is None]
 
 
 def awaits_founders(state: ClusterState) -> bool:
-    """Return whether a new cluster lacks founders, and all that have joined know how to begin without them."""
+    """Return whether a new cluster lacks founders, and all that have joined support LATE_FOUNDER_LEVEL."""
     return (
         state.level == 1
         and bool(missing_seats(state))
-        and all(member.info.level >= SINCE[SkipLateFounders] for member in state.members.values())
+        and all(member.info.level >= LATE_FOUNDER_LEVEL for member in state.members.values())
     )
 
 
 def can_skip_founders(state: ClusterState) -> bool:
     """Return whether the founders that have joined are a majority, which goes on even if all others are too old."""
     voters = [seat.id for seat in state.seats.values() if seat.role in VOTING]
-    return awaits_founders(state) and 2 * sum(voter in state.members for voter in voters) > len(voters)
+    return awaits_founders(state) and 2 * sum(voter in joined_members(state) for voter in voters) > len(voters)
 
 
 def with_missing_members(state: ClusterState, refusal: str) -> str:

@@ -14,9 +14,10 @@ from typing import Any, Final, NamedTuple, overload
 from peercron.consensus.clock_offsets import MovedClock
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
-from peercron.core.feature_level import LEVEL, RELEASES, members_behind
+from peercron.core.feature_level import LEVEL, RELEASES, members_behind, with_missing_members
 from peercron.core.model.members import VOTING, Invitation, Role, Seat
 from peercron.core.queries.disconnected_attempts import disconnected_on
+from peercron.core.queries.late_founders import joined_member
 from peercron.core.queries.pauses import shown_end_ms
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
@@ -173,7 +174,7 @@ class ClusterStatus:
 
     def knows_name(self, member: str) -> bool:
         """Return whether the member has told its name. Until then, a founder has a name made from its address."""
-        return member in self._state().members
+        return joined_member(self._state(), member) is not None
 
     def reached(self) -> dict[str, bool]:
         """Return for each connected member whether it has answered since this node became the leader."""
@@ -216,7 +217,7 @@ class ClusterStatus:
 
     def _member(self, seat: Seat, statuses: dict[str, MemberStatus], leader: str | None) -> MemberView:
         state = self._state()
-        row = state.members.get(seat.id)
+        row = joined_member(state, seat.id)
         silent_ms = int(self._last_seen.silent_s(seat.id, self._now_s()) * 1000)
         status = statuses.get(seat.id, MemberStatus(None, None, None, silent_ms))
         commit = max((each.match or 0 for each in statuses.values()), default=0)
@@ -328,7 +329,7 @@ class ClusterStatus:
         if level < LEVEL and self._state().members:  # no members: this node has not received the state yet
             missing = ", ".join(map(words, members_behind(self._state(), LEVEL)))
             text = f"new features are off until all members run {RELEASES[LEVEL]} or newer, but {missing}"
-            notes.append(Note("feature_level", text))
+            notes.append(Note("feature_level", with_missing_members(self._state(), text)))
         return notes
 
 

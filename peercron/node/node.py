@@ -162,6 +162,7 @@ class Node:
         self.slices = self._build_slices(SliceJournal(dependencies.slice_disk()))
         self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms)
         self._health = HealthReporter(self.member_id, self.machine, self.proposals.submit, dependencies.prober())
+        self.late_founders = LateFounders(self.driver, self._state, self.clock)
 
         self._build_leader_duties()
         self._tasks = Tasks()
@@ -172,7 +173,6 @@ class Node:
         self._planning = self._build_planning()
         self._suspects = SuspectMembers(self.driver, timers, self.proposals.submit, self.clock.monotonic)
         self.leases = self._build_leases()
-        self.late_founders = LateFounders(self.driver, self._state, self.proposals.submit_as_leader, self.clock)
         self.leadership = self._build_leadership()
 
     def _build_membership(self) -> Membership:

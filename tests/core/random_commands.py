@@ -34,7 +34,7 @@ from peercron.core.commands.jobs import (
 )
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
-from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, SkipLateFounders, Uninvite
+from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
 from peercron.core.commands.message_queues import (
     AckItems,
     CancelItem,
@@ -634,7 +634,6 @@ def _restore(dice: Random, state: ClusterState) -> Command:
             AdoptSnapshot(restore_id, 3, bytes(32), force=dice.random() < 0.9),
             dice.choice(stops),
             *[StopAwaitingWorkers(state.generation)] * (state.level >= 5),
-            *[SkipLateFounders()] * (state.level >= 6),
         )
     )
 

@@ -13,7 +13,7 @@ from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command, Proposal
-from peercron.core.commands.members import OpenSession, SkipLateFounders
+from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.feature_level import LEVEL, RELEASES, SINCE, info_in_level, level_of, objection
 from peercron.core.model.event_log import EventLog
@@ -47,39 +47,6 @@ def test_the_level_rises_when_the_last_member_supports_it() -> None:
     assert state.level == 1
     opened(state, "w", 2, session=2)
     assert state.level == 2
-
-
-@pytest.mark.parametrize(
-    ("voters", "joined", "level"),
-    [
-        ("abc", {"a": LEVEL, "b": LEVEL}, LEVEL),
-        ("abc", {"a": LEVEL, "b": LEVEL + 1}, LEVEL),
-        ("abc", {"a": LEVEL}, 1),
-        ("abc", {"a": LEVEL, "learner": LEVEL}, 1),
-        ("abcd", {"a": LEVEL, "b": LEVEL}, 1),
-        ("abc", {"a": LEVEL, "b": 5}, 1),
-        ("abcde", {"a": LEVEL, "b": LEVEL, "c": LEVEL, "d": 5}, 1),
-    ],
-)
-def test_late_founders_are_skipped_only_by_a_majority_in_which_all_know_the_command(voters, joined, level) -> None:
-    state = cluster_with_seats(*voters, learner=Role.LEARNER)
-    for name, own in joined.items():
-        done(state, OpenSession(info(name, level=own), 1))
-    assert state.level == 1
-    for _ in range(2):
-        assert isinstance(apply(state, SkipLateFounders(), 1_000), Done if level > 1 else Refused)
-        assert state.level == level
-
-
-def test_a_member_that_joins_an_older_cluster_is_not_skipped() -> None:
-    state = cluster_with_seats("a", "b")
-    for name in "ab":
-        opened(state, name, 3)
-    configure(state, Configuration((*state.seats.values(), Seat("id-c", "c", "c:7400"))))
-    for name in "ab":
-        done(state, OpenSession(info(name, level=LEVEL), 2))
-    assert isinstance(apply(state, SkipLateFounders(), 1_000), Refused)
-    assert state.level == 3
 
 
 def test_learners_must_support_a_level_before_the_cluster_reaches_it() -> None:

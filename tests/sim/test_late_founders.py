@@ -1,4 +1,4 @@
-"""A majority of the founders is a working cluster. A late founder comes to the same state, or stops."""
+"""A majority of the founders is a working cluster. A late founder joins with this release or the previous one."""
 
 from __future__ import annotations
 
@@ -6,12 +6,15 @@ from unittest.mock import patch
 
 import pytest
 
-from peercron.core import feature_level
 from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.snapshot_restore import BeginRestore
 from peercron.core.feature_level import LEVEL
+from peercron.core.queries.late_founders import real_problems
 from peercron.errors import Refused
+from peercron.formats.wire.codec import pack_proposal
+from peercron.node.late_founders import placeholder_proposals
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.previous_release import PREVIOUS, install_previous, install_this_version
@@ -79,7 +82,7 @@ def test_two_of_three_founders_take_the_first_write_and_the_third_joins_later(wh
 def test_the_first_read_sees_the_new_level() -> None:
     scene = Founding()
     scene.ask(scene.first, lambda node: node.read_barrier(5.0))
-    assert scene.first.api.state.level == LEVEL
+    assert scene.first.api.state.level == PREVIOUS.level
 
 
 def test_founders_of_two_releases_that_start_together_agree_on_the_older_level() -> None:
@@ -98,40 +101,77 @@ def late_founder_of_the_previous_release() -> Founding:
     return scene
 
 
-def test_a_late_founder_of_the_previous_release_stops_and_goes_on_after_its_upgrade() -> None:
+def test_a_late_founder_of_the_previous_release_joins_and_its_upgrade_raises_the_level() -> None:
     scene = late_founder_of_the_previous_release()
-    assert "upgrade it" in scene.late.api.status()["halted"]
-    assert scene.late.api.state.level == 1
-    scene.ask(scene.first, write(PUT_ITEM))
+    scene.check_all_agree(PREVIOUS.level)
     scene.upgrade(scene.late)
     scene.check_all_agree(LEVEL)
 
 
-def test_mutant_a_level_that_rises_without_the_command_lets_that_founder_diverge() -> None:
-    def missing_unless_majority(state):
-        return [] if feature_level.can_skip_founders(state) else feature_level.missing_seats(state)
+def test_mutant_a_placeholder_with_the_newest_level_locks_that_founder_out() -> None:
+    with patch("peercron.node.late_founders.LATE_FOUNDER_LEVEL", LEVEL):
+        scene = late_founder_of_the_previous_release()
+    assert "upgrade it" in scene.late.api.status()["halted"]
 
-    with patch("peercron.core.apply.feature_level.missing_seats", missing_unless_majority):
+
+def test_mutant_a_rule_for_placeholders_at_the_older_level_lets_that_founder_diverge() -> None:
+    with patch("peercron.core.apply.placement_history.PLACEHOLDERS_LEVEL", PREVIOUS.level):
         scene = late_founder_of_the_previous_release()
     assert {finding.kind for finding in scene.cluster.findings} == {"state machine safety"}
 
 
-@pytest.mark.parametrize("command", [PUT_ITEM, BeginRestore("a" * 32, 1, 10, False, LEVEL)])
-def test_beside_a_founder_of_the_previous_release_a_new_feature_is_refused_at_once_with_the_address(command) -> None:
-    scene = Founding("n2")
-    began_s = scene.cluster.time.now_s
-    with pytest.raises(Refused, match="start the missing member at n3:7400"):
-        scene.ask(scene.first, write(command))
-    assert scene.cluster.time.now_s < began_s + 0.6
-    scene.check_all_agree(1)
+@pytest.mark.parametrize(("old", "new"), [("n1", "n2"), ("n2", "n1")])
+def test_a_mixed_majority_has_the_older_features_and_refuses_new_ones_at_once_with_the_address(old, new) -> None:
+    scene = Founding(old)
+    host = scene.cluster.hosts[new]
+    scene.ask(host, write(PUT_ITEM))
+    for command in RewindTime(2, 1), BeginRestore("a" * 32, 1, 10, False, LEVEL):
+        began_s = scene.cluster.time.now_s
+        with pytest.raises(Refused, match=r"yet.*start the missing member at n3:7400"):
+            scene.ask(host, write(command))
+        assert scene.cluster.time.now_s < began_s + 0.6
+    scene.check_all_agree(PREVIOUS.level)
 
 
-def test_the_log_of_two_old_founders_gives_the_same_state_and_their_upgrade_raises_the_level() -> None:
+def test_the_upgrade_of_one_of_two_old_founders_raises_the_level() -> None:
     scene = Founding("n1", "n2")
     scene.upgrade(scene.first)
-    scene.check_all_agree(1)
-    scene.upgrade(scene.second)
+    scene.check_all_agree(PREVIOUS.level)
+
+
+def test_the_status_names_a_missing_founder_and_its_removal_raises_the_level() -> None:
+    scene = Founding()
+    scene.check_all_agree(PREVIOUS.level)
+    status = scene.first.api.status()
+    assert [status["members"][2][key] for key in ("http", "session", "version", "level")] == [None] * 4
+    assert "n3 has not joined yet; start the missing member at n3:7400" in "\n".join(status["notes"])
+    assert real_problems(scene.first.api.state) == []
+    scene.ask(scene.leader, lambda node: node.remove_member("n3:7400", 5.0))
     scene.check_all_agree(LEVEL)
+    assert not scene.first.api.state.problems
+
+
+@pytest.mark.parametrize(("second", "late"), [("n2", "n3"), ("n2", "own"), ("n3", "own")])
+def test_a_late_founder_joins_under_its_own_name_and_has_never_failed(second, late) -> None:
+    scene = Founding(second_name=second)
+    scene.check_all_agree(PREVIOUS.level)
+    scene.late.node_name = late
+    scene.late.switch_on()
+    scene.check_all_agree(LEVEL)
+    state = scene.first.api.state
+    assert (state.members["n3:7400"].info.name, state.wellness["n3:7400"].falls, state.problems) == (late, 0, {})
+
+
+def test_a_placeholder_that_comes_after_its_founder_changes_nothing() -> None:
+    scene = Founding("n3")
+    delayed = [(0, pack_proposal(each)) for each in placeholder_proposals(scene.first.api.state)]
+    scene.late.switch_on()
+    scene.check_all_agree(PREVIOUS.level)
+    before = dict(scene.first.api.state.members)
+    scene.leader.node.driver.replica.propose(delayed)
+    scene.check_all_agree(PREVIOUS.level)
+    assert delayed
+    assert scene.first.api.state.members == before
 
 
 def test_requests_wait_only_once_for_a_level_that_does_not_rise() -> None:

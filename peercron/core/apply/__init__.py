@@ -26,7 +26,6 @@ from peercron.core.apply import (  # noqa: F401
     cluster_pause,
     disconnected_attempts,
     due_slots,
-    feature_level,
     health_results,
     incoming_payloads,
     job_file_uploads,
@@ -75,7 +74,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import COMMANDS, Command, Proposal
 from peercron.core.commands.members import OpenSession
-from peercron.core.feature_level import objection
+from peercron.core.feature_level import level_of, objection
 from peercron.core.limits import RESULTS_PER_SESSION_MAX
 from peercron.core.queries.unknown_attempts import NOT_YET
 from peercron.core.reasons import stored
@@ -101,8 +100,8 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
         state.took_over_ms = state.now_ms
     level = state.level  # the command that raises the feature level is itself applied at the old level
     try:
-        if level < levels.LEVEL and (reason := objection(state, command)):
-            return in_level(Refused(state.index, Refusal.UNSUPPORTED, reason), level)
+        if level < levels.LEVEL and level_of(command) > level:
+            return in_level(Refused(state.index, Refusal.UNSUPPORTED, objection(state, command)), level)
         verdict = APPLY[type(command)](state, command)
         if state.ended or state.rewired or state.steps_at_risk:
             notify_followers(state)

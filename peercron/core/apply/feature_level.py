@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from peercron.core.apply.declaration import applies
 from peercron.core.apply.earlier_repairs import adopt_repairs
 from peercron.core.apply.shared_state_history import LEVEL as CHANGES_LEVEL
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Done, Verdict
-from peercron.core.commands.members import SkipLateFounders
-from peercron.core.feature_level import can_skip_founders, missing_seats
 from peercron.core.model.repairs import REPAIRS_LEVEL
 
 
@@ -19,26 +15,15 @@ def raise_level(state: ClusterState) -> None:
     Call this as the last step of opening a session or of changing the Raft configuration. Members that are offline
     count as well, because they will apply the same log later.
     """
-    if state.members and not missing_seats(state):
-        _raise_to_level_of_joined(state)
-
-
-@applies(SkipLateFounders)
-def skip_late_founders(state: ClusterState, _: SkipLateFounders) -> Verdict:
-    """Raise the level of a new cluster, unless it has risen meanwhile. Returns the level."""
-    if can_skip_founders(state):
-        _raise_to_level_of_joined(state)
-    return Done(state.index, state.level)
-
-
-def _raise_to_level_of_joined(state: ClusterState) -> None:
-    levels = [state.members[id_].info.level for id_ in state.seats or state.members if id_ in state.members]
-    before, state.level = state.level, max(state.level, min(levels))
-    if state.level > before:
-        state.record_event("cluster", "level_raised", "", level=state.level)
-    if before < REPAIRS_LEVEL <= state.level:
-        adopt_repairs(state)
-    if before < CHANGES_LEVEL:
-        # Below CHANGES_LEVEL, the cluster records no changes of keys. So a watcher that resumes from an index of
-        # that time must list the keys again.
-        forget_changes(state)
+    belonging = state.seats or state.members
+    levels = [state.members[member_id].info.level for member_id in belonging if member_id in state.members]
+    if levels and len(levels) == len(belonging):
+        before, state.level = state.level, max(state.level, min(levels))
+        if state.level > before:
+            state.record_event("cluster", "level_raised", "", level=state.level)
+        if before < REPAIRS_LEVEL <= state.level:
+            adopt_repairs(state)
+        if before < CHANGES_LEVEL:
+            # Below CHANGES_LEVEL, the cluster records no changes of keys. So a watcher that resumes from an index of
+            # that time must list the keys again.
+            forget_changes(state)

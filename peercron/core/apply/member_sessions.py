@@ -12,7 +12,7 @@ from peercron.core.apply.health_results import drop_passing_results_of_member, d
 from peercron.core.apply.locks import drop_waiters_of_member
 from peercron.core.apply.modes.contend import remove_candidate_everywhere
 from peercron.core.apply.node_capacity_queues import renew_room_queue_of, renew_room_queues
-from peercron.core.apply.placement_history import note_ended, note_opened
+from peercron.core.apply.placement_history import forget_placeholder, note_ended, note_opened
 from peercron.core.apply.raft_configuration import forget_if_removed
 from peercron.core.apply.workers import rows as worker_rows
 from peercron.core.apply.workers.sessions import end_session
@@ -28,6 +28,7 @@ from peercron.core.limits import (
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.workers import Worker
 from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL
+from peercron.core.queries.late_founders import is_placeholder
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
 from peercron.core.validation.members import flaw_of_info
@@ -51,7 +52,8 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
     opened = Member(info, session, open=True, opened_ms=state.now_ms)
     # Open the new session first: this member may be the only one that can take over the runs of its old session.
     state.members[info.id] = opened
-    state.record_event("member", "up", info.name, session=session, version=info.version)
+    if not is_placeholder(info):
+        state.record_event("member", "up", info.name, session=session, version=info.version)
     note_opened(state, opened, known)
     if known is not None and known.info.name != info.name:
         forget_node(state, known.info.name)
@@ -67,6 +69,8 @@ def open_session(state: ClusterState, command: OpenSession) -> Verdict:
         lose_or_disconnect(state, known, coded("session_replaced", known.session, info.name), successor=info)
     renew_room_queues(state)
     raise_level(state)
+    if known is not None and is_placeholder(known.info):
+        forget_placeholder(state, info.id)
     return Done(state.index, session)
 
 
@@ -97,7 +101,8 @@ def expire_session(state: ClusterState, command: ExpireSession) -> Verdict:
         end_session(state, member)
         return Done(state.index, command.session)
     state.members[command.member] = replace(member, open=False, expired_ms=state.now_ms, stopping=False, suspect=False)
-    state.record_event("member", "down", member.info.name, session=command.session)
+    if not is_placeholder(member.info):
+        state.record_event("member", "down", member.info.name, session=command.session)
     note_ended(state, member)
     note_node(state, member.info.name, lost=True)
     state.roster_revision = state.index

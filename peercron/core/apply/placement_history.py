@@ -23,6 +23,8 @@ from peercron.core.queries.member_names_and_sessions import find_node
 
 #: From this feature level on, the state keeps the health history of the members.
 SINCE_LEVEL = 2
+#: From this feature level on, a late founder does not inherit the failure of its placeholder.
+PLACEHOLDERS_LEVEL = 6
 
 
 def remember(state: ClusterState, job: Job, member: Member) -> None:
@@ -73,6 +75,12 @@ def note_ended(state: ClusterState, member: Member) -> None:
     if state.level >= SINCE_LEVEL:
         known = state.wellness.get(member.info.id, Wellness(member.opened_ms))
         state.wellness[member.info.id] = after_failure(known, state.now_ms)
+
+
+def forget_placeholder(state: ClusterState, member_id: str) -> None:
+    """Give a late founder that has just joined a history without failures."""
+    if state.level >= PLACEHOLDERS_LEVEL:
+        state.wellness[member_id] = Wellness(state.now_ms)
 
 
 def note_unfit(state: ClusterState, member: Member) -> None:

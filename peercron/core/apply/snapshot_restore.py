@@ -278,7 +278,8 @@ def _refusal_of_level(state: ClusterState, needed: int) -> Refused | None:
     """Refuse a snapshot with data that some members do not understand yet."""
     if needed <= state.level:
         return None
-    return refuse(state.index, Refusal.UNSUPPORTED, "snapshot_too_new", needed, joined(members_behind(state, needed)))
+    behind = joined(members_behind(state, needed, to_store=True))
+    return refuse(state.index, Refusal.UNSUPPORTED, "snapshot_too_new", needed, behind)
 
 
 def _occupied(state: ClusterState, restore_id: str, *, force: bool) -> Refused | None:

@@ -65,15 +65,6 @@ class ConfirmDown(Command):
     member: str  # the `MemberInfo.id` of the member
 
 
-@command("skip_late_founders", since=6)
-class SkipLateFounders(Command):
-    """Give a new cluster the feature level of the founders that have joined, if they are a majority.
-
-    Only this command is allowed below its own level. A late founder of an older release cannot read it, and so stops
-    before its state could differ.
-    """
-
-
 @command("invite", since=1, bounds={"address": Bound(ADDRESS_LENGTH_MAX), "name": NAME})
 class Invite(Command):
     """Let the node at this address join. A second invitation for the same address replaces the first."""

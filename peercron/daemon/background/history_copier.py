@@ -19,6 +19,7 @@ import msgspec
 from peercron.clock import Clock
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.members import Member
+from peercron.core.queries.late_founders import joined_members
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.errors import Refused
 from peercron.formats.api.credentials import root_credential
@@ -111,7 +112,7 @@ class HistoryCopier:
         Returns False if a part is left, and a node did not send its history.
         """
         left, all_asked = [gap], True
-        others = [member for member in self._node.state.members.values() if member.info.name != self._node.name]
+        others = [member for member in joined_members(self._node.state).values() if member.info.name != self._node.name]
         for member in sorted(others, key=lambda member: not member.open):
             for part in left:
                 try:

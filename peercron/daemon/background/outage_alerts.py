@@ -20,6 +20,7 @@ from peercron.alerts.senders import Delivery, Outbox, deliver
 from peercron.alerts.wording import title_of
 from peercron.clock import Clock
 from peercron.core.model.alerts import Notice, NoticeKind, Problem, ProblemKind
+from peercron.core.queries.late_founders import joined_members
 from peercron.core.schedule.quiet_hours import is_quiet
 from peercron.daemon.background.deferred_mails import DeferredMails
 from peercron.daemon.background.outgoing_session import url_of
@@ -127,7 +128,7 @@ class OutageAlerts:
 
     async def _is_told(self, names: list[str]) -> bool:
         """Ask these nodes, and return whether one of them has sent the alert."""
-        members = [member for member in self._node.state.members.values() if member.info.name in names]
+        members = [member for member in joined_members(self._node.state).values() if member.info.name in names]
         return any([await self._ask(url_of(self._node, member, "/v1/alerts?consistency=stale")) for member in members])
 
     async def _ask(self, url: str) -> bool:

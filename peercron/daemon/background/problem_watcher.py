@@ -19,6 +19,7 @@ from peercron.core.limits import PROBLEM_REPORTS_MAX
 from peercron.core.model.alerts import OF_JOBS, OUTCOMES_LEVEL, REPORTED, Problem, ProblemKind, ProblemReport
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.queries.alert_recipients import channels_to_remind, untold_channels
+from peercron.core.queries.late_founders import real_problems
 from peercron.core.reasons import coded
 from peercron.daemon.doctor.certificates import certificate_findings
 from peercron.daemon.doctor.node import clock_findings, disk_findings
@@ -160,7 +161,7 @@ async def _to_tell(state: ClusterState, now_ms: int) -> list[ProblemReport]:
     """
     due = await filter_cooperatively(
         lambda problem: untold_channels(state, problem, now_ms) or channels_to_remind(state, problem, now_ms),
-        state.problems.values(),
+        real_problems(state),
     )
     # A problem may have ended in between. Its report would open it again.
     recheck = state.level >= OUTCOMES_LEVEL

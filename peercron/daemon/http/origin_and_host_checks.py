@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from peercron.core.queries.late_founders import joined_members
 from peercron.daemon.http.auth import SAFE_METHODS, bearer_token
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
@@ -131,7 +132,9 @@ def _known_names(node: NodePort) -> set[str]:
     """Return the names of all nodes, and the hosts of their addresses."""
     settings, state = node.settings, node.state
     addresses = [settings.http, settings.self_address, *settings.peers, *settings.join]
-    addresses += [address for member in state.members.values() for address in (member.info.address, member.info.http)]
+    addresses += [
+        address for member in joined_members(state).values() for address in (member.info.address, member.info.http)
+    ]
     addresses += [seat.address for seat in state.seats.values()]
     names = [node.name, *(member.info.name for member in state.members.values())]
     names += [seat.name for seat in state.seats.values()]

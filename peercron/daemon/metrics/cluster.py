@@ -18,6 +18,7 @@ from peercron.core.model.alerts import OUTAGES, ProblemKind
 from peercron.core.model.event_statistics import ENDS, REASON_LABELS, WITHOUT_RUN, Statistics
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.message_queues import Queue, oldest_ms
+from peercron.core.queries.late_founders import joined_members, real_problems
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.daemon.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
 from peercron.daemon.metrics.workers import worker_metrics
@@ -46,7 +47,7 @@ def cluster_metrics(state: ClusterState, statistics: Statistics, now_ms: int) ->
 
 
 def _problems(state: ClusterState) -> Metric:
-    open_ones = Counter(problem.kind for problem in state.problems.values())
+    open_ones = Counter(problem.kind for problem in real_problems(state))
     samples = {kind.value: open_ones[kind] for kind in ProblemKind if kind not in OUTAGES}
     return gauges("peercron_problems", "Open problems, by kind.", ("problem",), by_one_label(samples))
 
@@ -104,9 +105,9 @@ def _runs(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
     yield gauge(
         "peercron_runs_waiting", "Runs that wait for a node, a pool, a lock or the end of a delay.", len(state.unplaced)
     )
-    running = {row.info.name: len(state.live_attempts.get(id_, ())) for id_, row in state.members.items()}
+    running = {row.info.name: len(state.live_attempts.get(id_, ())) for id_, row in joined_members(state).items()}
     yield gauges("peercron_attempts_running", "Live attempts, by member.", ("member",), by_one_label(running))
-    most = {row.info.name: row.info.runs_max for row in state.members.values()}
+    most = {row.info.name: row.info.runs_max for row in joined_members(state).values()}
     yield gauges(
         "peercron_attempts_max",
         "Maximum number of live attempts on the member: its setting runs_max.",

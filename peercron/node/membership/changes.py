@@ -14,6 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import with_missing_members
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import VOTING, Configuration, Role, Seat
+from peercron.core.queries.late_founders import joined_member
 from peercron.errors import NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests
 from peercron.system.net.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address
@@ -178,7 +179,7 @@ class MembershipChanges:
 
     def _name_of(self, seat: Seat) -> str:
         """Return the member's current name. Its seat can have an older name until the leader changes the seat."""
-        if (row := self._state().members.get(seat.id)) is not None:
+        if (row := joined_member(self._state(), seat.id)) is not None:
             return row.info.name
         return self._own_name() if seat.id == self._driver.replica.me else seat.name
 

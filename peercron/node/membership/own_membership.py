@@ -11,6 +11,7 @@ from typing import Any, Final, Protocol
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role, Seat
+from peercron.core.queries.late_founders import joined_member
 from peercron.errors import ProposalError, Refused
 from peercron.formats.wire.frames import Claim
 from peercron.node.data_dir import Identity, cluster_name, is_of_copy
@@ -178,7 +179,7 @@ class OwnMembership:
         state = self._state()
         if claim.member in state.removed:
             return "removed", self._removed_text(claim.member)
-        row = state.members.get(claim.member)
+        row = joined_member(state, claim.member)
         known = row.info.incarnation if row is not None else self._logged_incarnations.get(claim.member, "")
         if known and claim.incarnation not in ("", known):
             seat = self._driver.replica.configuration.seat(claim.member)

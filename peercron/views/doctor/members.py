@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.feature_level import LEVEL, members_behind
+from peercron.core.feature_level import LEVEL, members_behind, missing_seats
 from peercron.core.reasons import words
 from peercron.units import counted, span
 from peercron.views.disconnected_attempts import WORKERS_AWAITED
@@ -135,4 +135,5 @@ def _versions(status: Status, state: ClusterState) -> Iterator[Finding]:
         yield note("versions_mixed", "cluster", f"members run different versions ({listed})", advice)
     if state.level < LEVEL and (reasons := tuple(map(words, members_behind(state, LEVEL)))):
         what = f"the cluster stays at feature level {state.level} instead of {LEVEL}: {', '.join(reasons)}"
+        what += "".join(f"; {seat.name} is expected at {seat.address}" for seat in missing_seats(state))
         yield note("level_behind", "cluster", what, "upgrade or start these members, or remove them")

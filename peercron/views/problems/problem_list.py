@@ -13,6 +13,7 @@ from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import Run
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.joins import has_schedule
+from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.queries.slot_outcomes import live_slots
 from peercron.core.queries.streaks import problem_of
@@ -255,7 +256,8 @@ def _slow(state: ClusterState, run_ids: Iterable[str]) -> Iterator[Problem]:
 
 def _lost_members(state: ClusterState) -> Iterator[Problem]:
     kind = ProblemKind.NODE_LOST
-    for name, member in {member.info.name: member for member in state.members.values() if not member.open}.items():
+    offline = {member.info.name: member for member in joined_members(state).values() if not member.open}
+    for name, member in offline.items():
         at_ms = member.expired_ms
         assert at_ms is not None, "the session of an offline member has an end"
         yield Problem(kind.value, name, at_ms, at_ms, "the node is offline", alert=problem_of(state, kind, name))

@@ -8,11 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from peercron.core.apply.alerts.problems import note_node
 from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, ReceiveItems
+from peercron.core.feature_level import LEVEL
+from peercron.core.model.members import Member
+from peercron.core.queries.late_founders import PLACEHOLDER_VERSION
 from peercron.daemon.background.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
 from peercron.daemon.doctor import node as node_findings
 from peercron.system.telemetry.counters import Gauges
-from tests.core.builders import fired, job
+from tests.core.builders import fired, info, job
 from tests.daemon.http.conftest import Site
 
 
@@ -69,6 +73,19 @@ async def test_dead_letters_are_a_problem_until_they_are_removed(site: Site, wat
     token = (await site.node.do(ReceiveItems("default", "mail.dead", 1, 5_000, "me"))).value
     await site.node.do(AckItems(token))
     assert await look(watcher, site) == []
+
+
+@pytest.mark.parametrize(("version", "told"), [(PLACEHOLDER_VERSION, ()), ("0.5.0", ("ops",))])
+async def test_a_founder_that_has_not_joined_causes_no_alert(
+    site: Site, watcher: ProblemWatcher, version, told
+) -> None:
+    state, late = site.node.state, info("late", level=LEVEL, version=version)
+    state.members[late.id] = Member(late, 1, False, state.now_ms, state.now_ms)
+    note_node(state, "late", lost=True)
+    await site.ask("PUT", "/v1/channels/ops", {"kind": "mail", "target": "ops@example.org"})
+    state.cluster_alerts = ("ops",)
+    await look(watcher, site)
+    assert [problem.told for problem in state.problems.values()] == [told]
 
 
 async def test_a_problem_causes_an_alert_when_its_silence_is_over(site: Site, watcher: ProblemWatcher) -> None:

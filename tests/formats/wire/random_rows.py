@@ -56,7 +56,6 @@ from peercron.core.commands.members import (
     Invite,
     OpenSession,
     SetProcesses,
-    SkipLateFounders,
     StopSession,
     SuspectSession,
     Uninvite,
@@ -425,7 +424,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     ApplyJobs((CALL,), "file", more_prune_owners=("web", "db"), **FILE_FIELDS),
     StageJobs("f1", job_file_uploads.JobsPart(2, (CALL,), **FILE_FIELDS)),
     AdoptJobs("f1", 3, "file", ("web", "db")),
-    SkipLateFounders(),
     OpenSession(dataclasses.replace(INFO, lost_after_max_ms=60_000, lease_ms=4_000, lease_revision=2), 8),
     RewindTime(1_800_007_200_000, 1_800_000_000_000),
 )

@@ -15,6 +15,7 @@ from peercron.core.limits import OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import worker_named
@@ -268,7 +269,7 @@ class _Search:
 
     async def _at_its_node(self, members: Members) -> AsyncIterator[Piece] | Missing:
         node, (_, attempt, row) = self._node, self._wanted
-        named = (each for each in node.state.members.values() if row and each.info.name in row.nodes.split(","))
+        named = (each for each in joined_members(node.state).values() if row and each.info.name in row.nodes.split(","))
         member = node.state.members.get(attempt.member) if attempt else next(named, None)
         if self._is_forwarded or (member is not None and member.info.name == node.name):
             return Missing(f"node {node.name} has kept only the end of the output", elsewhere=False)

@@ -92,9 +92,6 @@ class DaysWork(Work):
         raise Violated
 
     def _set_up(self) -> None:
-        if any(map(runs_previous, self.hosts)):  # a late founder of the previous release would stop
-            for host in self.hosts:
-                host.start()
         self._require(self._all_serve, "a new cluster")
         self.tally["lone_members"] += self.is_lone
         jobs = self._jobs()

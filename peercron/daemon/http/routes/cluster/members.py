@@ -9,6 +9,7 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import ConfirmDown, DrainMember, Invite, Uninvite
 from peercron.core.model.members import Role
+from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.workers import worker_named
 from peercron.daemon.http.commit import commit, record_change
@@ -153,7 +154,7 @@ def _member_views(node: NodePort) -> list[api.MemberView]:
     """Return the JSON of all members: their rows in the replicated state, merged with this node's live status."""
     state = node.state
     known: dict[str | None, api.MemberView] = {
-        id_: json_rows.member_view(state, row) for id_, row in state.members.items()
+        id_: json_rows.member_view(state, row) for id_, row in joined_members(state).items()
     }
     measured = node.status()["members"]
     ids = {row["id"] for row in measured}

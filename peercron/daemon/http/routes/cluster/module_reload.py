@@ -11,6 +11,7 @@ from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
+from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.workers import worker_named
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.http.auth import forwarded_credentials
@@ -55,7 +56,7 @@ async def reload_modules(request: web.Request, body: api.ReloadBody) -> api.Relo
 
 def _members(state: ClusterState) -> list[Member]:
     """Return the members that run jobs, sorted by name."""
-    members = [member for member in state.members.values() if member.info.role is not Role.WITNESS]
+    members = [member for member in joined_members(state).values() if member.info.role is not Role.WITNESS]
     return sorted(members, key=lambda member: member.info.name)
 
 

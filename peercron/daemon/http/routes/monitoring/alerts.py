@@ -14,6 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, ProblemKind
 from peercron.core.model.alerts import Problem as Alert
+from peercron.core.queries.late_founders import real_problems
 from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
@@ -46,7 +47,7 @@ async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
     }
     others = await filter_cooperatively(lambda each: each.alert is None and each.is_shown, found.problems)
     state, now_ms = node_of(request).state, request.app[CLOCK].wall_ms()
-    rows = sorted(state.problems.values(), key=lambda problem: problem.since_ms)
+    rows = sorted(real_problems(state), key=lambda problem: problem.since_ms)
     untold = {
         (name, notice.problem.kind, notice.problem.subject)
         for name, waiting in state.notices.items()
