@@ -14,7 +14,14 @@ from peercron.core.model.runs import NO_RUN_STATES
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.packed_flows import flows_of
-from peercron.core.queries.packed_runs import decided_ms_of, is_of_request, is_of_schedule, quoted_outcome, slot_ms_of
+from peercron.core.queries.packed_runs import (
+    decided_ms_of,
+    is_of_request,
+    is_of_schedule,
+    outcome_and_times,
+    quoted_outcome,
+    slot_ms_of,
+)
 from peercron.core.queries.runs import live_runs, packed_since
 
 _NO_RUN = frozenset(f'"{outcome}"'.encode() for outcome in NO_RUN_STATES)
@@ -78,7 +85,7 @@ def rewound_slots(state: ClusterState, job: Job, rewind: Rewind, entries_kept: i
     slots += [run.slot_ms for run in live_runs(state, job.uid) if run.id == f"{job.uid}/{run.slot_ms}"]
     spans = [*cursor.ran_early, *[(slot_ms, slot_ms) for slot_ms in slots]]
     if len(false) >= entries_kept:
-        spans += _forgotten(job, cursor, rewind, false)
+        spans += _forgotten(state, job, rewind, false)
     return RewoundSlots(after_ms, frozenset(undone), joined_spans(spans, after_ms))
 
 
@@ -100,16 +107,21 @@ def _start_ms(state: ClusterState, job: Job, rewind: Rewind, unrun: Iterable[int
     return min(starts)
 
 
-def _forgotten(job: Job, cursor: Cursor, rewind: Rewind, false: tuple[bytes, ...]) -> list[Span]:
-    """Return the period whose slots may have run, although the ledger has dropped their entries."""
-    oldest = next(filter(is_of_schedule, false), None)
-    last_ms = cursor.after_ms if oldest is None else slot_ms_of(oldest) - 1
-    if cursor.long_gap is not None and cursor.long_gap[1] > rewind.to_ms:
-        first_ms = cursor.long_gap[1] + 1
+def _forgotten(state: ClusterState, job: Job, rewind: Rewind, false: tuple[bytes, ...]) -> list[Span]:
+    """Return the periods whose slots may have run, although the ledger has dropped their entries."""
+    cursor, oldest = state.cursors[job.uid], next(filter(is_of_schedule, false), None)
+    gap, last_ms = cursor.long_gap, cursor.after_ms if oldest is None else slot_ms_of(oldest) - 1
+    if gap is not None and gap[1] > rewind.to_ms:
+        spans = [(gap[1] + 1, last_ms)]
+        ended = state.ended_runs.get(job.uid)
+        if ended and outcome_and_times(ended[0])[2] > rewind.to_ms:  # otherwise all runs since then are known
+            end_ms = min(gap[0] - 1, last_ms)  # the gap of a later downtime may have replaced that of the jump
+            spans.append((max(rewind.to_ms + 1, job.created_ms, end_ms - UNKNOWN_SLOTS_MS_MAX), end_ms))
     elif job.created_ms > rewind.to_ms:
-        first_ms = job.created_ms
-    elif oldest is not None and has_no_run(oldest):
-        return []  # the ledger still begins with the slots that the jump has passed over
-    else:
-        first_ms = max(rewind.to_ms + 1, last_ms - UNKNOWN_SLOTS_MS_MAX)
-    return [(first_ms, last_ms)] if first_ms <= last_ms else []
+        spans = [(job.created_ms, last_ms)]
+    elif oldest is not None and has_no_run(oldest) and decided_ms_of(oldest) - last_ms > TIME_AHEAD_MS_MAX:
+        spans = []  # the ledger still begins with the slots that the jump has passed over
+    else:  # a gap that the real time has passed still tells the length of the jump
+        length_ms = max(UNKNOWN_SLOTS_MS_MAX, gap[1] - gap[0] if gap is not None else 0)
+        spans = [(max(rewind.to_ms + 1, last_ms - length_ms), last_ms)]
+    return [span for span in spans if span[0] <= span[1]]

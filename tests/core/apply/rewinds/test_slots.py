@@ -142,3 +142,31 @@ def test_a_second_jump_does_not_forget_the_slots_that_ran_in_the_first():
         rewind(cluster)
     cluster.run_until(START + 80 * HOUR)
     assert hours(cluster)[:-1] == list(range(24, 81))
+
+
+@pytest.mark.parametrize(("ahead", "trouble"), [(50, "none"), (30, "downtime"), (30, "overlap")])
+def test_no_slot_runs_twice_after_a_clock_was_ahead_for_longer_than_it_had_jumped(monkeypatch, ahead, trouble):
+    monkeypatch.setattr(ledger, "LEDGER_KEPT_PER_JOB", 20)
+    cluster = NightlyCluster(None, HOURLY, start_ms=START)
+    if trouble == "overlap":  # the oldest entry of the ledger is a skipped slot
+        slow_ms = MONDAY + 43 * HOUR
+        cluster.outcome = lambda run: (
+            None if run.slot_ms == slow_ms and cluster.now_ms < slow_ms + HOUR else AttemptState.SUCCEEDED
+        )
+    jump(cluster, ahead * HOUR, (ahead + 2) * HOUR)
+    if trouble == "downtime":
+        cluster.now_ms += 2 * HOUR
+        jump(cluster, ahead * HOUR)
+    rewind(cluster)
+    cluster.run_until(START + (2 * ahead + 5) * HOUR)
+    assert hours(cluster) == list(range(ahead, 2 * ahead + 6))
+
+
+def test_two_jumps_in_a_row_cost_no_slot():
+    cluster = NightlyCluster(None, HOURLY, start_ms=START)
+    cluster.run_until(START + HOUR)
+    jump(cluster, 5 * HOUR)
+    jump(cluster, 365 * DAY)
+    rewind(cluster)
+    cluster.run_until(START + 8 * HOUR)
+    assert hours(cluster)[:-1] == list(range(1, 9))
