@@ -482,8 +482,8 @@ def use_room(state: ClusterState, member_id: str) -> None:
 
 def start(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> None:
     """Start an attempt of the run on the member that placement has chosen. `why`: the reason for the choice."""
-    note_next_attempt(state, run)
     grant(state, job, run, member, why)
+    note_next_attempt(state, run)
     if not run.parent and not keeps_own_hosts(state, job, run):
         placement_history.remember(state, job, member)
     _pass_turn(state, job, run)

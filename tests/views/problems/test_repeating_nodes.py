@@ -8,7 +8,7 @@ from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.commands.workers import RemoveWorker
 from peercron.core.model.alerts import ChannelKind, NoticeKind, ProblemKind, ProblemReport
-from peercron.core.model.policies import Overlap
+from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.execution import reasons
 from peercron.views.problems.repairs import Look
@@ -72,6 +72,18 @@ def test_losses_within_seconds_are_one_interruption(state) -> None:
 
 def test_an_attempt_that_never_started_is_no_interruption(state) -> None:
     assert interrupted(state, reason=reasons.not_started(reasons.NO_LEASE), started_ms=-1) == []
+
+
+@pytest.mark.parametrize("reason", [reasons.NODE_STOPPED, reasons.LEASE_ENDED])
+def test_deployments_do_not_interrupt_a_service_but_stalls_do(reason) -> None:
+    put(state := cluster("a"), mode=Mode.STANDBY)
+    run_id = begin(state)
+    for _ in range(3):
+        done(state, finished(state.runs[run_id], AttemptState.LOST, reason=reason))
+        state.now_ms += MINUTE
+        place(state)
+        done(state, started(state.runs[run_id]), state.now_ms + MINUTE)
+    assert bool(problems(state)) is (reason == reasons.LEASE_ENDED)
 
 
 def test_an_older_level_stores_no_interruptions(monkeypatch) -> None:

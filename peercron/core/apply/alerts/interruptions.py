@@ -9,6 +9,7 @@ from peercron.core.model.placement_history import Interruptions, Wellness
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.repeated_runs import attempts_at_same_work, has_begun
+from peercron.core.queries.stalled_jobs import is_running_service
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.struct_rows import replace
 
@@ -24,9 +25,11 @@ def note_next_attempt(state: ClusterState, run: Run) -> None:
     if not earlier or earlier[-1].state is not AttemptState.LOST or state.level < INTERRUPTIONS_LEVEL:
         return
     lost, now_ms = earlier[-1], state.now_ms
-    node, is_restored = find_node(state, lost.member), outcome_code(lost.state, lost.reason) == "restored_over"
-    if node is None or is_restored or has_begun(lost, run.definition) is False:
+    node, code = find_node(state, lost.member), outcome_code(lost.state, lost.reason)
+    if node is None or code == "restored_over" or has_begun(lost, run.definition) is False:
         return
+    if code == "node_stopped" and is_running_service(state, state.jobs[run.job_uid]):
+        return  # a service never ends, so each deployment must stop it
     wellness = state.wellness.get(lost.member, Wellness(node.opened_ms))
     before, counted = wellness.interruptions, Interruptions(1, now_ms, now_ms, run.parent or run.id, lost.reason)
     if before is not None and before.is_recent(now_ms):
