@@ -21,6 +21,7 @@ from peercron.core.queries.joins import job_of
 from peercron.core.queries.packed_flows import unpack_flow
 from peercron.core.queries.packed_runs import outcome_and_times
 from peercron.core.queries.retries import due_ms
+from peercron.core.queries.rewinds import is_of_false_future
 from peercron.core.queries.runs import duration_of_last_run, last_ended_run, last_entry, live_runs
 from peercron.core.queries.streaks import last_success_ms, resumed_ms
 from peercron.core.queries.unfinished_flows import Cause, cause_of, is_merged
@@ -96,7 +97,7 @@ def newest_held_up_slot(state: ClusterState, job: Job) -> int:
     if not isinstance(job.definition.trigger, TIMED) and not job.definition.after:
         return 0
     streak = state.streaks.get(job.uid)
-    slots = [run.slot_ms for run in live_runs(state, job.uid)]
+    slots = [run.slot_ms for run in live_runs(state, job.uid) if not is_of_false_future(state, run.slot_ms)]
     return max([*slots, streak.skipped_slot_ms if streak is not None else 0])
 
 

@@ -11,6 +11,7 @@ from peercron.core.model.alerts import FAILURE, TOO_SLOW, Problem, ProblemKind, 
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
 from peercron.core.queries.packed_runs import decided_ms_of, has_outcome, outcome_and_times, slot_ms_of
+from peercron.core.queries.rewinds import is_of_false_future
 
 #: A job is flapping if its last FLAPPING_WINDOW outcomes have FLAPPING_CHANGES changes between success and failure.
 FLAPPING_WINDOW: Final = 10
@@ -32,7 +33,8 @@ def streak_of(state: ClusterState, job: Job) -> Streak:
     known = state.streaks.get(job.uid)
     if known is not None:
         return known
-    slot_ms = max(map(slot_ms_of, state.ended_runs.get(job.uid, ())), default=0)
+    slots = map(slot_ms_of, state.ended_runs.get(job.uid, ()))
+    slot_ms = max([each for each in slots if not is_of_false_future(state, each)], default=0)
     return Streak(success_ms=last_success_ms(state, job), slot_ms=slot_ms)
 
 

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from peercron.core.apply import ledger
 from peercron.core.apply.snapshot_restore import adopt
+from peercron.core.commands.alerts import ReportProblems, SetChannel
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.commands.jobs import PauseJob, PutJob, ResumeJob
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.slice_mode import RecordSlices
+from peercron.core.model.alerts import ChannelKind, NoticeKind
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.planner.planner import Planner
+from peercron.core.queries.stalled_jobs import stall_of
 from tests.core import builders
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, NOW, definition, done, info, outcomes, put
@@ -170,3 +175,21 @@ def test_two_jumps_in_a_row_cost_no_slot():
     rewind(cluster)
     cluster.run_until(START + 8 * HOUR)
     assert hours(cluster)[:-1] == list(range(1, 9))
+
+
+@pytest.mark.parametrize("trouble", ["failure", "stall"])
+def test_a_slot_that_ran_early_does_not_withhold_a_later_all_clear(trouble):
+    cluster = NightlyCluster(None, HOURLY, start_ms=START)
+    cluster.must(SetChannel("ops", ChannelKind.COMMAND, "true"))
+    cluster.must(PutJob(replace(HOURLY, notify=replace(HOURLY.notify, to=("ops",)))))
+    if trouble == "stall":
+        cluster.outcome = lambda _: None
+    jump(cluster, DAY)
+    rewind(cluster)
+    cluster.fail("job", MONDAY + HOUR)
+    cluster.run_until(START + 5 * HOUR)
+    if trouble == "stall":
+        cluster.must(ReportProblems((stall_of(cluster.state, builders.job(cluster.state), cluster.now_ms),)))
+        cluster.outcome = lambda _: AttemptState.SUCCEEDED
+        cluster.run_until(START + 7 * HOUR)
+    assert [each.kind for each in cluster.state.notices["ops"].values()] == [NoticeKind.OPENED, NoticeKind.RECOVERED]
