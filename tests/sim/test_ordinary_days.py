@@ -224,7 +224,7 @@ MUTANTS = {
     "moves an attempt without a start": (
         cut_before_the_report_of_the_start,
         disconnected_attempts,
-        "_may_have_started",
+        "_is_worth_a_wait",
         has_logged_start,
     ),
     "forgets the start of an adopted attempt": (

@@ -91,7 +91,7 @@ def shard_states(cluster: Cluster, run_id: str) -> dict[str, str]:
 
 def add_contend_job(cluster: Cluster) -> None:
     command = recorder_command(cluster.folder, LONG_S, "--heartbeat", "--exclusive")
-    cluster.add_job({"name": "contended", "mode": "contend", "command": command})
+    cluster.add_job({"name": "contended", "mode": "contend", "lost_after": "0s", "command": command})
 
 
 def kill_holder(cluster: Cluster) -> Trial:
@@ -127,7 +127,7 @@ def kill_holder(cluster: Cluster) -> Trial:
 
 def add_sync_job(cluster: Cluster, quorum: str = "majority", seconds: float = SHORT_S) -> None:
     command = recorder_command(cluster.folder, seconds, "--heartbeat")
-    job = {"name": "together", "mode": "parallel", "sync": True, "quorum": quorum}
+    job = {"name": "together", "mode": "parallel", "sync": True, "quorum": quorum, "lost_after": "0s"}
     cluster.add_job(job | {"command": command})
 
 

@@ -15,7 +15,7 @@ from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.members import ConfirmDown
 from peercron.core.commands.runs import ExpireAttempt, ExtendAttempt
 from peercron.core.model.members import Member, MemberInfo
-from peercron.core.model.policies import Guarantee
+from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import at_barrier
 from peercron.core.queries.disconnected_attempts import (
@@ -101,7 +101,7 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
         if is_of_old_cluster(state, attempt):
             lost_after_ms = possible_lost_after_ms(state, run)
         else:
-            lost_after_ms = 0 if is_alone or not _may_have_started(state, run) else attempt.lost_after_ms
+            lost_after_ms = 0 if is_alone or not _is_worth_a_wait(state, run) else attempt.lost_after_ms
         if are_dead or not lost_after_ms:
             lose_attempt(state, run, reason)
         elif ended.open:
@@ -117,11 +117,15 @@ def possible_lost_after_ms(state: ClusterState, run: Run) -> int:
     return max(attempt.lost_after_ms, lost_after_range(state, run).wanted_ms(state.now_ms - attempt.assigned_ms))
 
 
-def _may_have_started(state: ClusterState, run: Run) -> bool:
-    """Return False if the live attempt starts only after a log entry that is missing: its start, or its release."""
+def _is_worth_a_wait(state: ClusterState, run: Run) -> bool:
+    """Return False if the live attempt starts only after a log entry that is missing: its start, or its release.
+
+    A part that belongs to its node waits even for its start, because its work would otherwise stay undone.
+    """
     attempt = run.attempts[-1]
     is_logged_first = run.definition is not None and run.definition.guarantee is Guarantee.AT_MOST_ONCE
-    waits = at_barrier(state, run) or (is_logged_first and attempt.state is AttemptState.ASSIGNED)
+    stays = run.is_pinned_shard and run.definition is not None and run.definition.mode is Mode.PARALLEL
+    waits = at_barrier(state, run) or (is_logged_first and attempt.state is AttemptState.ASSIGNED and not stays)
     return attempt.state is AttemptState.STARTED or not waits
 
 

@@ -290,8 +290,13 @@ def test_a_session_is_stopping_until_it_ends() -> None:
 
 @pytest.mark.parametrize(
     ("keys", "waits"),
-    [({}, True), ({"guarantee": Guarantee.AT_MOST_ONCE}, False), ({"mode": Mode.PARALLEL, "sync": True}, False)],
-    ids=["plain", "at most once", "at a barrier"],
+    [
+        ({}, True),
+        ({"guarantee": Guarantee.AT_MOST_ONCE, "mode": Mode.PARALLEL}, True),
+        ({"guarantee": Guarantee.AT_MOST_ONCE}, False),
+        ({"mode": Mode.PARALLEL, "sync": True}, False),
+    ],
+    ids=["plain", "part of its node", "at most once", "at a barrier"],
 )
 def test_an_attempt_without_a_start_is_disconnected_unless_it_cannot_have_started(keys: dict, waits: bool) -> None:
     state = two_nodes()
