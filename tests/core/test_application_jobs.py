@@ -23,7 +23,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Notify, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.planner.planner import Planner
 from peercron.daemon.background.application_job_expiry import delete_expired_jobs
@@ -37,10 +37,14 @@ from tests.core.builders import (
     cluster,
     definition,
     done,
+    finished,
+    fired,
     internal_error,
     job,
+    only_run,
     outcomes,
     place,
+    put,
     refused,
     run_row,
 )
@@ -184,3 +188,14 @@ def test_after_a_rewind_only_the_slot_that_ran_early_is_taken(state):
     done(state, FinishClaimedRun(claim(state, session, NOW + 1_000), session, AttemptState.SUCCEEDED))
     assert claim(state, session, NOW + HOUR) == "taken"
     assert state.cursors[job(state).uid].next_ms == NOW + HOUR + 1_000
+
+
+def test_a_slot_that_the_replaced_job_ran_early_is_taken():
+    state = cluster("a")
+    put(state, trigger=EveryTrigger(HOUR, NOW), owner="old")
+    fired(state, NOW + HOUR)
+    done(state, finished(only_run(state)))
+    done(state, RewindTime(NOW + HOUR, NOW))
+    session, declared = scheduler(state), Definition("job", ManualTrigger(), ApplicationTask("shop:report", "hourly"))
+    done(state, DeclareJob(declared, session, NOW + HOUR, Timing.KEEP, replaces_owner="old"))
+    assert claim(state, session, NOW + HOUR) == "taken"

@@ -27,17 +27,17 @@ def declare_job(state: ClusterState, command: DeclareJob) -> Verdict:
     present = jobs.find(state, key)
     if refused := _refusal(state, command, present):
         return refused
-    definition, decided_ms = _merged(present, command.definition), 0
+    definition, replaced = _merged(present, command.definition), None
     if present is not None and not is_application_job(present):
-        decided_ms = state.cursors[present.uid].after_ms
+        replaced = state.cursors[present.uid]
         if isinstance(verdict := jobs.delete_job(state, DeleteJob(key)), Refused):
             return verdict
         present = None
     if isinstance(verdict := jobs.put_job(state, PutJob(definition)), Refused):
         return verdict
     job = state.jobs[state.job_uids[key]]
-    if decided_ms:  # the replaced job has handled these slots
-        state.cursors[job.uid] = Cursor(decided_ms)
+    if replaced is not None and replaced.after_ms:  # the replaced job has handled these slots
+        state.cursors[job.uid] = Cursor(replaced.after_ms, ran_early=replaced.ran_early)
     before = task_of(present) if present is not None else None
     _follow_pause(state, job, command, has_changed=before != job.definition.task)
     is_rescheduled = before is None or before.schedule != task_of(job).schedule
