@@ -285,6 +285,9 @@ _BAD = (
     "degraded",
     "no leader",
     "plans no slots",
+    "not planning",
+    "time ahead",
+    "repeats",
 )
 _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
 _CLICK_STYLES: Final[Mapping[str, Mapping[str, Any]]] = {

@@ -45,7 +45,7 @@ from peercron.core.schedule.calendars import left_out
 from peercron.core.schedule.moved_slots import origins_of, skipped_slots
 from peercron.core.schedule.slots import ScheduleError, slots_after
 from peercron.core.schedule.zones import zone_named
-from peercron.units import counted
+from peercron.units import counted, span
 from peercron.views.capacity_shortages import full_members, shortages
 from peercron.views.disconnected_attempts import disconnection
 from peercron.views.doctor.calendars import calendar_trouble
@@ -70,15 +70,17 @@ DISCONNECTED_EXPLAINED = 5
 WAITING_EXAMINED = 10
 
 
-def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explanation:
+def explain(state: ClusterState, job: Job, now_ms: int | None = None, ahead_ms: int = 0) -> Explanation:
     """Return a JSON object that explains why the job runs or does not run, and what it waits for.
 
     Its field `why` lists sentences, the most important one first. The other fields have data for programs. Without
-    `now_ms`, the sentences say at what time a disconnected attempt moves, instead of how soon.
+    `now_ms`, the sentences say at what time a disconnected attempt moves, instead of how soon. `ahead_ms`: how far the
+    cluster's time is ahead of most clocks.
     """
     live = [state.runs[run_id] for run_id in state.live_runs.get(job.uid, ())]
     if isinstance(task := job.definition.task, ApplicationTask):
         why, topics = _by_topic(
+            time=_time_ahead(ahead_ms),
             pause=_pauses(state, job),
             run=_live_runs(state, job, live),
             application=_application(state, job, task),
@@ -90,6 +92,7 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None) -> Explana
     }
     listed = islice(nodes.items(), WORKERS_LISTED if job.definition.workers else None)
     why, topics = _by_topic(
+        time=_time_ahead(ahead_ms),
         pause=_pauses(state, job),
         disconnection=_disconnections(state, job, live, now_ms),
         run=_live_runs(state, job, live),
@@ -116,6 +119,14 @@ def _by_topic(**sentences: Iterable[str]) -> tuple[list[str], list[str]]:
     """Return all sentences in order, and the topic of each."""
     pairs = [(sentence, topic) for topic, some in sentences.items() for sentence in some]
     return [sentence for sentence, _ in pairs], [topic for _, topic in pairs]
+
+
+def _time_ahead(ahead_ms: int) -> Iterator[str]:
+    if ahead_ms:
+        yield (
+            f"the cluster's time is {span(ahead_ms)} ahead of most clocks, so no slot comes due;"
+            " if the clocks are right, run `peercron rewind`"
+        )
 
 
 def _application(state: ClusterState, job: Job, task: ApplicationTask) -> Iterator[str]:

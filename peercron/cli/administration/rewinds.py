@@ -21,8 +21,9 @@ if TYPE_CHECKING:
 def rewind(dry_run: bool, yes: bool) -> None:
     """Take the cluster's time back after a clock was ahead.
 
-    Set the clocks right first. The command shows what it will do, and then asks. Slots that were missed because of the
-    wrong time come due again. Slots that ran too early do not run twice.
+    Set the clocks right first. The command shows what it will do, and asks only on a terminal: in a script, it goes
+    ahead at once. Slots that were missed because of the wrong time come due again. Slots that ran too early do not run
+    twice.
     """
     from peercron.formats.api import rewinds as api
     from peercron.formats.api.endpoint import NoFields
@@ -49,7 +50,9 @@ def _lines(options: Options, view: RewindView) -> list[tuple[str, str]]:
         ("clocks", options.zone.sentences(view["clock_time"])),
         (
             "due again",
-            "\n".join(f"{job['job']}: {counted(job['due_again'], 'slot')}" for job in jobs if job["due_again"]),
+            "\n".join(
+                f"{job['job']}: at least {counted(job['due_again'], 'slot')}" for job in jobs if job["due_again"]
+            ),
         ),
         ("ran early", "\n".join(options.zone.sentences(line) for job in jobs for line in _early_slots(job))),
         ("not listed", counted(unlisted, "more job") if unlisted else ""),

@@ -13,6 +13,8 @@ _WORD: Final = re.compile(r"( *)((?:(?<!\S)'[^']{1,40}'|[^ ])+)")
 _COMMAND: Final = r"peercron [a-z](?:(?!  |; |, | \()[^`])*"
 #: A phrase stays on one line if it fits on one. It is a command, or it ends at a command or at several blanks.
 _PHRASE: Final = re.compile(rf"( *)(?:(`?{_COMMAND}(?:`[^ ]*|[;,])?)|([^ ]+(?: (?!`?peercron [a-z])[^ ]+)*))")
+#: A command, up to the comment that follows it.
+_COMMENTED: Final = re.compile(r"(peercron [a-z](?:'[^']*'|[^'`#])*) # ")
 _CONTINUED: Final = " \\"
 
 
@@ -58,6 +60,7 @@ def wrap(line: str, width: int, indent: int | None = None) -> list[str]:
 
     A command of peercron that must be broken gets backslashes, so that it can be pasted into a shell. A name or an
     address is never broken: if it is wider than the terminal, the terminal wraps it, and it is copied in one piece.
+    A comment after a command gets lines of its own, and each begins with #.
 
     >>> print("\n".join(wrap("repair  peercron job backfill a --from 1 --to 2", 36)))
     repair  peercron job backfill a \
@@ -69,6 +72,9 @@ def wrap(line: str, width: int, indent: int | None = None) -> list[str]:
         label = _LABEL.match(line)
         indent = label.end() if label and label.end() <= LABEL_WIDTH_MAX else len(line) - len(line.lstrip(" ")) + 2
     indent = min(indent, width // 2)
+    if commented := _COMMENTED.search(line):
+        comment = _comment_lines(line[commented.end() :], width, indent)
+        return [*wrap(line[: commented.end(1)], width, indent), *comment]
     lines = [""]
     for blanks, piece, continues, is_continued in _pieces(line, width, indent):
         room = width - len(_CONTINUED) * is_continued
@@ -79,6 +85,16 @@ def wrap(line: str, width: int, indent: int | None = None) -> list[str]:
         else:
             lines[-1] += _CONTINUED * continues
             lines.append(" " * min(indent, room - width_of(piece)) + piece)
+    return lines
+
+
+def _comment_lines(comment: str, width: int, indent: int) -> list[str]:
+    lines: list[str] = []
+    for word in comment.split():
+        if lines and width_of(f"{lines[-1]} {word}") <= width:
+            lines[-1] += f" {word}"
+        else:
+            lines.append(f"{' ' * indent}# {word}")
     return lines
 
 

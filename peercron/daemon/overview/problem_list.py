@@ -24,6 +24,7 @@ from peercron.views.problems.problem_list import (
     problem_of_planning,
     problem_of_time,
     with_running_members,
+    with_time_ahead,
 )
 
 #: Maximum number of problems of failed and missed slots that the history gives, and of those of unfinished flows.
@@ -57,8 +58,10 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
         (past, is_cut), history_error = await node.history.ask(question), ""
     except Refused as refused:
         past, is_cut, history_error = Past(slow_runs=slow), False, str(refused)
-    found = iterate_cooperatively(list_problems(node.state, past, now_ms))
     status = node.status()
+    ahead_ms = status.get("time_ahead_ms", 0)
+    clock_ms = node.state.now_ms - ahead_ms if ahead_ms else now_ms
+    found = iterate_cooperatively(list_problems(node.state, past, now_ms, now_ms - clock_ms))
     running = {member["name"] for member in status["members"] if member["state"] in HEALTHY}
     # The alert ends only when its cause has been gone for a while. Until then it would contradict the status.
     over = () if status["leader"] is None or lacks_spare(status) else (ProblemKind.NO_SPARE,)
@@ -67,8 +70,10 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
     ]
     if stop := node.planning_stop():
         problems.append(problem_of_planning(node.settings.cluster, stop, now_ms))
-    if ahead_ms := status.get("time_ahead_ms"):
-        problems.append(problem_of_time(node.settings.cluster, ahead_ms, now_ms))
+    if ahead_ms:
+        of_time = problem_of_time(node.settings.cluster, ahead_ms, now_ms)
+        problems = [with_time_ahead(each, of_time, clock_ms) async for each in iterate_cooperatively(problems)]
+        problems.append(of_time)
     return ProblemList(problems, since_ms, is_cut, history_error)
 
 

@@ -96,6 +96,8 @@ async def _counts(node: NodePort, since_ms: int, now_ms: int) -> dict[str, int]:
 
 
 def _has_ended(state: ClusterState, problem: Problem) -> bool:
+    if problem.covered_by is not None:
+        return False
     if problem.standing is not Standing.OVER or problem.kind not in (ProblemKind.FAILED, ProblemKind.MISSED):
         return problem.kind == AWAY
     return problem.subject in state.job_uids

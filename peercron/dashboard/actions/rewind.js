@@ -14,7 +14,7 @@ function effect({ job, due_again, ran_count, ran }) {
     first === last ? when(first) : `perhaps all from ${when(first)} to ${when(last)}`,
   );
   const parts = [
-    due_again > 0 && `${counted(due_again, "slot")} due again`,
+    due_again > 0 && `at least ${counted(due_again, "slot")} due again`,
     ran_count > 0 && `ran early: ${slots.join(", ")}${ran_count > ran.length ? ", …" : ""}`,
   ];
   return [ran_count ? "warning" : "queued", short(job), parts.filter(Boolean).join("; ")];

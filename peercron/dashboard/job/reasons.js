@@ -18,7 +18,7 @@ import { failureText } from "../parts/toasts.js";
  */
 
 /** The state whose icon a topic has. Other topics only inform. @type {Record<string, string>} */
-const STATES = { pause: "paused", disconnection: "warn", capacity: "warn", upstream: "waiting" };
+const STATES = { time: "warn", pause: "paused", disconnection: "warn", capacity: "warn", upstream: "waiting" };
 /** An instant in a sentence of the node. One without a zone is in the zone of the job's schedule. */
 const INSTANT = /(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?: UTC| [A-Z]\w+\/[\w/+-]+)?)/;
 /** The start of a sentence about a run. The rest quotes its output, whose instants must stay as they are. */

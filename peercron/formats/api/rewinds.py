@@ -17,7 +17,7 @@ class EarlySlots(TypedDict):
 class RewoundJob(TypedDict):
     """What a rewind does to the slots of a job.
 
-    due_again: number of the ledger's missed and skipped entries that are taken back
+    due_again: number of the ledger's missed and skipped entries that are taken back; more slots can come due
     ran_count: number of the slots and periods that ran too early, and do not run again
     ran: the first 20 of them
     """

@@ -80,12 +80,12 @@ def _what(state: ClusterState, problem: Problem, now_ms: int) -> str:
     if problem.kind == ProblemKind.FAILED:
         entry = find_entry(state, problem.run_id)
         verb = _VERBS.get(entry.outcome, "failed") if entry is not None else "failed"
-        series = f"{times} runs did not succeed; the last one" if times > 1 else "a run"
+        series = f"{times:,} runs did not succeed; the last one" if times > 1 else "a run"
         return f"{series} {verb}" + f": {reason}".removeprefix(f": {verb}") * bool(
             reason
         )  # as in "timed out after 5 s"
     if problem.kind == ProblemKind.MISSED:
-        slots = "1 slot was" if times == 1 else f"{times} slots were"
+        slots = "1 slot was" if times == 1 else f"{times:,} slots were"
         return f"{slots} missed, the first {ago} ago; the last one: {reason}"
     if problem.alert is None or not problem.is_of_job:
         return reason

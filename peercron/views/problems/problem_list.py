@@ -85,8 +85,11 @@ class Past:
     slow_runs: Sequence[str] = ()
 
 
-def list_problems(state: ClusterState, past: Past, now_ms: int) -> Iterator[Problem | None]:
-    """Yield all problems, and None where the caller can let other tasks run. The state may change at each yield."""
+def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 0) -> Iterator[Problem | None]:
+    """Yield all problems, and None where the caller can let other tasks run. The state may change at each yield.
+
+    `ahead_ms`: how far `now_ms` is ahead of most clocks.
+    """
     found: list[Problem] = []
     for problem in chain(
         (_problem_of_slots(state, trouble, past.failed_in_flows) for trouble in past.troubles),
@@ -107,7 +110,7 @@ def list_problems(state: ClusterState, past: Past, now_ms: int) -> Iterator[Prob
     yield from (_dead_letters(state, key, consumers.get(key)) for key in tuple(state.queues))
     yield from list(_lost_members(state))
     yield from (_disconnected(state, node_id) for node_id in tuple(state.live_attempts))
-    yield from repeating_nodes(state, now_ms)
+    yield from repeating_nodes(state, now_ms - ahead_ms)
     yield from _absences(past.incidents)
 
 
@@ -122,6 +125,14 @@ def problem_of_time(cluster: str, ahead_ms: int, now_ms: int) -> Problem:
     reason = f"the cluster's time is {span(ahead_ms)} ahead of most clocks, so no slot comes due"
     repair = Rewind(note="first check that the clocks are right")
     return Problem(ProblemKind.TIME_AHEAD.value, cluster, now_ms, now_ms, reason, known_repair=repair)
+
+
+def with_time_ahead(problem: Problem, of_time: Problem, clock_ms: int) -> Problem:
+    """Return the problem, covered if it is a missed slot or an absence of a false future."""
+    is_false = problem.kind in (ProblemKind.MISSED, AWAY) and problem.last_ms > clock_ms
+    if problem.covered_by is not None:
+        return problem._replace(covered_by=with_time_ahead(problem.covered_by, of_time, clock_ms))
+    return problem._replace(covered_by=of_time) if is_false else problem
 
 
 def with_running_members(problem: Problem, running: Collection[str]) -> Problem:
@@ -275,11 +286,18 @@ def _disconnected(state: ClusterState, node_id: str) -> Problem | None:
 
 def _absences(incidents: Iterable[Incident]) -> Iterator[Problem]:
     """Yield each absence of a node, or of workers of a group, that has ended."""
-    ends = {"up": ("down", "the node was away"), "complete": ("incomplete", "workers of the group were lost")}
+    ends = {"up": "down", "complete": "incomplete"}
     began_ms: dict[tuple[str, str], int] = {}
     for incident in incidents:
-        start, what = ends.get(incident.what, ("", ""))
+        start = ends.get(incident.what, "")
         if (since_ms := began_ms.pop((start, incident.name), None)) is not None:
-            reason = f"{what} for {span(incident.at_ms - since_ms)}"
+            reason = _absence(start, incident.at_ms - since_ms)
             yield Problem(AWAY, incident.name, since_ms, incident.at_ms, reason, Standing.OVER)
         began_ms[incident.what, incident.name] = incident.at_ms
+
+
+def _absence(start: str, took_ms: int) -> str:
+    if start == "incomplete":
+        return f"workers of the group were lost for {span(took_ms)}"
+    # The history does not know when the node fell silent. That can be a whole lease earlier.
+    return f"the node was away, and came back {span(took_ms) if took_ms >= 1_000 else 'just'} after its lease had ended"

@@ -50,7 +50,7 @@ def _problem_of_node(state: ClusterState, node_id: str, now_ms: int) -> Problem 
     wellness, node = state.wellness.get(node_id), find_node(state, node_id)
     if node is None or wellness is None or (found := wellness.interruptions) is None:
         return None
-    if found.count < INTERRUPTIONS_MIN or not found.is_recent(max(now_ms, state.now_ms)):
+    if found.count < INTERRUPTIONS_MIN or not found.is_recent(max(now_ms, found.last_ms)):
         return None
     kind, name, period = ProblemKind.REPEATS, node.info.name, span(found.last_ms - found.since_ms)
     reason = f"its runs had to begin again {found.count} times in {period}: {_cause_and_remedy(found.reason)[0]}"

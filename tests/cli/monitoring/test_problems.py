@@ -6,6 +6,7 @@ import json
 import re
 from dataclasses import replace
 
+import click
 import pytest
 
 from peercron.alerts.message import message_of
@@ -23,7 +24,7 @@ from peercron.core.queries.packed_flows import find_flow
 from peercron.views.repair_texts import repair_text
 from tests.cli.conftest import Shell
 from tests.cli.monitoring.troubled_cluster import HOURLY, JOBS, TOKEN, WORKERS, TroubledCluster, error_of, step
-from tests.core.builders import HOUR, definition, finished, started
+from tests.core.builders import HOUR, definition, finished, fired, started
 
 WORDS = {"healthy": "healthy", "attention": "needs attention", "degraded": "degraded", "not_planning": "plans no slots"}
 
@@ -392,9 +393,38 @@ def test_all_views_name_a_worker_that_keeps_causing_repeated_runs(cluster: Troub
         cluster.settle()
     assert agreed_problems(cluster) == {("w2", f"peercron run show {run_id}")}
     assert "3 runs began more than once." in cluster.run("peercron report --since 2027-01-15").stdout
+    cluster.state.now_ms += 2 * HOUR  # this is no quiet hour
+    cluster.shell.node.time_ahead_ms = 2 * HOUR
+    cluster.state.index += 1
+    assert agreed_problems(cluster) == {("w2", f"peercron run show {run_id}"), ("peercron", "peercron rewind")}
+    for view in ("status", "report --since 2027-01-15"):
+        text = cluster.shell(*view.split(), PEERCRON_TOKEN=TOKEN, TERM="xterm", FORCE_COLOR="1", NO_COLOR="").stdout
+        first, second = (text.index(click.style(kind, fg="red", reset=False)) for kind in ("time ahead", "repeats"))
+        assert first < second
 
 
 def test_all_views_name_a_time_that_is_ahead(cluster: TroubledCluster) -> None:
     cluster.shell.node.time_ahead_ms = 2 * HOUR
     assert agreed_problems(cluster) == {("peercron", "peercron rewind")}
     assert {cluster.run(f"peercron {view}").exit_code for view in ("status", "doctor", "report")} == {5}
+
+
+def test_a_time_ahead_covers_only_the_slots_that_it_has_made_a_job_miss(cluster: TroubledCluster) -> None:
+    cluster.add(definition("before", trigger=HOURLY))
+    cluster.add(definition("jumped", trigger=HOURLY))
+    start_ms = cluster.state.now_ms // HOUR * HOUR
+    cluster.shell.clock.step_wall(4 * HOUR)
+    fired(cluster.state, start_ms + HOUR, name="before", now_ms=start_ms + 3 * HOUR)
+    fired(cluster.state, start_ms + 6 * HOUR, start_ms + 7 * HOUR, name="jumped", now_ms=start_ms + 9 * HOUR)
+    cluster.shell.node.time_ahead_ms = 5 * HOUR
+    for view in ("status", "doctor", "report --since 2027-01-15"):
+        text = cluster.run(f"peercron {view}").stdout
+        assert ("before" in text, "jumped" in text, "peercron rewind" in text) == (True, False, True), text
+    assert "default/jumped: at least 2 slots" in cluster.run("peercron rewind --dry-run").stdout
+
+
+def test_a_time_ahead_is_the_first_reason_why_a_job_does_not_run(cluster: TroubledCluster) -> None:
+    cluster.add(definition("bill", trigger=HOURLY))
+    assert "rewind" not in cluster.run("peercron job explain bill").stdout
+    cluster.shell.node.time_ahead_ms = 2 * HOUR
+    assert re.search("2h 0m ahead.*peercron rewind", get(cluster, "/v1/jobs/bill/explain")["why"][0])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import subprocess
 
 import pytest
@@ -32,3 +33,13 @@ def test_a_name_wider_than_the_terminal_stays_in_one_piece():
 
 def test_a_sentence_without_blanks_is_broken_by_cells():
     assert wrap("日本語" * 3, 10) == ["日本語日", "  本語日本", "  語"]
+
+
+@pytest.mark.parametrize("command", ["peercron run show 53/m85", "peercron job run a --param 'b # c' --wait"])
+def test_each_line_of_a_wrapped_comment_is_a_comment(command):
+    note = "check the node's load, disk and network; then run peercron job resume ten"
+    for width in range(26, 120):
+        lines = wrap(f"{command} # {note}", width)
+        assert max(map(len, lines)) <= width
+        assert shlex.split("\n".join(lines).replace("\\\n", ""), comments=True) == shlex.split(command)
+        assert " ".join(word for line in lines for word in line.split() if word != "#").endswith(note)

@@ -18,7 +18,7 @@ from peercron.core.model.triggers import ManualTrigger
 from peercron.views.doctor.problems import finding_of
 from peercron.views.problems.advice import advice_for, repair_of_alert
 from peercron.views.problems.problem import Standing, error_of, verdict_of
-from peercron.views.problems.problem_list import WAITING_MS_MIN, with_running_members
+from peercron.views.problems.problem_list import WAITING_MS_MIN, problem_of_time, with_running_members, with_time_ahead
 from peercron.views.problems.repairs import ConfirmDown, Look, ReplayQueue, RetryFlow
 from tests.core.builders import (
     HOUR,
@@ -166,10 +166,11 @@ def test_the_consensus_decides_the_verdict_before_the_state_has_a_problem(has_le
 
 def test_only_an_absence_that_has_ended_is_listed_as_such() -> None:
     whats = [(0, "down", "a"), (1, "drained", "a"), (HOUR, "up", "a"), (HOUR, "up", "a"), (HOUR, "down", "b")]
-    whats += [(HOUR, "incomplete", "web"), (2 * HOUR, "complete", "web")]
+    whats += [(HOUR, "down", "c"), (HOUR + 300, "up", "b"), (HOUR, "incomplete", "web"), (2 * HOUR, "complete", "web")]
     found = listed(cluster("a"), incidents=[Incident(NOW + ms, "member", what, name) for ms, what, name in whats])
     assert [(each.subject, each.reason, each.standing) for each in found] == [
-        ("a", "the node was away for 1h 0m", Standing.OVER),
+        ("a", "the node was away, and came back 1h 0m after its lease had ended", Standing.OVER),
+        ("b", "the node was away, and came back just after its lease had ended", Standing.OVER),
         ("web", "workers of the group were lost for 1h 0m", Standing.OVER),
     ]
 
@@ -204,3 +205,10 @@ def test_a_job_has_one_problem_for_its_slow_runs() -> None:
     put(state, overlap=Overlap.ALLOW, mode=Mode.SINGLE)
     runs = [str(done(state, RunJob("default/job"), NOW + n).value) for n in range(2)]
     assert shown(state, slow_runs=runs) == [("long", "default/job", Look(run=runs[0]))]
+
+
+def test_a_time_ahead_covers_an_absence_whose_length_it_has_falsified() -> None:
+    incidents = [Incident(NOW, "member", "down", "a"), Incident(NOW + HOUR, "member", "up", "a")]
+    (away,), of_time = listed(cluster("a"), incidents=incidents), problem_of_time("c", HOUR, NOW + HOUR)
+    assert [with_time_ahead(away, of_time, ms).covered_by for ms in (NOW, NOW + HOUR)] == [of_time, None]
+    assert with_time_ahead(away._replace(covered_by=away), of_time, NOW).covered_by.covered_by == of_time

@@ -86,7 +86,7 @@ def _shared_errors(options: Options, since: str) -> list[str]:
             names = [short_name(job["key"]) for job in problem["jobs"]]
             named = ", ".join(names) + ", …" * (len(names) < problem["job_count"])
             error = plain_reason(problem["last_line"])
-            lines.append(f"{problem['job_count']} jobs ({named}) fail with the same error: {error}")
+            lines.append(f"{problem['job_count']:,} jobs ({named}) fail with the same error: {error}")
     return lines
 
 
@@ -101,7 +101,7 @@ def _summary(answer: Report, now: datetime) -> str:
     counts = dict(answer["counts"])
     running = counts.pop("running")
     total = sum(counts.values())
-    parts = ", ".join(f"{count} {outcome.replace('_', ' ')}" for outcome, count in counts.items() if count)
+    parts = ", ".join(f"{count:,} {outcome.replace('_', ' ')}" for outcome, count in counts.items() if count)
     runs, jobs = counted(total, "run"), counted(answer["jobs"], "job")
     text = f"Since {local_text(answer['since'], now)} {zone_of_host().name}: {runs} of {jobs}" + f": {parts}" * bool(
         parts
@@ -113,7 +113,7 @@ def _why(row: ReportTrouble) -> str:
     # The output of a job follows the reason of a failure, and must stay as it is.
     reason, colon, output = row["why"].partition(": ")
     why = in_zone(reason) + colon + output if row["what"] in ("failed", "flow", "flapping") else in_zone(row["why"])
-    return f"{row['count']} times; the last: {why}" if row["count"] > 1 else why
+    return f"{row['count']:,} times; the last: {why}" if row["count"] > 1 else why
 
 
 def local_text(instant: str, now: datetime) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from datetime import datetime
+from datetime import UTC, datetime
 
 import pytest
 
@@ -88,3 +88,10 @@ def test_a_report_names_the_jobs_that_fail_with_the_same_error(shell: Shell) -> 
     shared = [line for line in shell("report", *SINCE).output.splitlines() if "same error" in line]
     assert shared == ["2 jobs (a, c) fail with the same error: error: no login"]
     assert "exit code 1: disk full" in shell("alert", "list").stdout
+
+
+def test_all_counts_have_one_format() -> None:
+    answer = {"counts": {"running": 0, "skipped": 1_555}, "jobs": 1, "since": "2027-01-15T00:00:00.000Z"}
+    assert activity_report._summary(answer, datetime(2027, 1, 15, tzinfo=UTC)).endswith(
+        "1,555 runs of 1 job: 1,555 skipped."
+    )

@@ -148,7 +148,8 @@ def job_view(state: ClusterState, job: Job) -> api.JobView:
 async def explain_job(request: web.Request, _: NoQuery) -> api.Explanation:
     """Explain why a job runs or does not run, and which nodes may run it."""
     state = await fresh_state(request)
-    return explain(state, find_job(state, job_key(request)), request.app[CLOCK].wall_ms())
+    ahead_ms = node_of(request).status().get("time_ahead_ms", 0)
+    return explain(state, find_job(state, job_key(request)), request.app[CLOCK].wall_ms(), ahead_ms)
 
 
 # Routes that create, change and delete jobs.
