@@ -46,7 +46,7 @@ class Restarts(Harness):
 
     async def start(self):
         await self.supervisor.start()
-        self.supervisor.set_lease(math.inf, math.inf)
+        self.lease(3_600, 3_600)  # a lease without an end would end with the node
 
     async def restart(self):
         guardian = await self.die()

@@ -270,5 +270,5 @@ MUTANTS: dict[str, Mutant] = {
         instead(downstream_jobs, "begin_waiting_flows", begins_flows_unmarked), "n", seconds=30.0, work="flows"
     ),
     # rule: a client starts no work under a lock that it may have lost
-    "uses a lock whose grant came late": Mutant(instead(Lock, "_ask", uses_late_grants), "v", seed=6, seconds=60.0),
+    "uses a lock whose grant came late": Mutant(instead(Lock, "_ask", uses_late_grants), "v", seed=10, seconds=60.0),
 }
