@@ -15,8 +15,8 @@ from tests.system.soak import recorder_command
 
 
 def start_run(cluster: Cluster, job: dict[str, Any]) -> Node:
-    """Add a job, run it manually, and return the node of the first attempt."""
-    cluster.add_job(job)
+    """Add a job whose attempts end with the lease, run it manually, and return the node of the first attempt."""
+    cluster.add_job(job | {"lost_after": "0s"})
     cluster.request("POST", f"/v1/jobs/{job['name']}:run")
     seen = wait_for(lambda: lines_of(cluster, "start"), "the first attempt")
     return cluster[seen[0].node]

@@ -139,6 +139,7 @@ SCRIPT = """
     top --once
     report
     doctor
+    rewind
     health
     events
     lock acquire db

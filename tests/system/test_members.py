@@ -67,9 +67,8 @@ def test_a_node_joins_a_cluster_under_load(tmp_path: Path) -> None:
             wait_for(lambda: len(writers.acknowledged) > before + 100, "more writes")
         assert writers.missing(cluster) == []
         assert new_node.status()["voters"] == 4
-        cluster.add_job(
-            {"name": "hello", "every": "500ms", "command": recorder_command(tmp_path, 0.05), "nodes": ["n4"]}
-        )
+        hello = {"name": "hello", "every": "500ms", "command": recorder_command(tmp_path, 0.05), "nodes": ["n4"]}
+        cluster.add_job(hello | {"overlap": "allow"})  # a skipped slot would have no node
         wait_for(lambda: {row["node"] for row in cluster.ledger("hello")} == {"n4"}, "a run on the new node")
         assert len(set(cluster.digests().values())) == 1
 

@@ -1,11 +1,12 @@
 """Nodes, workers and clients of release 0.4.0 and of this version read each other's outputs."""
 
 import subprocess
+from contextlib import ExitStack
 
 import pytest
 
 from tests.system.followers import Checked, Follower, writer
-from tests.system.processes import PEERCRON, Cluster, running, wait_for
+from tests.system.processes import PEERCRON, Cluster, wait_for
 from tests.system.worker_processes import Fleet, wait_connected
 from tests.upgrade.releases import WITH_WHEEL
 from tests.upgrade.with_token import SECRET
@@ -23,7 +24,12 @@ def test_each_release_reads_the_outputs_of_the_other(tmp_path, environment_of):
     cluster = Cluster(tmp_path, flags=("--secret-file", str(tmp_path / "secret")))
     old, new, other = cluster.nodes
     old.command[:0] = as_old
-    with running(cluster):
+    with ExitStack() as stack:
+        stack.callback(cluster.close)
+        for node in (old, new):  # a founder that is two releases behind must be part of the first majority
+            node.spawn()
+        old.wait_ready()
+        cluster.start()
         fleet, go = Fleet(cluster), tmp_path / "go"
         (tmp_path / "admin").write_text(fleet._headers["Authorization"].split()[1])
 
