@@ -342,7 +342,7 @@ class Process:
 
     def wait_for_disk(self) -> None:
         slow_s = self.host.slow_s
-        if slow_s and self.loop.is_running():
+        if slow_s and self.loop.is_running() and self.loop.now_s < self.host.slow_until_s:
             self.loop.ahead_s += self.host.cluster.rng.uniform(0, slow_s)
 
     def crash(self) -> None:
@@ -389,6 +389,8 @@ class Host:
         self._directory = ""
         #: Each disk sync takes a random time up to this.
         self.slow_s = 0.0
+        #: Later syncs are fast again, even within a turn of the loop that began before.
+        self.slow_until_s = float("inf")
         #: True: the next crash is a power failure.
         self.power_loss = False
         self.boots = self._power_failures = 0

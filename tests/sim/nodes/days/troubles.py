@@ -33,9 +33,10 @@ def stall_host(day: DaysWork) -> None:
 
 def slow_syncs(day: DaysWork) -> None:
     hosts, slow_s = _victims(day), day.rng.choice((0.3, 1.0, 2.0, 5.0))
+    seconds = day.rng.uniform(1, SHORT_S - 2 * slow_s)  # the last syncs take their time
     for host in hosts:
-        host.slow_s = slow_s
-    _last(day, hosts, day.rng.uniform(1, SHORT_S - 2 * slow_s), is_grave=False)  # the last syncs take their time
+        host.slow_s, host.slow_until_s = slow_s, day.cluster.time.now_s + seconds
+    _last(day, hosts, seconds, is_grave=False)
     for host in hosts:
         host.slow_s = 0.0
 
