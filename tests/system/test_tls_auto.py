@@ -119,7 +119,8 @@ def test_no_connection_fails_while_all_clocks_move_through_400_days(tmp_path: Pa
         first, *_, last = (line[:4] for line in cluster.nodes[0].log_text().splitlines() if line[:4].isdigit())
         assert int(last) > int(first)
         logs = "".join(node.log_text() for node in (*cluster.nodes, cluster.worker))
-        assert [line for line in logs.splitlines() if "certificate" in line or "TLS" in line] == []
+        lines = [line for line in logs.splitlines() if " long_turn " not in line]  # these name modules
+        assert [line for line in lines if "certificate" in line or "TLS" in line] == []
 
 
 @pytest.mark.root
