@@ -312,7 +312,8 @@ def cluster_with_modes(folder: Path, nodes: int) -> Iterator[ModesUnderFaults]:
     """Start a cluster, with one network namespace per node if the machine allows it."""
     network = None if unavailable_reason() else Network(nodes)
     try:
-        cluster = Cluster(folder, nodes, network=network)
+        # The times of the checker are those of LEASE_MS, so one fault must not let a lease grow for the next.
+        cluster = Cluster(folder, nodes, flags=("--lost-after-max", "0s"), network=network)
         for node in cluster.nodes:
             use_settable_clock(node, folder)
         with running(cluster):
