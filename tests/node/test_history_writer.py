@@ -25,6 +25,7 @@ from peercron.node.history.limits import FREE_BYTES_MIN, FREE_SHARE_MIN, QUESTIO
 from peercron.node.history.queries import Window, gaps, newest_runs
 from peercron.node.history_writer import History
 from tests.core.builders import HOUR, NOW, cluster, done, finished, fired, only_run, put
+from tests.machine.host.retention_mutant import ageing_by_the_wall_clock
 from tests.node.history.rows import open_file, row
 from tests.polling import until
 
@@ -567,6 +568,11 @@ async def test_a_jump_of_the_clock_trims_nothing_even_at_a_start(tmp_path: Path)
         rows = await writer.ask(all_runs)
         await writer.close()
     assert len(rows) == 2
+
+
+async def test_a_history_that_ages_by_the_wall_clock_is_found(tmp_path: Path) -> None:
+    with ageing_by_the_wall_clock(), pytest.raises(AssertionError):
+        await test_a_jump_of_the_clock_trims_nothing_even_at_a_start(tmp_path)
 
 
 @pytest.mark.parametrize("way", ["log", "log twice", "snapshot"])

@@ -18,6 +18,7 @@ from tests.sim.nodes.recovery import recover, save
 from tests.sim.nodes.workers.hosts import WEB
 from tests.sim.nodes.workers.scene import WorkerScene
 from tests.sim.simulated_disk import SimDisk
+from tests.sim.test_ordinary_days import Day
 
 # A killed node leaves coroutines that are never awaited.
 pytestmark = pytest.mark.filterwarnings(
@@ -212,6 +213,30 @@ def guardian_of_an_old_member_holds_an_attempt(how):
 @pytest.mark.parametrize("how", ["recover", "restore"])
 def test_no_attempt_starts_while_the_guardian_of_an_old_member_holds_one(how) -> None:
     assert guardian_of_an_old_member_holds_an_attempt(how).overlaps == []
+
+
+def overlaps_after_a_lease_has_grown_in_lost_writes():
+    """The survivor knows the attempt, but not the longer lease with which its guardian keeps it."""
+    day = Day(5)
+    day.begin(lost_after_ms=10_000)
+    day.run(1)
+    (survivor := day.followers[1]).kill()
+    day.stall(12)
+    for host in day.cluster.up:
+        host.kill()
+    day.cluster.alive.clear()
+    recover(survivor)
+    survivor.start()
+    day.run_until(lambda: len(day.cluster.ran) == 2, 120)
+    first, second = day.cluster.ran
+    return first.end_s is None or second.start_s < first.end_s
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_an_attempt_of_the_old_cluster_counts_with_the_longest_lease(is_broken, monkeypatch) -> None:
+    if is_broken:
+        monkeypatch.setattr("peercron.node.attempt_expiry.is_of_old_cluster", lambda *_: False)
+    assert overlaps_after_a_lease_has_grown_in_lost_writes() is is_broken
 
 
 def test_after_a_restore_the_attempt_of_an_old_member_waits_for_confirm_down_but_other_jobs_do_not() -> None:

@@ -6,6 +6,7 @@ import os
 import random
 import subprocess
 import sys
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -20,8 +21,9 @@ from peercron.core.model.runs import AttemptState
 from peercron.execution.probes.single_probe import Result
 from peercron.formats.wire import worker_messages as wire
 from peercron.worker.output_files import REMOVE_EVERY_S
+from tests.machine.host.retention_mutant import ageing_by_the_wall_clock
 from tests.manual_time_loop import call_at_once
-from tests.worker.stage import Stage, in_manual_time, until
+from tests.worker.stage import LoopClock, Stage, in_manual_time, until
 
 OUTPUT = random.Random(1).randbytes(150_000)
 
@@ -155,6 +157,20 @@ async def test_outputs_beyond_the_limit_are_removed(tmp_path):
         (tmp_path / "output" / f"{token}-job.log").write_bytes(b"x" * 100)
     await asyncio.sleep(REMOVE_EVERY_S + 1)
     assert sorted(os.listdir(tmp_path / "output")) == ["2-job.log", "3-job.log"]
+    await stage.worker.stop()
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+@in_manual_time
+async def test_a_jump_of_the_clock_removes_no_output(tmp_path, monkeypatch, is_broken):
+    stage, now_ms = await Keeping(tmp_path, keep_output_ms=3_600_000).started(), LoopClock().wall_ms()
+    (output := tmp_path / "output" / "1-job.log").parent.mkdir()
+    output.write_bytes(b"x")
+    os.utime(output, (now_ms / 1000, now_ms / 1000))
+    monkeypatch.setattr(LoopClock, "wall_ms", lambda _: now_ms + 365 * 86_400_000)
+    with ageing_by_the_wall_clock() if is_broken else nullcontext():
+        await asyncio.sleep(REMOVE_EVERY_S + 1)
+    assert output.exists() is not is_broken
     await stage.worker.stop()
 
 

@@ -32,6 +32,7 @@ from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from tests.core.builders import cluster, done, info
 from tests.daemon.http.conftest import NOW_MS, Site, StartSite
+from tests.machine.host.retention_mutant import ageing_by_the_wall_clock
 
 OUTPUT = b"".join(b"line %d\n" % n for n in range(5_000))
 
@@ -300,6 +301,12 @@ async def test_outputs_and_their_copies_are_removed_after_the_time_that_their_jo
             site.clock.step_wall(-jump_ms)
         assert ((await other.get(log)).body == OUTPUT) == is_kept
         assert len(copies(tmp_path)) == is_kept
+
+
+async def test_outputs_that_age_by_the_wall_clock_are_found(start_site: StartSite, tmp_path: Path) -> None:
+    check = test_outputs_and_their_copies_are_removed_after_the_time_that_their_job_sets
+    with ageing_by_the_wall_clock(), pytest.raises(AssertionError):
+        await check(start_site, tmp_path, 365 * 86_400_000)
 
 
 async def test_only_complete_outputs_of_a_limited_size_are_kept(start_site: StartSite, tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Retry
+from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.queue_item_runs import queue_index
@@ -46,6 +47,13 @@ def test_deadlines_keep_their_length(by_ms, is_false):
     ends += [state.lock_grants["default/l"][grant].free_ms, state.tokens[bytes(32)].expires_ms]
     assert [*ends, state.silences["*"].until_ms, queue_index(state, "default/q").next_ms] == [NOW + WAIT] * 8
     assert done(state, AcquireLock("default", "other", Claim("me", 10_000, "s"))).value > grant
+
+
+@pytest.mark.parametrize("is_false", [False, True], ids=["moves all", "moves none"])
+def test_a_rewind_that_does_not_ask_when_a_deadline_was_set_is_found(is_false, monkeypatch):
+    monkeypatch.setattr(Rewind, "deadline_ms", lambda rewind, end_ms, **_: end_ms - rewind.by_ms * (not is_false))
+    with pytest.raises(AssertionError):
+        test_deadlines_keep_their_length(30_000, is_false)
 
 
 def test_a_named_date_stays_and_a_ready_item_is_ready():
