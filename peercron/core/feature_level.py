@@ -34,11 +34,15 @@ RELEASES: Final[dict[int, str]] = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0
 LevelOf = Callable[[Any], int]
 
 
-def objection(state: ClusterState, command: Command) -> str:
-    """Return why the cluster's feature level is too low for the command, or "" if the command is allowed."""
+def objection(state: ClusterState, command: Command, *, name: str = "") -> str:
+    """Return why the cluster's feature level is too low for the command, or "" if the command is allowed.
+
+    `name`: what users call the command.
+    """
     if state.level >= LEVEL or (needed := level_of(command)) <= state.level:
         return ""
-    return coded("needs_release", type(command).__name__, RELEASES[needed], joined(members_behind(state, needed)))
+    behind = joined(members_behind(state, needed))
+    return coded("needs_release", name or type(command).__name__, RELEASES[needed], behind)
 
 
 def members_behind(state: ClusterState, level: int, *, to_store: bool = False) -> list[str]:

@@ -45,6 +45,6 @@ class RewindView(TypedDict):
 
 
 PREVIEW: Final = Endpoint[NoQuery, RewindView](
-    "previewRewind", "GET", "/v1/cluster/rewind", Scope.READ, reads=Reads.ONCE
+    "previewRewind", "GET", "/v1/cluster/rewind", Scope.READ, reads=Reads.ONCE, extra_errors=(409,)
 )
 REWIND: Final = Endpoint[NoFields, RewindView]("rewindCluster", "POST", "/v1/cluster:rewind", Scope.ADMIN)
