@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import TIME_AHEAD_MS_MAX
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
@@ -20,7 +21,7 @@ from peercron.views.job_nodes import lacks_node
 from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import recent_slots
 from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, Problem, Standing
-from peercron.views.problems.problem_list import problem_of_alert
+from peercron.views.problems.problem_list import problem_of_alert, problem_of_time, with_time_ahead
 from peercron.views.problems.repair_notes import with_note
 from peercron.views.problems.repairs import Backfill, Look, Repair, ReplayQueue, RestoreRevision
 from peercron.views.problems.repeating_nodes import repair_of_node
@@ -80,7 +81,10 @@ def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms
     alert = problem_of(state, kind, subject)
     if alert is None or (kind is ProblemKind.DEAD_LETTERS and not dead_letters_of(state, subject)):
         return None
-    return advice_for(state, problem_of_alert(state, alert, {}), now_ms - PERIOD_MS).repair
+    problem = problem_of_alert(state, alert, {})
+    if (ahead_ms := state.now_ms - now_ms) > TIME_AHEAD_MS_MAX:
+        problem = with_time_ahead(problem, problem_of_time("", ahead_ms, now_ms), now_ms)
+    return advice_for(state, problem, now_ms - PERIOD_MS).repair
 
 
 def _job(state: ClusterState, key: str) -> Job | None:

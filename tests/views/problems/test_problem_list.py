@@ -27,6 +27,7 @@ from tests.core.builders import (
     cluster,
     done,
     finished,
+    fired,
     info,
     only_run,
     place,
@@ -212,3 +213,11 @@ def test_a_time_ahead_covers_an_absence_whose_length_it_has_falsified() -> None:
     (away,), of_time = listed(cluster("a"), incidents=incidents), problem_of_time("c", HOUR, NOW + HOUR)
     assert [with_time_ahead(away, of_time, ms).covered_by for ms in (NOW, NOW + HOUR)] == [of_time, None]
     assert with_time_ahead(away._replace(covered_by=away), of_time, NOW).covered_by.covered_by == of_time
+
+
+def test_the_alert_of_slots_that_a_false_future_has_missed_advises_the_rewind() -> None:
+    state = cluster("a")
+    put(state)
+    fired(state, NOW + 1_000, NOW + 2_000, NOW + HOUR)
+    repairs = [repair_of_alert(state, ProblemKind.MISSED, "default/job", ms) for ms in (NOW, NOW + HOUR - 500)]
+    assert [repair.kind for repair in repairs] == ["rewind", "backfill"]
