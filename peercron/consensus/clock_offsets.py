@@ -21,6 +21,8 @@ from peercron.core.limits import CLOCK_BOUND_MS, TIME_AHEAD_MS_MAX
 
 #: How long a measurement is valid. During this time, a less accurate one does not replace it.
 FRESH_S: Final = 5.0
+#: The time that a member gets to read the messages that have waited during its stall.
+BACKLOG_S: Final = 1.0
 #: If this member's wall clock moves by more than this against the monotonic clock, somebody has set it.
 STEP_MS: Final = 100
 #: A clock has jumped if it was set forward or back by at least this much. A peer's clock must move that far between two
@@ -105,6 +107,12 @@ class ClockOffsets:
             self._deviation_ms = None
             self._offsets[peer] = (offset_ms, now_s)
             self._update_history(peer, -offset_ms, now_s)
+
+    def note_stall(self, now_s: float) -> None:
+        """Keep the measurements valid for BACKLOG_S. By the messages that have waited, all peers would seem behind."""
+        for peer, (offset_ms, measured_s) in self._offsets.items():
+            if measured_s > float("-inf"):
+                self._offsets[peer] = offset_ms, max(measured_s, now_s + BACKLOG_S - FRESH_S)
 
     def forget(self, peer: str) -> None:
         """Drop the offset of a peer that has no connection any more."""

@@ -36,6 +36,7 @@ from peercron.consensus.read_index import ReadIndex
 from peercron.consensus.snapshot_install import SnapshotInstall
 from peercron.consensus.snapshot_store import SnapshotWriter
 from peercron.consensus.step_output import Outbox, Output
+from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.members import Configuration, Seat
 from peercron.errors import TooOld
 from peercron.formats.wire.untyped_msgpack import unpack
@@ -80,6 +81,8 @@ class Replica:
         self.kernel = kernel = Kernel(me, storage.journal, timing, self, rng, now_s)
         kernel.skip_to(storage.snapshot_index)
         self.clocks = ClockOffsets()
+        #: When the last message or step came, in monotonic seconds.
+        self._active_s = float("inf")
         self._read_index = ReadIndex()
         self._outbox = outbox = Outbox(kernel, self.clocks, self._read_index)
         self._membership = Membership(configurations, kernel, self._election_rules, self._read_index)
@@ -165,8 +168,15 @@ class Replica:
         checked = check(message)
         if peer not in self._outbox.connected:
             return False
+        self._detect_stall(now_s)
         self.clocks.observe(peer, checked["_w"], now_s)
         return self._handlers[checked["type"]](peer, checked) is not NO_STEP
+
+    def _detect_stall(self, now_s: float) -> None:
+        """Tell the clocks of a gap in the heartbeats that is long enough to make a right clock seem wrong."""
+        if now_s - self._active_s > CLOCK_BOUND_MS / 1000 and self.kernel.leader is not None:
+            self.clocks.note_stall(now_s)
+        self._active_s = now_s
 
     def propose(self, items: Iterable[tuple[int, bytes]]) -> None:
         """Send proposals, as (sequence number, payload), to the leader. If there is no leader, drop them."""
@@ -234,6 +244,7 @@ class Replica:
         """
         kernel = self.kernel
         kernel.set_time(now_s)
+        self._detect_stall(now_s)
         self.clocks.read(wall_ms, now_s)
         if late:
             kernel.extend_election_timeout(now_s + 2 * self._heartbeat_s)

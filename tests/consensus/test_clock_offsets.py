@@ -51,6 +51,23 @@ def test_only_a_step_beyond_the_limit_counts_as_a_correction_of_the_clock(step_m
     assert clocks.set_ms == set_ms
 
 
+def test_after_a_stall_a_clock_counts_as_behind_only_once_the_old_messages_are_read() -> None:
+    clocks, seen = three_in_step(), []
+    clocks.note_stall(120.0)
+    for now_s in (120.0, 121.0, 121.5):
+        clocks.observe("b", NOON_MS, now_s)
+        seen.append(clocks.offsets_ms["b"])
+    assert seen == [0, 0, -21_500]
+
+
+def test_a_stall_keeps_no_offset_from_before_the_clock_was_set() -> None:
+    clocks = three_in_step()
+    clocks.read(NOON_MS - HOUR_MS, 100.0)
+    clocks.note_stall(100.0)
+    clocks.observe("b", NOON_MS - HOUR_MS, 100.0)
+    assert clocks.offsets_ms["b"] == 0
+
+
 def test_the_deviation_follows_each_message_and_each_lost_peer() -> None:
     clocks = three_in_step()
     seen = [clocks.deviation_ms()]
