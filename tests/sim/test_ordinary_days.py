@@ -10,13 +10,18 @@ from dataclasses import replace
 
 import pytest
 
+from peercron.consensus.clock_offsets import ClockOffsets
 from peercron.core.apply import attempt_grants, disconnected_attempts
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.jobs import Definition
+from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
+from peercron.core.placement import shard_actions
+from peercron.core.queries import repeated_runs
+from peercron.core.queries.runs import find_run
 from peercron.core.reconciler import lost_after
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.node import lease_length
@@ -99,6 +104,38 @@ def stall_before_the_launch():
     day.begin(1)
     day.run(25)
     day.assert_ran_once()
+
+
+def stalls_at_a_barrier():
+    """One node stalls before it is ready. Another stalls when it is ready, and returns last."""
+    day = Day(5)
+    late, ready, *_ = day.followers
+    task = CommandTask(("work", "1", "1", "0", "1e9"))
+    day.put_job(Definition("job", ManualTrigger(), task, mode=Mode.PARALLEL, sync=True))
+    late.pause(10)
+    run_id = day.ask(day.leader, write(RunJob("default/job")))
+    day.run(1)
+    ready.pause(15)
+    day.run(25)
+    state, starts_s = day.api(day.leader).state, [each.start_s for each in day.cluster.ran]
+    run = find_run(state, run_id)
+    assert (run.state, len(starts_s), day.findings) == ("succeeded", 5, set())
+    assert max(starts_s) - min(starts_s) < 1
+    assert repeated_runs.is_repeated(state, run) is False
+    assert not any(each.interruptions for each in state.wellness.values())
+
+
+def messages_that_waited_for_a_stalled_node():
+    day = Day()
+    day.holder, seen = day.leader, set()
+
+    def observe(clocks, *message, observe=ClockOffsets.observe):
+        observe(clocks, *message)
+        seen.add(clocks.suspect)
+
+    with instead(ClockOffsets, "observe", observe)():
+        day.stall(20)
+    assert seen == {False}
 
 
 def long_sleep_of_the_only_member():
@@ -238,6 +275,15 @@ MUTANTS = {
         NodeSessions,
         "_attempts_to_adopt",
         lambda self: self._owner.held_attempts(),
+    ),
+    "gives up a part at a barrier": (stalls_at_a_barrier, disconnected_attempts, "_is_worth_a_wait", has_logged_start),
+    "takes a disconnected part for ready": (stalls_at_a_barrier, shard_actions, "is_disconnected", lambda *_: False),
+    "counts a loss at a barrier as a start": (stalls_at_a_barrier, repeated_runs, "_was_held", lambda *_: False),
+    "reads the clocks from old messages": (
+        messages_that_waited_for_a_stalled_node,
+        ClockOffsets,
+        "note_stall",
+        lambda *_: None,
     ),
     "needs a lease when alone": (long_sleep_of_the_only_member, NodeSessions, "_needs_no_lease", lambda _: False),
     "needs no lease as a leader": (cut_of_the_leader, NodeSessions, "_needs_no_lease", lambda self: self.is_open),

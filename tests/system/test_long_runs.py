@@ -15,6 +15,7 @@ import pytest
 from peercron.execution.host_processes import Process, find_process
 from peercron.system.host import parent_process
 from tests.execution.conftest import is_dead
+from tests.system.mode_timing import run_now_at
 from tests.system.netns import Network, unavailable_reason
 from tests.system.processes import STOP_S, Cluster, Node, cluster_in, entries, wait_for
 from tests.system.test_job_class import IMPORT, cancel, ended, run_of, start_run, steps, wait_for_import
@@ -145,6 +146,20 @@ def test_the_next_process_reports_a_start_that_a_killed_node_has_not_reported(tm
         cluster.start()
         wait_for(lambda: [each["state"] for each in run_of(cluster, run_id)["attempts"]] == ["started"], "the report")
         assert (tmp_path / "steps").read_text() == "start\n"
+
+
+def test_a_barrier_waits_for_a_node_whose_stall_has_ended_its_session(tmp_path: Path) -> None:
+    with cluster_in(tmp_path) as cluster:
+        shell, leader = "echo $PEERCRON_NODE >> steps", cluster.leader()
+        cluster.add_job({"name": "together", "shell": shell, "cwd": str(tmp_path), "mode": "parallel", "sync": True})
+        stalled = cluster.others(leader)[0]
+        stalled.signal(signal.SIGSTOP)
+        run_id = run_now_at(leader, "together")
+        time.sleep(OUTAGE_S)
+        has_started = (tmp_path / "steps").exists()
+        stalled.signal(signal.SIGCONT)
+        assert (has_started, ended(cluster, run_id)["state"]) == (False, "succeeded")
+        assert sorted((tmp_path / "steps").read_text().split()) == [node.name for node in cluster.nodes]
 
 
 @pytest.mark.root

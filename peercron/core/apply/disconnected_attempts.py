@@ -14,10 +14,11 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.members import ConfirmDown
 from peercron.core.commands.runs import ExpireAttempt, ExtendAttempt
+from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run
-from peercron.core.placement.shard_actions import at_barrier
+from peercron.core.placement.shard_actions import at_barrier, live_shards, needed_at_barrier, substitute_for
 from peercron.core.queries.disconnected_attempts import (
     PATIENCE_LEVEL,
     disconnected_on,
@@ -81,6 +82,8 @@ def adopt(state: ClusterState, member: Member, held: Iterable[tuple[str, int]]) 
         run, attempt = live_attempt(state, run_id, token)
         if run is None or attempt is None or attempt.member != member.info.id or attempt.session == member.session:
             continue
+        if _is_held(state, run):  # its process has died with the lease, so the part must prepare again
+            continue
         _store(state, run, replace(attempt, session=member.session))
         _record(state, "adopted", run, attempt)
 
@@ -100,8 +103,10 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
         run = state.runs[listed.id]  # the loss of another shard may have changed the row
         if is_of_old_cluster(state, attempt):
             lost_after_ms = possible_lost_after_ms(state, run)
+        elif is_alone or (successor is not None and _is_held(state, run)):
+            lost_after_ms = 0
         else:
-            lost_after_ms = 0 if is_alone or not _is_worth_a_wait(state, run) else attempt.lost_after_ms
+            lost_after_ms = attempt.lost_after_ms if _is_worth_a_wait(state, run) else 0
         if are_dead or not lost_after_ms:
             lose_attempt(state, run, reason)
         elif ended.open:
@@ -120,13 +125,29 @@ def possible_lost_after_ms(state: ClusterState, run: Run) -> int:
 def _is_worth_a_wait(state: ClusterState, run: Run) -> bool:
     """Return False if the live attempt starts only after a log entry that is missing: its start, or its release.
 
-    A part that belongs to its node waits even for its start, because its work would otherwise stay undone.
+    A part that belongs to its node waits even for its start, because its work would otherwise stay undone. At a
+    barrier it holds up the others, so it waits only if they cannot start without it.
     """
-    attempt = run.attempts[-1]
-    is_logged_first = run.definition is not None and run.definition.guarantee is Guarantee.AT_MOST_ONCE
-    stays = run.is_pinned_shard and run.definition is not None and run.definition.mode is Mode.PARALLEL
-    waits = at_barrier(state, run) or (is_logged_first and attempt.state is AttemptState.ASSIGNED and not stays)
-    return attempt.state is AttemptState.STARTED or not waits
+    attempt, definition = run.attempts[-1], run.definition
+    if attempt.state is AttemptState.STARTED or definition is None:
+        return True
+    if at_barrier(state, run):
+        return _is_needed_at_barrier(state, run, definition)
+    stays = run.is_pinned_shard and definition.mode is Mode.PARALLEL
+    return stays or definition.guarantee is not Guarantee.AT_MOST_ONCE or attempt.state is not AttemptState.ASSIGNED
+
+
+def _is_needed_at_barrier(state: ClusterState, shard: Run, definition: Definition) -> bool:
+    """Return whether the loss of this shard would leave too few for the quorum."""
+    parent = state.runs[shard.parent]
+    others = [each for each in live_shards(state, parent) if each.id != shard.id]
+    is_short = len(others) < needed_at_barrier(parent, definition)
+    return is_short and not shard.cancel_requested and not substitute_for(state, shard)
+
+
+def _is_held(state: ClusterState, run: Run) -> bool:
+    """Return whether the live attempt waits at a barrier, by the rules under which it can be disconnected there."""
+    return state.level >= PATIENCE_LEVEL and run.attempts[-1].started_ms is None and at_barrier(state, run)
 
 
 def _is_of(member: Member, attempt: Attempt) -> bool:

@@ -29,6 +29,7 @@ from peercron.core.placement.eligibility import exclusion
 from peercron.core.placement.failure_budget import is_over_budget, outcome_by_budget
 from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, is_missed, shard_name, substitute, success_without
 from peercron.core.queries.capacity import ROOM_LEVEL
+from peercron.core.queries.disconnected_attempts import PATIENCE_LEVEL, is_disconnected
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.member_names_and_sessions import find_node, name_to_store
 from peercron.core.queries.retries import node_awaited_until_ms
@@ -132,6 +133,12 @@ def needed(quorum: Quorum, of: int) -> int:
     [5, 3, 1]
     """
     return {Quorum.ALL: of, Quorum.MAJORITY: of // 2 + 1, Quorum.ANY: 1}[quorum]
+
+
+def needed_at_barrier(run: Run, definition: Definition) -> int:
+    """Return how many shards must reach the barrier. A retry does not repeat those that have succeeded before."""
+    not_repeated = sum(shard.state is RunState.SUCCEEDED and not shard.attempts for shard in run.ended)
+    return max(1, needed(definition.quorum, run.shards) - not_repeated)
 
 
 def at_barrier(state: ClusterState, shard: Run) -> bool:
@@ -304,9 +311,8 @@ def _before_barrier(state: ClusterState, run: Run, definition: Definition, live:
     If too few shards remain for the quorum, or too few are ready at the timeout, the barrier never opens, and all
     shards end.
     """
-    not_repeated = sum(shard.state is RunState.SUCCEEDED and not shard.attempts for shard in run.ended)
-    quorum_size = max(1, needed(definition.quorum, run.shards) - not_repeated)
-    ready = [shard for shard in live if shard.live_attempt and shard.live_attempt.state is AttemptState.READY]
+    quorum_size = needed_at_barrier(run, definition)
+    ready = [shard for shard in live if _is_ready(state, shard)]
     late = [shard for shard in live if shard not in ready]
     overdue = state.now_ms >= run.barrier_by_ms
     if len(live) < quorum_size or (overdue and len(ready) < quorum_size):
@@ -324,6 +330,13 @@ def _before_barrier(state: ClusterState, run: Run, definition: Definition, live:
             end=_each_with(_queued(late), RunState.LOST, reason), cancel=_running(late, reason), open_barrier=True
         )
     return ShardActions(start=_queued(live))
+
+
+def _is_ready(state: ClusterState, shard: Run) -> bool:
+    attempt = shard.live_attempt
+    if attempt is None or attempt.state is not AttemptState.READY:
+        return False
+    return state.level < PATIENCE_LEVEL or not is_disconnected(state, attempt)
 
 
 def _outcome(state: ClusterState, run: Run, definition: Definition) -> tuple[RunState, str]:

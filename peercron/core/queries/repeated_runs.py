@@ -21,7 +21,8 @@ def is_repeated(state: ClusterState, run: Run) -> bool | None:
         return False
     definition = _definition_of(state, run)
     series = [attempts_at_same_work(state, run, definition), *[shard.attempts for shard in run.ended]]
-    answers = [_began_again(attempts, definition) for attempts in series if len(attempts) > 1]
+    whole = state.runs.get(run.parent, run)
+    answers = [_began_again(attempts, whole, definition) for attempts in series if len(attempts) > 1]
     return True if True in answers else None if None in answers else False
 
 
@@ -33,8 +34,11 @@ def attempts_at_same_work(state: ClusterState, run: Run, definition: Definition 
     return run.tries if parent is None else (*parent.tries, *run.attempts)
 
 
-def has_begun(attempt: Attempt, definition: Definition | None) -> bool | None:
-    """Return whether an attempt has begun its work. None: unknown, because it was lost before any report."""
+def has_begun(attempt: Attempt, whole: Run, definition: Definition | None) -> bool | None:
+    """Return whether an attempt has begun its work. None: unknown, because it was lost before any report.
+
+    `whole`: the attempt's run, or the parent of its shard.
+    """
     if attempt.state is AttemptState.REFUSED:
         return False
     if attempt.started_ms is not None or attempt.state is AttemptState.SUCCEEDED:
@@ -42,11 +46,17 @@ def has_begun(attempt: Attempt, definition: Definition | None) -> bool | None:
     if attempt.state is not AttemptState.LOST or outcome_code(attempt.state, attempt.reason) == "not_started":
         return False
     # With at_most_once, a node starts the process only after the log has the start.
-    return False if definition is not None and definition.guarantee is Guarantee.AT_MOST_ONCE else None
+    is_logged_first = definition is not None and definition.guarantee is Guarantee.AT_MOST_ONCE
+    return False if is_logged_first or _was_held(attempt, whole) else None
 
 
-def _began_again(attempts: Sequence[Attempt], definition: Definition | None) -> bool | None:
-    begun = [has_begun(attempt, definition) for attempt in attempts]
+def _was_held(lost: Attempt, whole: Run) -> bool:
+    """Return whether the attempt was lost before the barrier of its run opened."""
+    return bool(whole.barrier_by_ms) and (not whole.opened_ms or (lost.finished_ms or 0) < whole.opened_ms)
+
+
+def _began_again(attempts: Sequence[Attempt], whole: Run, definition: Definition | None) -> bool | None:
+    begun = [has_begun(attempt, whole, definition) for attempt in attempts]
     losses = [at for at, attempt in enumerate(attempts) if attempt.state is AttemptState.LOST]
     pairs = [(begun[at], later) for at in losses for later in begun[at + 1 :]]
     return True if (True, True) in pairs else None if any(False not in pair for pair in pairs) else False

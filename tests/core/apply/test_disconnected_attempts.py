@@ -13,13 +13,14 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.members import ConfirmDown, DrainMember, ExpireSession, OpenSession, StopSession
 from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
 from peercron.core.commands.pools import SetPool
-from peercron.core.commands.runs import CancelRun, ExpireAttempt, ExtendAttempt, RunJob
-from peercron.core.limits import LOST_AFTER_MS_MAX
+from peercron.core.commands.runs import AttemptReady, CancelRun, ExpireAttempt, ExtendAttempt, RunJob
+from peercron.core.limits import BARRIER_MS_MAX, LOST_AFTER_MS_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, Seat
-from peercron.core.model.policies import Concurrency, Guarantee, Mode
+from peercron.core.model.policies import Concurrency, Guarantee, Mode, Quorum
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import ManualTrigger
+from peercron.core.placement.shard_actions import GIVEN_UP
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.disconnected_attempts import all_disconnected, is_disconnected, moves_at_ms
 from peercron.core.queries.member_names_and_sessions import name_of
@@ -29,6 +30,7 @@ from peercron.core.reconciler.attempts import Stop, decide
 from tests.core.builders import (
     NOW,
     attempt_of,
+    cluster,
     done,
     finished,
     info,
@@ -41,6 +43,7 @@ from tests.core.builders import (
     started,
 )
 from tests.core.invariants import History
+from tests.core.placement.modes.test_parallel import grant
 
 HOST = info("a", place="boot 1", machine="iron")
 REBOOTED = replace(HOST, place="boot 2")
@@ -294,9 +297,9 @@ def test_a_session_is_stopping_until_it_ends() -> None:
         ({}, True),
         ({"guarantee": Guarantee.AT_MOST_ONCE, "mode": Mode.PARALLEL}, True),
         ({"guarantee": Guarantee.AT_MOST_ONCE}, False),
-        ({"mode": Mode.PARALLEL, "sync": True}, False),
+        ({"mode": Mode.PARALLEL, "sync": True}, True),
     ],
-    ids=["plain", "part of its node", "at most once", "at a barrier"],
+    ids=["plain", "part of its node", "at most once", "needed at a barrier"],
 )
 def test_an_attempt_without_a_start_is_disconnected_unless_it_cannot_have_started(keys: dict, waits: bool) -> None:
     state = two_nodes()
@@ -307,6 +310,44 @@ def test_an_attempt_without_a_start_is_disconnected_unless_it_cannot_have_starte
     assert attempt_of(state.runs[run_id]).lost_after_ms == VALUE_MS
     done(state, ExpireSession("id-a", 1))
     assert bool(all_disconnected(state)) == waits
+
+
+def expired_at_a_barrier(**keys: object) -> tuple[ClusterState, Run]:
+    """Return a cluster of three, and the first shard of a run as it was when it was ready. Its session has expired."""
+    state = cluster(*"abc")
+    for name in "abc":
+        done(state, OpenSession(info(name, lost_after_max_ms=VALUE_MS), 1))
+    put(state, trigger=ManualTrigger(), mode=Mode.PARALLEL, sync=True, **keys)
+    run_id = done(state, RunJob("default/job")).value
+    grant(state)
+    shard = state.runs[f"{run_id}#0"]
+    done(state, AttemptReady(shard.id, attempt_of(shard).token))
+    done(state, ExpireSession(shard.member, 1))
+    return state, shard
+
+
+@pytest.mark.parametrize("keys", [{"quorum": Quorum.MAJORITY}, {"count": 2}], ids=str)
+def test_a_barrier_waits_only_for_a_node_that_it_needs(keys: dict) -> None:
+    state, shard = expired_at_a_barrier(**keys)
+    assert all_disconnected(state) == []
+    grant(state)
+    done(state, ExpireSession(state.runs[f"{shard.parent}#1"].member, 1))
+    assert len(all_disconnected(state)) == 1
+
+
+def test_a_part_at_a_barrier_prepares_again_when_its_node_returns() -> None:
+    state, shard = expired_at_a_barrier()
+    done(state, OpenSession(state.members[shard.member].info, 2, adopt=((shard.id, attempt_of(shard).token),)))
+    grant(state)
+    assert [each.state for each in state.runs[shard.id].attempts] == [AttemptState.LOST, AttemptState.ASSIGNED]
+
+
+def test_no_part_starts_if_a_needed_node_stays_away_from_the_barrier() -> None:
+    state, shard = expired_at_a_barrier()
+    for other in (state.runs[f"{shard.parent}#{n}"] for n in (1, 2)):
+        done(state, AttemptReady(other.id, attempt_of(other).token))
+    grant(state, NOW + BARRIER_MS_MAX)
+    assert (state.runs[shard.parent].barrier_by_ms, state.runs[shard.parent].opened_ms) == (GIVEN_UP, 0)
 
 
 @pytest.mark.parametrize("setting", [{"lost_after_max_ms": -1}, {"lease_ms": -1}, {"lease_ms": 10**9}], ids=str)

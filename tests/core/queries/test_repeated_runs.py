@@ -1,5 +1,7 @@
 """Which runs count as begun more than once."""
 
+from dataclasses import replace
+
 import pytest
 
 from peercron.core.model.policies import Guarantee, Losers
@@ -23,15 +25,15 @@ ATTEMPTS = {
 
 def attempts(text):
     rows = enumerate(map(ATTEMPTS.get, text.split()), 1)
-    return tuple(Attempt(n, "id-a", 1, n, state, NOW, at_ms, reason=why) for n, (state, at_ms, why) in rows)
+    return tuple(Attempt(n, "id-a", 1, n, state, NOW, at_ms, NOW, reason=why) for n, (state, at_ms, why) in rows)
 
 
-def answer(own="", shards=(), **keys):
+def answer(own="", shards=(), opened_ms=None, **keys):
     state = cluster("a")
     job = put(state, **keys)
     ended = tuple(Shard(n, "id-a", RunState.SUCCEEDED, attempts(each), NOW, "") for n, each in enumerate(shards))
     run = Run("1/1", job.uid, job.key, 1, False, RunState.SUCCEEDED, NOW, attempts(own), shards=len(ended), ended=ended)
-    return is_repeated(state, run)
+    return is_repeated(state, run if opened_ms is None else replace(run, barrier_by_ms=NOW, opened_ms=opened_ms))
 
 
 @pytest.mark.parametrize(
@@ -50,6 +52,10 @@ def test_only_a_start_after_a_lost_start_is_a_repeat(text, expected) -> None:
 
 def test_with_at_most_once_an_attempt_without_a_logged_start_has_not_begun() -> None:
     assert answer("silent ok", guarantee=Guarantee.AT_MOST_ONCE) is False
+
+
+def test_an_attempt_that_was_lost_before_its_barrier_opened_has_not_begun() -> None:
+    assert [answer(shards=["silent ok"], opened_ms=ms) for ms in (0, NOW + 1, NOW)] == [False, False, None]
 
 
 @pytest.mark.parametrize("losers", [Losers.SKIP, Losers.WAIT])

@@ -26,7 +26,8 @@ def note_next_attempt(state: ClusterState, run: Run) -> None:
         return
     lost, now_ms = earlier[-1], state.now_ms
     node, code = find_node(state, lost.member), outcome_code(lost.state, lost.reason)
-    if node is None or code == "restored_over" or has_begun(lost, run.definition) is False:
+    whole = state.runs.get(run.parent, run)
+    if node is None or code == "restored_over" or has_begun(lost, whole, run.definition) is False:
         return
     if code == "node_stopped" and is_running_service(state, state.jobs[run.job_uid]):
         return  # a service never ends, so each deployment must stop it
