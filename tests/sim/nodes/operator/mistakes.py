@@ -150,13 +150,13 @@ def stop_voter_behind_dead_addresses(site: Site, is_calm: bool) -> None:
 def remove_live_node(site: Site, is_calm: bool) -> None:
     """Remove a voter or worker that runs. It must end its attempts and report that, so that their jobs go on."""
     host = _busy_host(site)
-    site.remove(host, host.node_id)
+    site.remove(host, node_id := host.node_id)
     if is_calm:
         held = [one for one in site.watch.alive if one.host == host.name]
         tokens = {one.token for one in site.cluster.ran if one.host == host.name}
         site.require(lambda: all(one.end_s < math.inf for one in held), f"the end of {held}", REMOVED_ENDS_S)
-        if not site.wait(REPORTED_S, lambda: not tokens & _live_tokens(site)):
-            site.fail("blocked by a removal", f"the log still waits for {tokens & _live_tokens(site)} of {host.name}")
+        if not site.wait(REPORTED_S, lambda: not tokens & _live_tokens(site, node_id)):
+            site.fail("blocked by a removal", f"the log still waits for {_live_tokens(site, node_id)} of {host.name}")
         site.tally["attempts_of_removed_nodes"] += len(held)
     site.replace(host)
 
@@ -196,8 +196,9 @@ def _busy_host(site: Site) -> AnyHost:
     return site.rng.choice([host for host in hosts if host.name in busy] or hosts)
 
 
-def _live_tokens(site: Site) -> set[int]:
-    return {token for tokens in site.state.live_attempts.values() for token in tokens.values()}
+def _live_tokens(site: Site, node_id: str) -> set[int]:
+    """An earlier member on the same host does not count, because this node cannot report its attempts."""
+    return set(site.state.live_attempts.get(node_id, {}).values())
 
 
 # Disasters.
