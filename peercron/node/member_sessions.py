@@ -156,6 +156,12 @@ class NodeSessions:
         member = self.member
         return member is not None and member.open and member.session == self.identity.session
 
+    @property
+    def awaits_grown_lease(self) -> bool:
+        """Whether `_last_has_ended` keeps this node waiting for longer than a lease of the profile."""
+        member, waits = self.member, self._must_wait_for_last and self._has_caught_up
+        return waits and member is not None and member.open and member.info.lease_ms > self._timers.lease_ms
+
     async def run(self) -> None:
         """Keep a session open for ever: open it, renew it, and open a new one when it has expired."""
         while True:

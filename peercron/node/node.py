@@ -457,7 +457,7 @@ class Node:
             self._followed, self._follows_again_s = facts, now_s + UNCHANGED_S
         else:  # only the parts that count silences
             self.sessions.after_turn()
-            self._suspects.after_turn(self.machine.state)
+            self._suspects.after_turn(self.machine.state, self._planning.without_session)
 
     def _follow_changes(self, out: Output) -> None:
         self.leadership.after_turn()
@@ -468,7 +468,7 @@ class Node:
         self._reconciler.after_turn(self.sessions.identity.session)
         self.slices.stopping = self.slices.stopping or bool(self.membership.own.expelled)
         self.slices.after_turn()
-        self._suspects.after_turn(self.machine.state)
+        self._suspects.after_turn(self.machine.state, self._planning.without_session)
         self.planner.after_turn()
         self._health.after_turn(self.sessions.identity.session)
         self.history.after_turn()

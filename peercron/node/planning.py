@@ -30,6 +30,7 @@ SESSION_S: Final = 4.0
 #: Only a leader can try its planner. So after a failure, a member leaves the leadership to others for this long.
 ABSTAIN_S: Final = 600.0
 REASON_CHARS_MAX: Final = 500
+AWAITS_LEASE: Final = "its lease from before a reboot or a move had grown, and has not ended yet; wait for its end"
 
 
 class Cause(StrEnum):
@@ -83,6 +84,14 @@ class Planning:
         """Whether this member has no session, and will not get one soon."""
         return self._own is not None and self._own.cause == Cause.SESSION and not self._sessions.is_open
 
+    @property
+    def without_session(self) -> set[str]:
+        """The members that report no session. The state may still have one of their earlier process."""
+        if not (self._reported or self._own):
+            return set()
+        found = {member for member, obstacle in self.obstacles.items() if obstacle.cause == Cause.SESSION}
+        return found if self.lacks_session else found - {self._driver.replica.me}
+
     def check(self) -> None:
         """Examine this member, and tell the consensus and the other members."""
         failure = self._failure_of_planner()
@@ -129,7 +138,7 @@ class Planning:
             return None
         if refusal := self._sessions.refusal:
             return Obstacle(Cause.SESSION, refusal)
-        if self._own is not None and self._own.cause == Cause.SESSION:
+        if self._own is not None and self._own.cause == Cause.SESSION and self._own.reason != AWAITS_LEASE:
             return self._own
         if self._driver.replica.kernel.leader is None:  # then no member can open one
             self._sessionless_s = None
@@ -137,7 +146,8 @@ class Planning:
             self._sessionless_s = now_s
         elif now_s - self._sessionless_s > self._sessions.lease_s_of(self._driver.replica.me) + SESSION_S:
             return Obstacle(Cause.SESSION, "it has opened no session; see its log and check its disk")
-        return None
+        # As the leader, it would keep all others waiting too.
+        return Obstacle(Cause.SESSION, AWAITS_LEASE) if self._sessions.awaits_grown_lease else None
 
     def _of_clock(self) -> Obstacle | None:
         is_wrong = self._driver.replica.clocks.suspect

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -72,8 +72,11 @@ class SuspectMembers:
         self._troubles: dict[str, _Trouble] = {}
         self._proposed: set[str] = set()
 
-    def after_turn(self, state: ClusterState) -> None:
-        """Propose what has changed. Call this before the planner, so that it precedes a new leader's first slots."""
+    def after_turn(self, state: ClusterState, without_session: Collection[str] = ()) -> None:
+        """Propose what has changed. Call this before the planner, so that it precedes a new leader's first slots.
+
+        `without_session`: members that answer, but would start no attempt.
+        """
         kernel = self._driver.replica.kernel
         if not kernel.noop_applied:
             self._term = None
@@ -89,12 +92,12 @@ class SuspectMembers:
         if self._former_leader and self._silence_s(self._former_leader, now_s) < MISSED_HEARTBEATS * self._heartbeat_s:
             self._former_leader = None
         self._term, self._checked_s, self._connections = kernel.term, now_s, connections
-        if state.level < SINCE[SuspectSession]:
-            return
+        if state.level < SINCE[SuspectSession] or self._driver.replica.me in without_session:
+            return  # the command would be refused
         self._troubles = {id_: trouble for id_, trouble in self._troubles.items() if id_ in state.members}
         for id_, member in state.members.items():
             if member.open and not member.stopping and member.info.role is not Role.WITNESS:
-                suspect = id_ != self._driver.replica.me and self._is_suspect(member, now_s)
+                suspect = id_ != self._driver.replica.me and (self._is_suspect(member, now_s) or id_ in without_session)
                 if suspect != member.suspect and id_ not in self._proposed:
                     self._propose(member, suspect=suspect)
 

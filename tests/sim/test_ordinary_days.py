@@ -18,7 +18,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
-from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.placement import shard_actions
 from peercron.core.queries import repeated_runs
 from peercron.core.queries.runs import find_run
@@ -28,6 +28,7 @@ from peercron.node import lease_length
 from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.lease_length import LeaseLength
 from peercron.node.member_sessions import NodeSessions
+from peercron.node.planning import Planning
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.mutants import instead
@@ -212,6 +213,27 @@ def cut_while_the_next_process_opens_its_session():
     day.assert_moves_after_its_death()
 
 
+def power_cut_after_a_lease_has_grown():
+    """The member that must wait for its long lease becomes the leader."""
+    day = Day()
+    day.stall(100)
+    hosts = list(day.cluster.up)
+    for host in hosts:
+        host.kill(power=True)
+    for host in hosts:
+        host.start()
+    day.run_until(lambda: day.cluster.leader() and all(host.node.leadership.leader for host in hosts), 10)
+    if day.cluster.leader() is not day.holder:
+        day.cluster.leader().node.leadership.begin_hand_over(day.holder.address)
+    day.run_until(lambda: day.cluster.leader() is day.holder, 1)
+    day.run(2 * day.cluster.plan.timers.lease_ms / 1000)
+    assert [host for host in hosts if not host.node.sessions.is_open] == [day.holder]
+    day.put_job(Definition("job", EveryTrigger(1_000), CommandTask(("work", "0.1", "0.1", "0", "1")), mode=Mode.TURNS))
+    day.run(6)
+    assert len(day.cluster.ran) >= 5, "no slot waits for that member"
+    day.run_until(lambda: day.holder.node.sessions.is_open, day.row.info.lease_ms / 1000)
+
+
 def request_for_a_longer_lease_that_is_lost():
     day = Day()
     day.holder.node.sessions._report_changes = lambda: None
@@ -308,6 +330,13 @@ MUTANTS = {
         "inherit",
         lambda *_: None,
     ),
+    "leads while it waits for a long lease": (
+        power_cut_after_a_lease_has_grown,
+        NodeSessions,
+        "awaits_grown_lease",
+        False,
+    ),
+    "gives runs to a member that waits": (power_cut_after_a_lease_has_grown, Planning, "without_session", frozenset()),
     "uses a lease that is not stored": (
         request_for_a_longer_lease_that_is_lost,
         LeaseLength,

@@ -44,6 +44,7 @@ class FaultTimes:
         #: Host -> (from, to) of its faults. `to` is infinite while a fault lasts.
         self._troubles: dict[str, list[tuple[float, float]]] = defaultdict(list)
         self._until_calm: list[str] = []
+        self._settle_s = SETTLE_S
 
     def hear(self, at_s: float, what: str, details: tuple[object, ...]) -> None:
         if what in ("calm", "clock right"):
@@ -58,6 +59,10 @@ class FaultTimes:
             self._end_calm(at_s)
             self._calm_since_s = at_s if calm else None
         self._record_fault(at_s, what, details)
+
+    def wait_for_lease(self, growth_s: float) -> None:
+        """Record that a host which has lost its power must wait for a lease that had grown by this much."""
+        self._settle_s = max(self._settle_s, SETTLE_S + growth_s)
 
     def close(self, at_s: float) -> None:
         """End the recording."""
@@ -77,8 +82,9 @@ class FaultTimes:
         return (calm for calm in self.calms if calm.from_s >= at_s)
 
     def _end_calm(self, at_s: float) -> None:
-        if self._calm_since_s is not None and at_s > self._calm_since_s + SETTLE_S:
-            self.calms.append(CalmPeriod(self._calm_since_s + SETTLE_S, at_s))
+        if self._calm_since_s is not None and at_s > self._calm_since_s + self._settle_s:
+            self.calms.append(CalmPeriod(self._calm_since_s + self._settle_s, at_s))
+            self._settle_s = SETTLE_S
 
     def _record_fault(self, at_s: float, what: str, details: tuple[object, ...]) -> None:
         host = str(details[0]) if details else ""

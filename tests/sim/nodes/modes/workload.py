@@ -55,6 +55,10 @@ class Outage:
     to_s: float
 
 
+def _has_rebooted(host, member) -> bool:
+    return host.node is not None and member.info.place != host.node.describe().place
+
+
 class ModesWork(Work):
     epilogue_s = EPILOGUE_S
 
@@ -62,13 +66,19 @@ class ModesWork(Work):
         super().__init__(clients, until_s)
         self.rng = random.Random(f"modes {self.cluster.plan.seed}")
         self.fault_times = FaultTimes()
-        self.cluster.on_note = self.fault_times.hear
+        self.cluster.on_note, self.cluster.on_commit = self.fault_times.hear, self._note_leases
         drawn = self.rng.sample((*jobs.FAMILIES, *PROGRAMS), FAMILIES_DRAWN)
         self.families = self.cluster.plan.families or tuple(drawn)
         self.outages: list[Outage] = []
         self.condition_writer, self.queue_feeder = ConditionWriter(self), QueueFeeder(self)
         self.queue_programs, self.lock_programs = QueuePrograms(self), LockPrograms(self)
         self._asked = 0
+
+    def _note_leases(self, state) -> None:
+        for host in self.cluster.up:
+            member = state.members.get(host.address)
+            if member and member.open and member.info.lease_ms and _has_rebooted(host, member):
+                self.fault_times.wait_for_lease((member.info.lease_ms - self.cluster.plan.timers.lease_ms) / 1000)
 
     def start(self) -> None:
         self.cluster.note("families", *self.families)
