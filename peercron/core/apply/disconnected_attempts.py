@@ -82,7 +82,7 @@ def adopt(state: ClusterState, member: Member, held: Iterable[tuple[str, int]]) 
         run, attempt = live_attempt(state, run_id, token)
         if run is None or attempt is None or attempt.member != member.info.id or attempt.session == member.session:
             continue
-        if _is_held(state, run):  # its process has died with the lease, so the part must prepare again
+        if _must_prepare_again(state, run):
             continue
         _store(state, run, replace(attempt, session=member.session))
         _record(state, "adopted", run, attempt)
@@ -103,7 +103,7 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
         run = state.runs[listed.id]  # the loss of another shard may have changed the row
         if is_of_old_cluster(state, attempt):
             lost_after_ms = possible_lost_after_ms(state, run)
-        elif is_alone or (successor is not None and _is_held(state, run)):
+        elif is_alone or (successor is not None and _must_prepare_again(state, run)):
             lost_after_ms = 0
         else:
             lost_after_ms = attempt.lost_after_ms if _is_worth_a_wait(state, run) else 0
@@ -145,9 +145,15 @@ def _is_needed_at_barrier(state: ClusterState, shard: Run, definition: Definitio
     return is_short and not shard.cancel_requested and not substitute_for(state, shard)
 
 
-def _is_held(state: ClusterState, run: Run) -> bool:
-    """Return whether the live attempt waits at a barrier, by the rules under which it can be disconnected there."""
-    return state.level >= PATIENCE_LEVEL and run.attempts[-1].started_ms is None and at_barrier(state, run)
+def _must_prepare_again(state: ClusterState, run: Run) -> bool:
+    """Return whether the live attempt surely waits at a barrier. A command that waits there dies with the lease.
+
+    The barrier of an old cluster may have opened in lost writes, so its attempts may run.
+    """
+    attempt = run.attempts[-1]
+    if state.level < PATIENCE_LEVEL or attempt.started_ms is not None or is_of_old_cluster(state, attempt):
+        return False
+    return at_barrier(state, run)
 
 
 def _is_of(member: Member, attempt: Attempt) -> bool:

@@ -301,7 +301,7 @@ def test_a_session_is_stopping_until_it_ends() -> None:
     ],
     ids=["plain", "part of its node", "at most once", "needed at a barrier"],
 )
-def test_an_attempt_without_a_start_is_disconnected_unless_it_cannot_have_started(keys: dict, waits: bool) -> None:
+def test_an_attempt_without_a_start_is_disconnected_if_it_may_run_or_is_needed(keys: dict, waits: bool) -> None:
     state = two_nodes()
     done(state, OpenSession(replace(HOST, lost_after_max_ms=VALUE_MS), 1))
     put(state, trigger=ManualTrigger(), **keys)
@@ -340,6 +340,14 @@ def test_a_part_at_a_barrier_prepares_again_when_its_node_returns() -> None:
     done(state, OpenSession(state.members[shard.member].info, 2, adopt=((shard.id, attempt_of(shard).token),)))
     grant(state)
     assert [each.state for each in state.runs[shard.id].attempts] == [AttemptState.LOST, AttemptState.ASSIGNED]
+
+
+def test_after_a_recovery_a_part_is_adopted_because_its_barrier_may_have_opened_in_lost_writes() -> None:
+    state, shard = expired_at_a_barrier()
+    node = state.members[shard.member].info
+    configure(state, Configuration((Seat(node.id, node.name, node.address),), 1))
+    done(state, OpenSession(node, 2, adopt=((shard.id, attempt_of(shard).token),)))
+    assert [(each.state, each.session) for each in state.runs[shard.id].attempts] == [(AttemptState.READY, 2)]
 
 
 def test_no_part_starts_if_a_needed_node_stays_away_from_the_barrier() -> None:
