@@ -40,6 +40,7 @@ def violations_of(
 ) -> Found:
     """Yield (kind, detail) of every violation. `tests.sim.nodes.checker.violations_of` describes the arguments."""
     work.fault_times.close(read_s)
+    work.planning_fault_times.close(read_s)
     yield from check_keys(work.history)
     yield from _check_common(work, ledgers, ran)
     for record in work.records:
@@ -47,7 +48,7 @@ def violations_of(
         definition = record.definitions[0].what
         if isinstance(definition.trigger, EveryTrigger) and definition.mode is not Mode.SLICE:
             yield from check_slots(record, lines, end_s, read_s)
-            yield from _check_no_misses(record, lines, work.fault_times)
+            yield from _check_no_misses(record, lines, work.planning_fault_times)
         yield from check_manual(record, lines)
         yield from _check_runs(record, lines, ran)
         yield from _check_mode(work, record, lines, ran, work.cluster.held, end_s)

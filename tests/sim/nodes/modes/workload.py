@@ -66,7 +66,9 @@ class ModesWork(Work):
         super().__init__(clients, until_s)
         self.rng = random.Random(f"modes {self.cluster.plan.seed}")
         self.fault_times = FaultTimes()
-        self.cluster.on_note, self.cluster.on_commit = self.fault_times.hear, self._note_leases
+        #: The times for the check of missed slots. One member without a wait is enough to plan them.
+        self.planning_fault_times = FaultTimes()
+        self.cluster.on_note, self.cluster.on_commit = self._hear, self._note_leases
         drawn = self.rng.sample((*jobs.FAMILIES, *PROGRAMS), FAMILIES_DRAWN)
         self.families = self.cluster.plan.families or tuple(drawn)
         self.outages: list[Outage] = []
@@ -74,11 +76,19 @@ class ModesWork(Work):
         self.queue_programs, self.lock_programs = QueuePrograms(self), LockPrograms(self)
         self._asked = 0
 
+    def _hear(self, *event) -> None:
+        self.fault_times.hear(*event)
+        self.planning_fault_times.hear(*event)
+
     def _note_leases(self, state) -> None:
-        for host in self.cluster.up:
-            member = state.members.get(host.address)
-            if member and member.open and member.info.lease_ms and _has_rebooted(host, member):
-                self.fault_times.wait_for_lease((member.info.lease_ms - self.cluster.plan.timers.lease_ms) / 1000)
+        waits_s = [self._awaited_growth_s(host, state.members.get(host.address)) for host in self.cluster.up]
+        self.fault_times.wait_for_lease(max(waits_s, default=0))
+        self.planning_fault_times.wait_for_lease(min(waits_s, default=0))
+
+    def _awaited_growth_s(self, host, member) -> float:
+        if not (member and member.open and member.info.lease_ms and _has_rebooted(host, member)):
+            return 0
+        return (member.info.lease_ms - self.cluster.plan.timers.lease_ms) / 1000
 
     def start(self) -> None:
         self.cluster.note("families", *self.families)
