@@ -172,6 +172,9 @@ class Node:
         self.planner = PlannerLoop(self.machine, self.proposals.submit, self._cluster_clock)
         self._planning = self._build_planning()
         self._suspects = SuspectMembers(self.driver, timers, self.proposals.submit, self.clock.monotonic)
+        self._rewinds = AutomaticRewinds(
+            self.machine, self.driver.replica, self._cluster_clock, self.proposals.submit_as_leader, self._can_propose
+        )
         self.leases = self._build_leases()
         self.leadership = self._build_leadership()
 
@@ -469,6 +472,7 @@ class Node:
         self.slices.stopping = self.slices.stopping or bool(self.membership.own.expelled)
         self.slices.after_turn()
         self._suspects.after_turn(self.machine.state, self._planning.without_session)
+        self._rewinds.after_turn()
         self.planner.after_turn()
         self._health.after_turn(self.sessions.identity.session)
         self.history.after_turn()
@@ -614,11 +618,8 @@ class Node:
             await keep_count_reported(application.processes, self.member_id, open_session, self.proposals.submit)
 
     async def _run_periodic_checks(self) -> None:
-        rewinds = AutomaticRewinds(
-            self.machine, self.driver.replica, self._cluster_clock, self.proposals.submit_as_leader, self._can_propose
-        )
         checks = (
-            *(self._planning.check, self.membership.check, rewinds.check),
+            *(self._planning.check, self.membership.check, self._rewinds.check),
             *(self.import_problems.send, self.disks.send, self.status.send),
             *(self.leadership.check_clock, self.slices.check_clock, self.leadership.warn_without_leader),
         )

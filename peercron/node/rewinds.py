@@ -53,6 +53,11 @@ class AutomaticRewinds:
         self._origins_ms: deque[float] = deque(maxlen=CHECKS_REMEMBERED)
         self._generation = self._checks_ahead = 0
 
+    def after_turn(self) -> None:
+        """Note the first time of a new or restored cluster at once. A jump may come before the next check."""
+        if (not self._origins_ms or self._generation != self._machine.state.generation) and self._is_current():
+            self._note(self._clock.read())
+
     def check(self) -> None:
         """Note the time, and propose a rewind if that is needed and safe."""
         if not self._is_current():
@@ -60,7 +65,7 @@ class AutomaticRewinds:
             return
         state, clocks, now_s = self._machine.state, self._replica.clocks, self._clock.read()
         now_ms = clocks.stamp_ms(now_s)
-        self._note(max(state.now_ms, now_ms) - now_s * 1000)
+        self._note(now_s)
         self._checks_ahead = self._checks_ahead + 1 if clocks.time_ahead_ms(now_s) else 0
         if self._checks_ahead == CHECKS_AHEAD:
             log.error("time_ahead", extra={"ms": state.now_ms - now_ms})
@@ -69,7 +74,7 @@ class AutomaticRewinds:
             with suppress(ProposalError):  # for example, a member runs an older release; the next check tries again
                 self._submit(RewindTime(state.now_ms, now_ms), TIMEOUT_S)
 
-    def _note(self, origin_ms: float) -> None:
+    def _note(self, now_s: float) -> None:
         old_generation, old_ms = self._machine.before_start
         if not self._origins_ms and old_ms:  # the host may have booted with a wrong clock
             self._generation = old_generation
@@ -77,7 +82,7 @@ class AutomaticRewinds:
         if self._generation != self._machine.state.generation:  # the time of a restored snapshot is no jump
             self._generation = self._machine.state.generation
             self._origins_ms.clear()
-        self._origins_ms.append(origin_ms)
+        self._origins_ms.append(max(self._machine.state.now_ms, self._replica.clocks.stamp_ms(now_s)) - now_s * 1000)
 
     def _has_seen_jump(self, origin_ms: float) -> bool:
         return origin_ms >= min(self._origins_ms) - 2 * CLOCK_BOUND_MS

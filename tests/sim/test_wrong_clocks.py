@@ -171,6 +171,20 @@ def a_host_boots_in_a_wrong_year() -> None:
     clocks_jump_and_return(1, YEAR_MS, reboot=True)
 
 
+def a_clock_jumps_just_after_the_founding() -> None:
+    cluster = Cluster(plan_of(7, members=1, work="days"))
+    (host,) = cluster.hosts.values()
+    clients, job = Clients(cluster), Definition("job", EveryTrigger(1_000), CommandTask(("work", "0", "0", "0", "0")))
+    host.start()
+    cluster.time.run(1.5)
+    clients.start(clients.ask(host, lambda node: commit(node, PutJob(job))))
+    for offset_ms in (2 * HOUR_MS, 0):
+        host.wall_offset_ms = offset_ms
+        cluster.time.run(16)
+    assert host.node.machine.state.rewind is not None
+    assert host.node.status.status()["healthy"]
+
+
 def a_restart_hides_the_jump() -> None:
     nodes = Nodes(1)
     nodes.set_clocks(YEAR_MS, seconds=5)
@@ -212,6 +226,7 @@ MUTANTS = [
     (clocks_jump_and_return, rewind_time, "rewind_slots", lambda *_: None),
     (clocks_jump_and_return, due_slots, "has_run_early", lambda *_: False),
     (a_host_boots_in_a_wrong_year, StateMachine, "note_start", lambda *_: None),
+    (a_clock_jumps_just_after_the_founding, AutomaticRewinds, "after_turn", lambda _: None),
     (a_restart_hides_the_jump, ClockOffsets, "time_ahead_ms", lambda *_: 0),
     (a_clock_falls_behind, AutomaticRewinds, "_has_seen_jump", lambda *_: True),
     (the_clocks_return_to_different_times, AutomaticRewinds, "_most_clocks_agree", lambda _: True),
