@@ -14,6 +14,7 @@ from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, Survivin
 from peercron.errors import ConfigError, Problem
 from peercron.node import Node
 from peercron.node.injected_dependencies import NodeDependencies
+from peercron.node.membership.bootstrap import Member
 from peercron.node.membership.discovery import find_cluster, listed_addresses, look_at
 from peercron.node.membership.join import join
 from peercron.node.membership.survivors import Step, Survivor
@@ -34,6 +35,8 @@ FIRST_WARNING_S, WARN_EVERY_S = 15.0, 60.0
 NO_LOG_S: Final = 30.0
 #: The last voter waits this long for a successor. If it knows of no other replica, it waits only NO_SUCCESSOR_S.
 HAND_OVER_S, NO_SUCCESSOR_S = 25.0, 3.0
+#: A former leader goes on calling new replicas for this long, so that an election leaves no gap.
+CALL_ON_S: Final = 5.0
 
 
 async def enter_cluster(dependencies: NodeDependencies, certificates: NodeCertificates | None) -> Settings:
@@ -77,6 +80,32 @@ class Replica:
         self._settings = node.settings
         #: True: the node must stop, and then be recovered.
         self.recovers = False
+        #: Addresses in DNS that no seat has, but at which a member of a cluster has answered.
+        self._other_members: set[str] = set()
+        self._calls_until_s = float("-inf")
+        self._had_successor = False
+
+    async def call_new_replicas(self) -> None:
+        """Keep new replicas from founding a second cluster. Runs for ever, and must go on while the node stops.
+
+        DNS drops the old replicas of an update before they have finished their work. A replica that is asked remembers
+        the caller, and asks in return.
+        """
+        while self._names:
+            await self._call_if_hidden()
+            await asyncio.sleep(LOOK_S)
+
+    async def _call_if_hidden(self) -> None:
+        node = self._node
+        if node.leadership.leader == node.member_id:
+            self._calls_until_s = node.clock.monotonic() + CALL_ON_S
+        if node.clock.monotonic() > self._calls_until_s:
+            return
+        listed = set(await listed_addresses(self._names))
+        self._other_members &= listed
+        if not self._other_members and listed.isdisjoint(seat.address for seat in node.status.seats):
+            answers = await look_at(listed, self._settings, self._certificates)
+            self._other_members = {address for address, answer in answers.items() if isinstance(answer, Member)}
 
     async def watch_majority(self) -> None:
         """Name the remedy while the majority is lost. Return when this node must recover the cluster."""
@@ -147,13 +176,20 @@ class Replica:
                 (self._settings.data_dir / name).unlink()
 
     async def wait_for_successor(self, began_s: float) -> bool:
-        """Wait until another replica votes, or else log what is lost. `began_s`: when this node began to stop."""
+        """Wait until another replica votes, or else log what is lost. Return whether this node should try to leave.
+
+        Args:
+            began_s: when this node began to stop. If its jobs have taken all the time, it still gets one try.
+        """
         node = self._node
-        while node.clock.monotonic() < began_s + HAND_OVER_S and not node.hurry.is_set():
+        while True:
+            has_time = node.clock.monotonic() < began_s + HAND_OVER_S and not node.hurry.is_set()
             others = [seat for seat in node.status.seats if seat.id != node.member_id]
             if any(seat.role is Role.VOTER for seat in others):
-                return True
-            # DNS may have dropped this node already. A replica that it asks remembers it, and asks in return.
+                is_first, self._had_successor = not self._had_successor, True
+                return has_time or is_first
+            if not has_time:
+                break
             listed = {*await listed_addresses(self._names)} - {self._settings.self_address}
             answers = await look_at(listed, self._settings, self._certificates)
             if not others and not answers and node.clock.monotonic() > began_s + NO_SUCCESSOR_S:

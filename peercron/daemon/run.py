@@ -243,7 +243,8 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
         _reload_modules(api, received.reloading),
         *([host.serve(running)] if host is not None else []),
     ]
-    tasks = Tasks()
+    tasks, until_stopped = Tasks(), Tasks()
+    until_stopped.start(replica.call_new_replicas())
     for duty in duties:
         tasks.start(duty)
     await _unless(received.stopping, _ended(node, replica))
@@ -254,6 +255,7 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     log.info("node_stopping", extra={"node": api.name})
     tasks.cancel()
     await _stop(running, received)
+    until_stopped.cancel()
     await background.close()
     long_turns.stop()
     gc_tuning.stop()

@@ -413,19 +413,21 @@ class Node:
     async def _leave_cluster(self, has_successor: Callable[[], Awaitable[bool]] | None) -> None:
         """Remove this node from its cluster. If that fails, the cluster keeps it as a member and sees it as down."""
         self.membership.own.leaves = True
-        timeout_s = LEARNER_LEAVE_S if self.membership.own.role is Role.LEARNER else LEAVE_S
+        is_learner, problem = self.membership.own.role is Role.LEARNER, ""
         while has_successor is None or await has_successor():
             try:
-                await self.membership.own.remove(self.driver.replica.me, timeout_s)
+                await self.membership.own.remove(self.driver.replica.me, LEARNER_LEAVE_S if is_learner else LEAVE_S)
             except ProposalError as error:
-                if has_successor is not None and error.code == "not_ready":  # the other voters have left meanwhile
-                    await asyncio.sleep(POLL_S)
-                    continue
-                log.warning("cluster_not_left", extra={"reason": str(error)})
+                problem = str(error)
+                if has_successor is None or is_learner:
+                    break
+                await asyncio.sleep(POLL_S)  # this voter never comes back, so its seat could cost the majority
             else:
                 log.info("cluster_left")
                 record_end(self._data_dir, "this node left the cluster when it was stopped")
-            return
+                return
+        if problem:
+            log.warning("cluster_not_left", extra={"reason": problem})
 
     def access(self) -> KnownTokens:
         """Return the access tokens that this node accepts now."""

@@ -24,6 +24,7 @@ class Deployment:
 
     def __init__(self, network, folder):
         self.hosts, self.folder, self.running = network.hosts, folder, {}
+        self.terminating = set()
         for name, text in {"secret": "5e" * 32, "record": "", "hosts": ""}.items():
             (folder / name).write_text(text)
         (folder / "secret").chmod(0o600)
@@ -44,7 +45,8 @@ class Deployment:
 
     def stop(self, *numbers):
         """As Kubernetes does: a terminating pod leaves DNS at once, and its processes die with its first one."""
-        self._publish(self.running.keys() - set(numbers))
+        self.terminating.update(numbers)
+        self._publish(self.running)
         for number in numbers:
             self.running[number].terminate()
         for number in numbers:
@@ -61,7 +63,8 @@ class Deployment:
         shutil.rmtree(self.folder / str(number), ignore_errors=True)
 
     def _publish(self, numbers):
-        lines = ["127.0.0.1 localhost", *(f"{self.hosts[number].address} app" for number in numbers)]
+        listed = sorted(set(numbers) - self.terminating)
+        lines = ["127.0.0.1 localhost", *(f"{self.hosts[number].address} app" for number in listed)]
         (self.folder / "hosts").write_text("\n".join(lines) + "\n")
 
     def log(self, number):
@@ -108,6 +111,16 @@ def test_an_update_that_stops_the_old_replicas_when_the_new_ones_serve_keeps_a_d
     assert not deployment.count("delayed")
     wait_for(lambda: deployment.count("delayed"), "the delayed call", 90)
     assert [word for number in new for word in ("cluster_founded", "copied") if word in deployment.log(number)] == []
+
+
+@pytest.mark.root
+def test_a_new_replica_joins_an_old_one_that_has_left_dns_but_still_finishes_its_work(deployment):
+    deployment.start(0, "1", DELAY="1h")
+    wait_for(lambda: deployment.count("queued"), "the call", 120)
+    deployment.terminating.add(0)
+    deployment.start(1, "1", DELAY="1h")
+    wait_for(lambda: deployment.count("queued") == 2, "the call of the new replica", 120)
+    assert "cluster_founded" not in deployment.log(1)
 
 
 @pytest.mark.root

@@ -25,6 +25,8 @@ log = logging.getLogger(__name__)
 #: How often the leader checks whether a pending change of the members can go on. It must poll, because the change may
 #: be waiting for a leadership transfer to end, and no event signals that.
 CHECK_S: Final = 0.1
+#: A leader that has resigned in order to be removed, and is elected again, serves this long before it resigns again.
+SERVE_S: Final = 1.0
 #: Roles that a member may ask for.
 ROLES: Final = (Role.VOTER, Role.WITNESS, Role.LEARNER)
 #: The lowest feature level that supports permanent learners. Members of older releases would promote them to voters.
@@ -56,6 +58,8 @@ class MembershipChanges:
         self._driver, self._state, self._resign, self._own_name = driver, state, resign, own_name
         self._changing = asyncio.Lock()
         self._reconfigured = asyncio.Event()
+        #: The last term in which this leader was asked to remove itself, and from when it resigns in that term.
+        self._leaving_term, self._resigns_s = 0, 0.0
         requests.handle("admit", self.admit)
         requests.handle("reseat", self.reseat)
         requests.handle("remove", self.remove)
@@ -160,9 +164,18 @@ class MembershipChanges:
         if seat.role in VOTING:
             self._check_majority(seat, left)
         if member == self._driver.replica.me:
-            self._resign()
+            self._resign_in_turn()
             raise NoLeader(f"{self._name_of(seat)} is the leader, and hands leadership over first; try again")
         return left
+
+    def _resign_in_turn(self) -> None:
+        """Resign, but not always at once. Two voters that leave would otherwise only make each other the leader."""
+        term, now_s = self._driver.replica.kernel.term, asyncio.get_running_loop().time()
+        if term != self._leaving_term:
+            self._resigns_s = now_s + SERVE_S if self._leaving_term else now_s
+            self._leaving_term = term
+        if now_s >= self._resigns_s:
+            self._resign()
 
     def _check_majority(self, seat: Seat, left: Seats) -> None:
         """Raise Refused unless a majority of the remaining voters is connected. The removal needs this majority."""
