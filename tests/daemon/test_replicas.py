@@ -1,4 +1,4 @@
-"""What a replica does so that its cluster outlives an update."""
+"""A replica calls the new replicas and waits for a successor, so that its cluster outlives an update."""
 
 import asyncio
 from types import SimpleNamespace
