@@ -21,7 +21,7 @@ from peercron.client.errors import error_of
 from peercron.clock import ManualClock
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, Refused, Unreachable
 from tests.client.refused_addresses import REFUSING, refusing_address
-from tests.machine.net.tls.certificate_authority import Authority
+from tests.system.net.tls.certificate_authority import Authority
 
 Reply = Callable[[BaseHTTPRequestHandler], None]
 Stub = Callable[..., str]

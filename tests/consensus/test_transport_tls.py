@@ -13,9 +13,9 @@ from peercron.consensus.transport import Transport
 from peercron.formats.wire.frames import Credentials, secret_key
 from peercron.system.net.tls.certificates import NodeCertificates
 from tests.consensus.loopback_transports import HOST, RecordingListener, ScriptedAdmission
-from tests.machine.net.tls.certificate_authority import Authority
 from tests.polling import until
 from tests.reserved_ports import free_port
+from tests.system.net.tls.certificate_authority import Authority
 
 KEY = secret_key(b"open sesame")
 

@@ -32,7 +32,7 @@ from tests.dashboard import scene_jobs as jobs
 from tests.dashboard.browser import Page
 from tests.dashboard.scene_past import CLUSTER, TOKENS, Past
 from tests.dashboard.scene_workers import WORKERS_MIN
-from tests.system.processes import Cluster, entries, wait_for
+from tests.e2e.processes import Cluster, entries, wait_for
 
 ROOT = Path(__file__).parents[2]
 HOUR = 7

@@ -54,7 +54,7 @@ from peercron.node.injected_dependencies import HISTORY
 from peercron.version import __version__
 from tests.dashboard import scene_jobs as jobs
 from tests.dashboard.scene_workers import group_sizes, worker_id, worker_key, worker_names
-from tests.system.processes import Node
+from tests.e2e.processes import Node
 
 CLUSTER = "acme"
 HOUR_MS = 3_600_000

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.dashboard.browser import CHROMIUM, Page
-from tests.system.processes import Node
+from tests.e2e.processes import Node
 
 IN_A_BROWSER = [
     pytest.mark.browser,

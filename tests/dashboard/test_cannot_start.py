@@ -11,7 +11,7 @@ from yarl import URL
 
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, go, value_of
-from tests.system.processes import cluster_in
+from tests.e2e.processes import cluster_in
 
 pytestmark = IN_A_BROWSER
 

@@ -11,7 +11,7 @@ from tests.dashboard.scene import scene_in, sign_in
 from tests.dashboard.scene_past import TOKENS
 from tests.dashboard.scene_workers import NEWER_VERSION
 from tests.dashboard.steps import IN_A_BROWSER
-from tests.system.processes import cluster_in
+from tests.e2e.processes import cluster_in
 
 pytestmark = IN_A_BROWSER
 

@@ -9,7 +9,7 @@ from peercron.formats.api.credentials import digest_of, fresh_token
 from tests.dashboard.browser import browser
 from tests.dashboard.inspection import barriers, layout_faults
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, confirm, go, open_on, starts_on_cancel
-from tests.system.processes import cluster_in, wait_for
+from tests.e2e.processes import cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
 

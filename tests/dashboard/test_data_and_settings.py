@@ -4,7 +4,7 @@ import pytest
 
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import BY_MOUSE_AND_KEYBOARD, DIALOG, IN_A_BROWSER, confirm, go, open_on, starts_on_cancel
-from tests.system.processes import cluster_in
+from tests.e2e.processes import cluster_in
 
 pytestmark = IN_A_BROWSER
 

@@ -13,7 +13,7 @@ from tests.dashboard.steps import (
     starts_on_cancel,
     value_of,
 )
-from tests.system.processes import cluster_in, wait_for
+from tests.e2e.processes import cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
 

@@ -7,7 +7,7 @@ import pytest
 from tests.dashboard.browser import browser
 from tests.dashboard.inspection import FRAMES, barriers, layout_faults
 from tests.dashboard.steps import BY_MOUSE_AND_KEYBOARD, DIALOG, IN_A_BROWSER, go, open_on
-from tests.system.processes import cluster_in, wait_for
+from tests.e2e.processes import cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.dashboard.browser import Page, browser
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, go, open_on
-from tests.system.processes import Cluster, Node, cluster_in, wait_for
+from tests.e2e.processes import Cluster, Node, cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, confirm, go, open_on, value_of
-from tests.system.processes import cluster_in, wait_for
+from tests.e2e.processes import cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
 

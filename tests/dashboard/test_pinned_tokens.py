@@ -6,7 +6,7 @@ import pytest
 
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import IN_A_BROWSER
-from tests.system.test_pinned_clients import Site, site  # noqa: F401 - a fixture
+from tests.e2e.test_pinned_clients import Site, site  # noqa: F401 - a fixture
 
 pytestmark = IN_A_BROWSER
 

@@ -9,8 +9,8 @@ from tests.dashboard.browser import browser
 from tests.dashboard.inspection import barriers, layout_faults
 from tests.dashboard.scene import sign_in
 from tests.dashboard.steps import IN_A_BROWSER, confirm, go, open_on
-from tests.system.processes import entries, wait_for
-from tests.system.worker_processes import fleet_in, wait_connected
+from tests.e2e.processes import entries, wait_for
+from tests.e2e.worker_processes import fleet_in, wait_connected
 
 pytestmark = IN_A_BROWSER
 

@@ -10,7 +10,7 @@ from tests.dashboard.browser import browser
 from tests.dashboard.inspection import FRAMES, barriers, layout_faults
 from tests.dashboard.random_output import printable_characters, random_chunks, random_output
 from tests.dashboard.steps import IN_A_BROWSER
-from tests.system.processes import cluster_in, wait_for
+from tests.e2e.processes import cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
 

@@ -8,7 +8,7 @@ from tests.dashboard import scene_jobs as jobs
 from tests.dashboard.browser import browser
 from tests.dashboard.scene import scene_in
 from tests.dashboard.steps import IN_A_BROWSER, go, open_on
-from tests.system.processes import cluster_in, wait_for
+from tests.e2e.processes import cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
 

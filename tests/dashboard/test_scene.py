@@ -6,7 +6,7 @@ import pytest
 
 from tests.dashboard import scene_jobs as jobs
 from tests.dashboard.scene import scene_in
-from tests.system.processes import entries
+from tests.e2e.processes import entries
 
 pytestmark = pytest.mark.processes
 

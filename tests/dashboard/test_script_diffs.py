@@ -2,7 +2,7 @@
 
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import IN_A_BROWSER, open_on
-from tests.system.processes import cluster_in
+from tests.e2e.processes import cluster_in
 
 pytestmark = IN_A_BROWSER
 

@@ -3,8 +3,8 @@
 from peercron.core.feature_level import LEVEL
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, open_on
-from tests.system.processes import Cluster, running, wait_for
-from tests.system.wrong_clock import set_clock, use_settable_clock
+from tests.e2e.processes import Cluster, running, wait_for
+from tests.e2e.wrong_clock import set_clock, use_settable_clock
 
 pytestmark = IN_A_BROWSER
 

@@ -14,7 +14,7 @@ from tests.dashboard.browser import browser
 from tests.dashboard.inspection import barriers, layout_faults
 from tests.dashboard.scene import scene_in
 from tests.dashboard.steps import BY_MOUSE_AND_KEYBOARD, DIALOG, IN_A_BROWSER, confirm, starts_on_cancel
-from tests.system.processes import wait_for
+from tests.e2e.processes import wait_for
 
 pytestmark = [*IN_A_BROWSER, pytest.mark.timeout(900)]
 

@@ -16,8 +16,8 @@ from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-from tests.machine.net.tls.certificate_authority import Authority
-from tests.system.processes import wait_for
+from tests.e2e.processes import wait_for
+from tests.system.net.tls.certificate_authority import Authority
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "helm")
 CHART = Path(__file__).resolve().parents[2] / "deploy" / "helm" / "peercron"

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.deploy.control_plane import CHART, ControlPlane
-from tests.system.netns import Host, Network, in_namespace, namespace_command
+from tests.e2e.netns import Host, Network, in_namespace, namespace_command
 
 #: Name of the only Kubernetes node.
 NODE = "test"

@@ -19,8 +19,8 @@ from peercron.daemon import health_check
 from peercron.daemon.health_check import check
 from tests.deploy.control_plane import free_ports
 from tests.deploy.kubelet import ROOT
-from tests.machine.net.tls.certificate_authority import Authority
-from tests.system.processes import wait_for
+from tests.e2e.processes import wait_for
+from tests.system.net.tls.certificate_authority import Authority
 
 
 class LiveButNotReady(BaseHTTPRequestHandler):

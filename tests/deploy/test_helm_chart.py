@@ -16,9 +16,9 @@ from peercron.core.limits import MEMBERS_MAX
 from peercron.system.config.fields import FIELDS
 from tests.deploy import control_plane, kubelet
 from tests.deploy.control_plane import CHART, IMAGE, ControlPlane, helm
-from tests.machine.net.tls.certificate_authority import Authority
-from tests.system.netns import Network, unavailable_reason
-from tests.system.processes import wait_for
+from tests.e2e.netns import Network, unavailable_reason
+from tests.e2e.processes import wait_for
+from tests.system.net.tls.certificate_authority import Authority
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]
 

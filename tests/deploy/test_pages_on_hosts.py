@@ -19,10 +19,10 @@ import pytest
 
 from tests.deploy.lan import Lan, check, running
 from tests.deploy.systemd_host import Host, boot, require_hosts
+from tests.e2e.page_examples import Outcome
+from tests.e2e.processes import WaitTimedOut, wait_for
 from tests.style.docs_pages import code_blocks
 from tests.style.project_tools import ROOT
-from tests.system.page_examples import Outcome
-from tests.system.processes import WaitTimedOut, wait_for
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]
 

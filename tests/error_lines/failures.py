@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from peercron.views.error_lines import error_line
+from tests.e2e import postgres
+from tests.e2e.processes import Cluster, cluster_in, wait_for
 from tests.reserved_ports import free_port
-from tests.system import postgres
-from tests.system.processes import Cluster, cluster_in, wait_for
 
 HERE = Path(__file__).parent
 RECORDED = HERE / "recorded.json"

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e import postgres
 from tests.error_lines.failures import FAILURES, KNOWN_MISSES, failed_runs, wrong_lines, wrongly_merged
-from tests.system import postgres
 
 #: Debian has these anyway, or `.ci/install-programs` installs them.
 INSTALLED = {"curl", "git", "jq", "node", "npm", "perl", "pg_dump", "psql", "python3", "tar"}

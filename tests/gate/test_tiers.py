@@ -21,7 +21,7 @@ def test_long(): pass
 @pytest.mark.processes
 def test_process(): pass
 """,
-    "tests/system/test_b.py": """
+    "tests/e2e/test_b.py": """
 def test_node(): pass
 
 @pytest.mark.default

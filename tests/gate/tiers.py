@@ -20,7 +20,7 @@ TIERS = {
     "processes": "starts nodes or other processes",
 }
 #: The tests of these folders need no marker.
-FOLDERS = {"tests/system/": "processes"}
+FOLDERS = {"tests/e2e/": "processes"}
 EXHAUSTIVE = "exhaustive"
 
 

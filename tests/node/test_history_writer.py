@@ -25,9 +25,9 @@ from peercron.node.history.limits import FREE_BYTES_MIN, FREE_SHARE_MIN, QUESTIO
 from peercron.node.history.queries import Window, gaps, newest_runs
 from peercron.node.history_writer import History
 from tests.core.builders import HOUR, NOW, cluster, done, finished, fired, only_run, put
-from tests.machine.host.retention_mutant import ageing_by_the_wall_clock
 from tests.node.history.rows import open_file, row
 from tests.polling import until
+from tests.system.host.retention_mutant import ageing_by_the_wall_clock
 
 #: Timeout of a query. Only a query that would never end takes so long.
 ANSWER_S = 20.0

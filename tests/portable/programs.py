@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.system.processes import wait_for
+from tests.e2e.processes import wait_for
 
 ROOT = Path(__file__).parents[2]
 PATIENCE_S = 60.0

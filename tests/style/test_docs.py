@@ -37,7 +37,7 @@ _KEY_ROW = re.compile(r"^\| `([a-z][\w.]*)` \|[^|\n]*\|([^|\n]*)\|([^|\n]*)\|[^|
 _CODE_SPAN = re.compile(r"`([^`]+)`")
 #: A path such as `peercron/core/limits.py`, `tests/sim` or `peercron/daemon/http/routes/*.py`.
 _PROJECT_PATH = re.compile(r"^(?:peercron|tests|benchmarks|deploy)/[\w./*-]*$")
-#: A program of the project, such as `python -m tests.system.soak` or `tests.system.soak --minutes 3`.
+#: A program of the project, such as `python -m tests.e2e.soak` or `tests.e2e.soak --minutes 3`.
 _MODULE = re.compile(r"(?:python -m |`)((?:tests|benchmarks)\b[\w.]*)(?![\w./])")
 #: A row of a table in docs/reference/limits.md: | what | 1,000 |
 _LIMIT_ROW = re.compile(r"^\| ([^|]+) \| ([\d,]+(?: [A-Za-z]+)?) \|$", re.MULTILINE)

@@ -5,9 +5,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.system.followers import Checked, Follower, writer
-from tests.system.processes import PEERCRON, Cluster, wait_for
-from tests.system.worker_processes import Fleet, wait_connected
+from tests.e2e.followers import Checked, Follower, writer
+from tests.e2e.processes import PEERCRON, Cluster, wait_for
+from tests.e2e.worker_processes import Fleet, wait_connected
 from tests.upgrade.releases import WITH_WHEEL
 from tests.upgrade.with_token import SECRET
 

@@ -16,8 +16,8 @@ import pytest
 from peercron import __version__
 from peercron.core.feature_level import LEVEL
 from peercron.system.host.locked_directory import LockedDirectory
-from tests.system.acknowledged_writes import Writers, value_of
-from tests.system.processes import Cluster, Node, cluster_in, running, wait_for
+from tests.e2e.acknowledged_writes import Writers, value_of
+from tests.e2e.processes import Cluster, Node, cluster_in, running, wait_for
 from tests.upgrade.release_data import Fixture
 from tests.upgrade.releases import WITH_WHEEL, Release
 from tests.upgrade.with_token import cluster_with_token

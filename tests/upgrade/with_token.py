@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import fields
 from pathlib import Path
 
-from tests.system.http_client import HttpClient, HttpResponse, Json
-from tests.system.processes import REQUEST_S, Cluster, Node
+from tests.e2e.http_client import HttpClient, HttpResponse, Json
+from tests.e2e.processes import REQUEST_S, Cluster, Node
 
 #: The fixtures store the digest of this token, which has scope admin. So it cannot change.
 ADMIN_TOKEN = "pcr_" + "0" * 40

@@ -26,8 +26,8 @@ from peercron import __version__
 from peercron.core.feature_level import LEVEL
 from peercron.execution.host_processes import send_signal_to_all
 from peercron.formats.api.credentials import digest_of
+from tests.e2e.processes import PEERCRON, Cluster, Node, entries, running, wait_for
 from tests.reserved_ports import free_ports
-from tests.system.processes import PEERCRON, Cluster, Node, entries, running, wait_for
 from tests.upgrade.release_data import Fixture, Reopened, summary_of
 from tests.upgrade.with_token import ADMIN_TOKEN, cluster_with_token
 

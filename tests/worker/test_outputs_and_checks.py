@@ -21,8 +21,8 @@ from peercron.core.model.runs import AttemptState
 from peercron.execution.probes.single_probe import Result
 from peercron.formats.wire import worker_messages as wire
 from peercron.worker.output_files import REMOVE_EVERY_S
-from tests.machine.host.retention_mutant import ageing_by_the_wall_clock
 from tests.manual_time_loop import call_at_once
+from tests.system.host.retention_mutant import ageing_by_the_wall_clock
 from tests.worker.stage import LoopClock, Stage, in_manual_time, until
 
 OUTPUT = random.Random(1).randbytes(150_000)

@@ -11,7 +11,7 @@ from peercron.formats.wire.worker_messages import CONNECT_PATH
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.connections import ConnectFailed
 from peercron.worker.websockets import WebSocketConnector, _failure
-from tests.machine.net.tls.certificate_authority import Authority
+from tests.system.net.tls.certificate_authority import Authority
 
 
 @asynccontextmanager

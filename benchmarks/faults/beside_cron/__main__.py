@@ -31,7 +31,7 @@ from benchmarks.faults.beside_cron.sites import SET_UPS, Site
 from benchmarks.faults.beside_cron.troubles import TROUBLES
 from benchmarks.support.cluster import THIS_CHECKOUT, BenchmarkFailed, temporary_folder
 from benchmarks.support.report import markdown_table
-from tests.system import netns
+from tests.e2e import netns
 
 JOBS: Final = 30
 JOB_S_MAX: Final = 20.0

@@ -14,7 +14,7 @@ from typing import Final
 
 from benchmarks.support.busy_cores import busy_cores
 from benchmarks.support.cluster import BenchmarkFailed
-from tests.system import netns
+from tests.e2e import netns
 
 CGROUPS: Final = Path("/sys/fs/cgroup")
 PERIOD_US: Final = 100_000

@@ -18,7 +18,7 @@ from typing import Any, Final, Literal
 from benchmarks.faults.beside_cron import records
 from benchmarks.faults.beside_cron.hosts import Host, Machine
 from benchmarks.support.cluster import BenchmarkFailed
-from tests.system import netns
+from tests.e2e import netns
 
 START_S: Final = 180.0
 #: The slots of the sites are this far apart. All starts at one instant would be a trouble of their own.

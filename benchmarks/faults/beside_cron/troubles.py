@@ -9,7 +9,7 @@ from typing import Final
 
 from benchmarks.faults.beside_cron.hosts import Host
 from benchmarks.faults.beside_cron.sites import Site
-from tests.system import netns
+from tests.e2e import netns
 
 CUT_S: Final = 10.0
 #: Each of the two lengths of a slow sync holds for this long.

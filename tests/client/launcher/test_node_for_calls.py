@@ -1,4 +1,4 @@
-"""The cases in which `enqueue` starts the node of an application that is down. `tests/system` has the whole way."""
+"""The cases in which `enqueue` starts the node of an application that is down. `tests/e2e` has the whole way."""
 
 from __future__ import annotations
 

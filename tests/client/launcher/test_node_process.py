@@ -17,7 +17,7 @@ from peercron.client.launcher.node_spec import reason_to_replace
 from peercron.client.node_directory import SOCKET, START_LOCK, is_locked
 from peercron.clock import ManualClock
 from peercron.embedded.peers import read_peers
-from tests.system.processes import wait_for
+from tests.e2e.processes import wait_for
 
 
 def spec(peers=None, options=()):

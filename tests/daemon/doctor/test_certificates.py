@@ -9,7 +9,7 @@ import pytest
 from peercron.daemon.doctor.certificates import certificate_findings
 from peercron.system.net.tls.certificate_files import CertificateFiles
 from peercron.system.net.tls.contexts import MS_PER_DAY
-from tests.machine.net.tls.certificate_authority import Authority
+from tests.system.net.tls.certificate_authority import Authority
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,7 @@ from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from tests.core.builders import cluster, done, info
 from tests.daemon.http.conftest import NOW_MS, Site, StartSite
-from tests.machine.host.retention_mutant import ageing_by_the_wall_clock
+from tests.system.host.retention_mutant import ageing_by_the_wall_clock
 
 OUTPUT = b"".join(b"line %d\n" % n for n in range(5_000))
 

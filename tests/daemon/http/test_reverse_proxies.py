@@ -1,4 +1,4 @@
-"""Requests as reverse proxies pass them on. `tests/system/test_proxies.py` sends them through nginx."""
+"""Requests as reverse proxies pass them on. `tests/e2e/test_proxies.py` sends them through nginx."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from peercron.system.net.tls.authority import Authority as DerivedAuthority
 from peercron.system.net.tls.authority import pin_of
 from tests.client.frame_connections import frames_to, requests_of
 from tests.daemon.http.conftest import StartSite
-from tests.machine.net.tls.certificate_authority import Authority
+from tests.system.net.tls.certificate_authority import Authority
 
 SECRET = b"s" * 32
 

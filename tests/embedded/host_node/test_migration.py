@@ -1,4 +1,4 @@
-"""The last step of the migration from release 0.3.0. `tests/system/test_embedded_migration.py` has all steps."""
+"""The last step of the migration from release 0.3.0. `tests/e2e/test_embedded_migration.py` has all steps."""
 
 from __future__ import annotations
 

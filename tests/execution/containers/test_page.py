@@ -6,8 +6,8 @@ import contextlib
 
 import pytest
 
+from tests.e2e.page_examples import follow
 from tests.execution.containers.conftest import IMAGE
-from tests.system.page_examples import follow
 
 pytestmark = pytest.mark.root
 

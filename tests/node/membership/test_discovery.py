@@ -21,10 +21,10 @@ from peercron.node.open_data_dir import identify
 from peercron.system.config.settings import Settings, load
 from peercron.system.net.address import split_address
 from peercron.system.net.tls.certificates import NodeCertificates
-from tests.machine.net.tls.certificate_authority import Authority
 from tests.node.membership.test_join import SECRET, Member
 from tests.polling import until
 from tests.reserved_ports import free_port
+from tests.system.net.tls.certificate_authority import Authority
 
 
 def settings_of(folder: Path, address: str, expect: int = 3) -> Settings:

@@ -19,9 +19,9 @@ from peercron.node.membership.join import join
 from peercron.system.config.settings import Settings, load
 from peercron.system.net.tls.certificates import NodeCertificates
 from tests.local_server import serving
-from tests.machine.net.tls.certificate_authority import Authority
 from tests.polling import until
 from tests.reserved_ports import free_port
+from tests.system.net.tls.certificate_authority import Authority
 
 SECRET = "a-secret-of-good-length"
 

@@ -1,0 +1,156 @@
+"""Starts nodes as forks of a process that has imported peercron already.
+
+A new Python process needs most of a second of processor time to import a node's modules, and the tests start hundreds
+of nodes. Instead, each test process starts one child, which imports the modules once. Every node is a fork of that
+child, and then runs the command line as `python -m peercron` does.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import json
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Sequence
+from functools import cache
+
+from tests.e2e.netns import in_namespace
+
+REQUEST_BYTES_MAX = 1 << 18
+#: Length of a process id or an exit code in the pipe.
+NUMBER_BYTES = 4
+POLL_S = 0.01
+
+
+class ForkedNode:
+    """A forked node, with the methods of subprocess.Popen that the tests use."""
+
+    def __init__(self, args: Sequence[str], results: int) -> None:
+        self.args = args
+        self.returncode: int | None = None
+        self._results = results
+        self._lock = threading.Lock()
+        self.pid = self._read()
+
+    def _read(self) -> int:
+        number = os.read(self._results, NUMBER_BYTES)
+        assert len(number) == NUMBER_BYTES, "the launcher has ended"
+        return int.from_bytes(number, signed=True)
+
+    def poll(self) -> int | None:
+        """Return the exit code, or None while the node runs."""
+        with self._lock:
+            if self.returncode is None:
+                poller = select.poll()
+                poller.register(self._results, select.POLLIN)
+                if poller.poll(0):
+                    self.returncode = self._read()
+                    os.close(self._results)
+        return self.returncode
+
+    def wait(self, timeout: float | None = None) -> int:
+        """Return the exit code. Raises subprocess.TimeoutExpired if the node still runs after `timeout` seconds."""
+        began_s = time.monotonic()
+        while (code := self.poll()) is None:
+            if timeout is not None and time.monotonic() - began_s > timeout:
+                raise subprocess.TimeoutExpired(self.args, timeout)
+            time.sleep(POLL_S)
+        return code
+
+    def send_signal(self, number: signal.Signals) -> None:
+        if self.poll() is None:
+            with contextlib.suppress(ProcessLookupError):  # the process has just ended
+                os.kill(self.pid, number)
+
+    def terminate(self) -> None:
+        self.send_signal(signal.SIGTERM)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+
+def fork_node(args: Sequence[str], output: int, namespace: str = "") -> ForkedNode:
+    """Run `peercron` with this process's environment. File descriptor `output` gets its stdout and stderr."""
+    request = {"args": args, "environment": dict(os.environ), "folder": os.getcwd(), "namespace": namespace}
+    results, theirs = os.pipe()
+    try:
+        socket.send_fds(_launcher(), [json.dumps(request).encode()], [output, theirs])
+    finally:
+        os.close(theirs)
+    return ForkedNode(args, results)
+
+
+@cache
+def _launcher() -> socket.socket:
+    """Start the launcher and return the socket that takes the requests. The launcher ends when this process ends."""
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    command = [sys.executable, "-m", "tests.e2e.node_launcher", str(theirs.fileno())]
+    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, pass_fds=[theirs.fileno()])
+    theirs.close()
+
+    def close() -> None:
+        ours.close()
+        process.wait()
+
+    atexit.register(close)
+    return ours
+
+
+def _serve(requests: socket.socket) -> str:
+    """Fork a node for each request. Returns only in the forked node, with the name of its network namespace."""
+    while True:
+        content, files, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 2)
+        with contextlib.suppress(ChildProcessError):
+            while os.waitpid(-1, os.WNOHANG)[0]:
+                pass
+        if not content:
+            sys.exit()
+        output, results = files
+        if not os.fork():
+            break
+        os.close(output)
+        os.close(results)
+    requests.close()
+    if node := os.fork():
+        _report(node, results)
+    os.close(results)
+    for standard in (1, 2):
+        os.dup2(output, standard)
+    os.close(output)
+    request = json.loads(content)
+    os.environ.clear()
+    os.environ.update(request["environment"])
+    os.chdir(request["folder"])
+    sys.argv = ["peercron", *request["args"]]
+    return str(request["namespace"])
+
+
+def _report(node: int, results: int) -> None:
+    """Write the process id of the node, wait for its end, write its exit code, and end this process."""
+    os.write(results, node.to_bytes(NUMBER_BYTES))
+    code = os.waitstatus_to_exitcode(os.waitpid(node, 0)[1])
+    with contextlib.suppress(BrokenPipeError):  # the tests have ended
+        os.write(results, code.to_bytes(NUMBER_BYTES, signed=True))
+    os._exit(0)
+
+
+def main() -> None:
+    # Import the modules of a node before the first fork. Otherwise each fork would import them again.
+    import peercron.daemon.run
+    import peercron.daemon.run_worker  # noqa: F401
+    from peercron.cli import main as run_peercron
+
+    namespace = _serve(socket.socket(fileno=int(sys.argv[1])))
+    with in_namespace(namespace) if namespace else contextlib.nullcontext():
+        run_peercron()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,58 @@
+"""Real proxies on loopback: nginx and tinyproxy."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.e2e.processes import STOP_S, wait_for
+
+NGINX = shutil.which("nginx", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
+TINYPROXY = shutil.which("tinyproxy")
+
+
+@contextmanager
+def nginx(folder: Path, servers: dict[int, str]) -> Iterator[None]:
+    """Run nginx with a server on each port. `servers`: port -> the directives of its server."""
+    temporary = " ".join(
+        f"{kind}_temp_path {folder}/{kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    )
+    blocks = "\n".join(f"server {{ listen 127.0.0.1:{port};\n{text}\n}}" for port, text in servers.items())
+    config = folder / "nginx.conf"
+    config.write_text(
+        f"daemon off; master_process off; pid {folder}/nginx.pid; events {{}}\n"
+        f"http {{ access_log {folder}/nginx.log; {temporary}\n{blocks}\n}}\n"
+    )
+    with _serving([NGINX, "-e", "stderr", "-c", str(config)], next(iter(servers)), folder / "nginx.errors"):
+        yield
+
+
+@contextmanager
+def tinyproxy(folder: Path, port: int, login: str) -> Iterator[Path]:
+    """Run a forward proxy that demands this login, "user password". Yields the file in which it logs its requests."""
+    config, log = folder / "tinyproxy.conf", folder / "tinyproxy.log"
+    config.write_text(f"Port {port}\nListen 127.0.0.1\nBasicAuth {login}\nLogLevel Connect\n")
+    with _serving([TINYPROXY, "-d", "-c", str(config)], port, log):
+        yield log
+
+
+@contextmanager
+def _serving(command: list[str], port: int, log: Path) -> Iterator[None]:
+    def listens() -> bool:
+        assert process.poll() is None, log.read_text()
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with log.open("wb") as output:
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+    try:
+        wait_for(listens, f"{command[0]} to listen")
+        yield
+    finally:
+        process.kill()
+        process.wait(STOP_S)

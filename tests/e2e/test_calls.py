@@ -1,0 +1,65 @@
+"""Results of calls on real nodes, also after the leader has died."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from peercron.errors import CallFailed, ConfigError, ResultDropped, ResultExpired
+from tests.e2e import called_jobs as jobs
+from tests.e2e.applications import ROOT
+from tests.e2e.processes import cluster_in
+from tests.jobs import test_calls as other_module
+from tests.style.docs_pages import code_blocks
+
+pytestmark = pytest.mark.timeout(300)
+WAIT = "2m"
+
+
+def test_result_returns_raises_or_has_expired_also_after_a_failover(tmp_path, monkeypatch):
+    monkeypatch.setenv("SHOP_PASSWORD", 'open"sesame')
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    with cluster_in(tmp_path, flags=("--import", jobs.__name__), forked=False) as cluster:
+        leader = cluster.leader()
+        nodes = [leader, *cluster.others(leader)]
+        monkeypatch.setenv("PEERCRON_ADDR", ",".join(f"http://{node.host}:{node.http_port}" for node in nodes))
+        nested, failed = jobs.add_through_another_job.enqueue_sync(1, 2), jobs.log_in.enqueue_sync()
+        expired, dropped = jobs.forgotten.enqueue_sync(), jobs.not_json.enqueue_sync()
+
+        def check():
+            assert nested.result_sync(WAIT) == [3]
+            with pytest.raises(CallFailed, match="PermissionError: wrong password") as raised:
+                failed.result_sync(WAIT)
+            assert raised.value.exception == "builtins.PermissionError"
+            assert "in log_in" in raised.value.traceback
+            assert "sesame" not in f"{raised.value} {raised.value.traceback}"
+            with pytest.raises(ResultDropped, match="object has no form in JSON"):
+                dropped.result_sync(WAIT)
+
+        check()
+        with pytest.raises(ConfigError, match="called_jobs:add would get its calls"):
+            other_module.add.enqueue_sync(1)
+        assert other_module.add_twice.enqueue_sync(1).added, "a call may come before its job"
+        delayed = jobs.add.using(delay="3s").enqueue_sync(20, 22)
+        leader.kill()
+        assert delayed.result_sync(WAIT) == 42
+        check()
+        with pytest.raises(ResultExpired):
+            expired.result_sync(WAIT)
+
+
+def test_the_example_for_celery_gets_its_results_right_after_the_start_without_aiohttp(tmp_path):
+    for block in code_blocks("docs/from-celery-beat.md"):
+        if block.file_name:
+            (tmp_path / block.file_name).write_text(block.text, encoding="utf-8")
+    with (tmp_path / "signup.py").open("a") as program:
+        program.write("import sys\nassert 'aiohttp' not in sys.modules\n")
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("PEERCRON_")}
+    command = [sys.executable, "signup.py"]
+    done = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stderr
+    assert [line for line in done.stdout.splitlines() if line != "polled"] == [
+        "sent to ann@shop.example",
+        "sent to bob@shop.example",
+    ]

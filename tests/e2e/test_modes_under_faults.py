@@ -1,0 +1,41 @@
+"""All job modes keep their promises on clusters of two, three and five nodes while one node after another fails."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.modes_under_faults import FAULTS, cluster_with_modes, report
+
+# The jobs start 15 processes a second, and each run must end before the next slot.
+pytestmark = pytest.mark.alone
+
+
+def check(folder: Path, nodes: int, faults: Sequence[str] = FAULTS) -> None:
+    with cluster_with_modes(folder, nodes) as work:
+        record, result = work.run(0, faults)
+    text = report(record, result)
+    print(text)
+    assert not result.violations, text
+    columns = {phase.name for phase in record.phases}
+    unchecked = [(job.name, name) for job in record.jobs for name in columns if not result.checked[job.name, name]]
+    # Slots during a stall of the machine are not checked.
+    assert record.stalls or not unchecked, f"nothing was checked in {unchecked}:\n{text}"
+
+
+def test_all_modes_keep_their_promises_when_a_node_hangs(tmp_path: Path) -> None:
+    check(tmp_path, 3, ["hung"])
+
+
+def test_all_modes_keep_their_promises_on_three_nodes(tmp_path: Path) -> None:
+    check(tmp_path, 3)
+
+
+def test_all_modes_keep_their_promises_on_two_nodes(tmp_path: Path) -> None:
+    check(tmp_path, 2)
+
+
+def test_all_modes_keep_their_promises_on_five_nodes(tmp_path: Path) -> None:
+    check(tmp_path, 5)
