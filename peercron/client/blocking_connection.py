@@ -16,7 +16,6 @@ from urllib.parse import urlencode, urlsplit
 from peercron.client import pins
 from peercron.client.errors import (
     NODE_HEADER,
-    SAFE,
     error_of,
     foreign_response_error,
     more_informative,
@@ -24,7 +23,7 @@ from peercron.client.errors import (
     reason_of,
 )
 from peercron.client.failover import PAUSE_S
-from peercron.client.idempotency import key_header, probe_path, retry_header
+from peercron.client.idempotency import LIVE, Progress, RepeatRule, probe_path
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.clock import Clock, SystemClock
@@ -121,56 +120,52 @@ class Connection:
             OutcomeUnknown: the write may have been carried out, but no node has confirmed it.
             Refused, ConfigError: a node refused the request.
         """
-        retries = RetryLoop(self.clock.monotonic, self.timeout_s)
         request = Request(method, path, body, params, dict(headers or {}))
-        addresses = tuple(self.addresses)
-        retry: dict[str, str] = {}
-        if method not in SAFE and not again and len(addresses) > 1:
-            addresses, retry = self._find_live_node(retries)
-            if retry and (key := key_header(method, path)):
-                request, again = replace(request, headers=key | dict(request.headers)), True
-        elif answer_s and len(addresses) > 1:
-            addresses, _ = self._find_live_node(retries)
-        # Split the timeout among the nodes:
-        # - A write that must not be sent twice: the first node gets the whole timeout.
-        # - A write with `retry` headers: the first node gets half. It has just answered, so it is unlikely to hang.
-        # - Any other request: all nodes get equal parts.
-        parts = (2 if retry else len(addresses)) if method in SAFE or again else 1
+        rule = RepeatRule(method, path, is_harmless=again)
+        needs_search = len(self.addresses) > 1 and (rule.needs_progress or answer_s > 0)
+        return self._try_nodes(request, rule, probe_path(self._token()) if needs_search else None, answer_s)
+
+    def request_under(self, rule: RepeatRule, request: Request) -> Answer:
+        """Like `request`, for a caller that calls again with the same rule while `rule.may_send` is true."""
+        assert rule.may_send
+        return self._try_nodes(request, rule, LIVE if rule.needs_progress else None, 0.0)
+
+    def _try_nodes(self, request: Request, rule: RepeatRule, probe: str | None, answer_s: float) -> Answer:
+        """Make the tries of a request. With `probe`, begin at a node that has answered a GET of this path."""
+        retries = RetryLoop(self.clock.monotonic, self.timeout_s, rule)
+        addresses = self.addresses if probe is None else self._find_live_node(retries, rule, probe)
         while True:
-            if (next_try := retries.next_try(addresses, parts, waits_for_start=False)) is None:
+            if (next_try := retries.next_try(addresses, waits_for_start=False)) is None:
                 self.pause(PAUSE_S)
                 continue
             address, share_s = next_try
+            if rule.is_recognized:
+                request = replace(request, headers={**rule.headers, **request.headers})
             try:
                 return self._send(address, request, share_s + answer_s)
-            except OutcomeUnknown as error:
-                if not again:
-                    raise _not_sent_again(error, addresses) from None
-                request = retries.record_unknown(error, request, retry)
-            except WITHOUT_EFFECT as error:
+            except PeercronError as error:
                 retries.record(error)
 
-    def _find_live_node(self, retries: RetryLoop) -> tuple[tuple[str, ...], dict[str, str]]:
-        """Find a node that answers. Raises Unreachable if none does.
+    def _find_live_node(self, retries: RetryLoop, rule: RepeatRule, probe: str) -> tuple[str, ...]:
+        """Return the addresses, rotated so that a node that answers comes first. Raises Unreachable if none does.
 
-        Returns the addresses, rotated so that this node comes first, and the headers for retrying a write. If the
-        headers are empty, the caller must not retry a write that may have arrived: it might be carried out twice.
+        The rule learns the progress of the cluster from the answer.
         """
-        probe = probe_path(self._token())
         for place, (address, share_s) in enumerate(retries.search(self.addresses)):
             try:
-                retry = retry_header(self._send(address, Request("GET", probe), share_s).headers)
+                with suppress(NoLeader, Busy):  # an error response, too, shows that the node is alive
+                    rule.learn(Progress.from_headers(self._send(address, Request("GET", probe), share_s).headers))
             except Unreachable as error:
                 retries.record(error)
                 continue
-            except (NoLeader, Busy):  # an error response, too, shows that the node is alive
-                retry = {}
-            return (*self.addresses[place:], *self.addresses[:place]), retry
+            return (*self.addresses[place:], *self.addresses[:place])
+        if probe == LIVE and not retries.failover.is_over(self.clock.monotonic()):
+            return tuple(self.addresses)  # a proxy may pass on only the routes under /v1
         raise retries.failover.error
 
     def request_once(self, request: Request) -> Answer:
         """Like `request`, but ask no node twice. This is for a caller that decides itself when to try again."""
-        return self._ask_each_node(lambda address: self._send(address, request, self.timeout_s), again=False)
+        return self._ask_each_node(request, lambda address: self._send(address, request, self.timeout_s))
 
     def stream(
         self, path: str, *, params: Mapping[str, object] | None = None, silence_s: float | None = None
@@ -184,7 +179,7 @@ class Connection:
         def open_stream(address: str) -> Iterator[bytes]:
             return _pieces(*self._open(address, request, self.timeout_s, read_s=silence_s))
 
-        return self._ask_each_node(open_stream, again=False)
+        return self._ask_each_node(request, open_stream)
 
     @contextmanager
     def streamed(
@@ -193,7 +188,7 @@ class Connection:
         """Like `stream`, but with request headers. It also gives those of the response, with names in lower case."""
         request = Request("GET", path, None, params, dict(headers))
         link, response = self._ask_each_node(
-            lambda address: self._open(address, request, self.timeout_s, read_s=silence_s), again=False
+            request, lambda address: self._open(address, request, self.timeout_s, read_s=silence_s)
         )
         try:
             yield {name.lower(): value for name, value in response.getheaders()}, _pieces(link, response)
@@ -210,13 +205,13 @@ class Connection:
         twice without harm. Raises the same errors as `request`.
         """
         request = Request("PUT", path, body, params)
-        return self._ask_each_node(lambda address: self._send(address, request, self.timeout_s, answer_s), again=again)
+        return self._ask_each_node(
+            request, lambda address: self._send(address, request, self.timeout_s, answer_s), again=again
+        )
 
-    def _ask_each_node(self, ask: Callable[[str], T], *, again: bool) -> T:
-        """Ask each node once, until one answers.
-
-        `again`: ask the next node even if the previous one may have carried out the request.
-        """
+    def _ask_each_node(self, request: Request, ask: Callable[[str], T], *, again: bool = False) -> T:
+        """Ask each node once, until one answers. `again`: the request may be carried out twice without harm."""
+        rule = RepeatRule(request.method, request.path, is_harmless=again)
         last: PeercronError = Unreachable()
         for address in self.addresses:
             try:
@@ -224,7 +219,8 @@ class Connection:
             except WITHOUT_EFFECT as error:
                 last = more_informative(last, error)
             except OutcomeUnknown as error:
-                if not again:
+                rule.record_unknown(error)
+                if not rule.may_send:
                     raise
                 last = error
             except Refused as error:
@@ -357,13 +353,6 @@ def is_base_url(text: str) -> bool:
     except ValueError:
         return False
     return url.scheme in ("http", "https") and bool(host)
-
-
-def _not_sent_again(error: OutcomeUnknown, addresses: Sequence[str]) -> OutcomeUnknown:
-    """Return the error. If there are other nodes, add to its message why the client did not try them."""
-    if len(addresses) == 1:
-        return error
-    return OutcomeUnknown(f"{error}; the client asked no other node, so that the request is not carried out twice")
 
 
 def _content(body: object) -> tuple[bytes | Iterator[bytes] | None, dict[str, str]]:

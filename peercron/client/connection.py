@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import secrets
 import ssl
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -32,7 +30,7 @@ from peercron.client.errors import (
 )
 from peercron.client.failover import PAUSE_S
 from peercron.client.frame_connections import FrameConnections
-from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
+from peercron.client.idempotency import LIVE, STATUS, Progress, RepeatRule
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
@@ -65,7 +63,7 @@ class Finder(NamedTuple):
 class AsyncConnection:
     """Sends requests to the nodes of a cluster until one of them answers.
 
-    A write carries an idempotency key. So it can be sent to several nodes, and the cluster carries it out once.
+    A write carries an idempotency key. `RepeatRule` decides whether it is sent again if it gets no answer.
 
     Args:
         addresses: base URLs of the nodes. The node that answered last is asked first.
@@ -142,29 +140,31 @@ class AsyncConnection:
             Refused, ConfigError, Compacted: a node refused the request.
         """
         await self._find_application()
-        retries = RetryLoop(asyncio.get_running_loop().time, self._timeout_s)
-        key = {} if method in SAFE else {"Idempotency-Key": secrets.token_hex(16)}
-        request = Request(method, path, body, params, {**self._headers, **key, **(headers or {})}, on_accepted)
-        if key and self._level == 0 and len(self.addresses) > 1:
-            await self._await_live_node(retries)
-        index = self._index
+        rule = RepeatRule(method, path)
+        retries = RetryLoop(asyncio.get_running_loop().time, self._timeout_s, rule)
+        await self._learn_progress(rule, retries)
         while True:
             retries.is_endless = self.waits_for_cluster
-            if (next_try := retries.next_try(self._in_order(), self._parts(method), waits_for_start=True)) is None:
+            if (next_try := retries.next_try(self._in_order(), waits_for_start=True)) is None:
                 await asyncio.sleep(PAUSE_S)
-                request = await self._follow_application(request, retries)
+                await self._follow_application(rule, retries)
+                await self._learn_progress(rule, retries)
                 continue
             address, share_s = next_try
+            all_headers = {**self._headers, **rule.headers, **(headers or {})}
+            request = Request(method, path, body, params, all_headers, on_accepted)
             try:
                 return await self._send(address, request, share_s + answer_s)
-            except OutcomeUnknown as error:
-                request = retries.record_unknown(error, request, {"Idempotency-Since": str(index)} if key else {})
-                self.skip_node(address)
-                if not await self._honours_keys():
-                    raise
-            except WITHOUT_EFFECT as error:
+            except PeercronError as error:
+                if isinstance(error, (OutcomeUnknown, *WITHOUT_EFFECT)):
+                    self.skip_node(address)
                 retries.record(error)
-                self.skip_node(address)
+
+    async def _learn_progress(self, rule: RepeatRule, retries: RetryLoop) -> None:
+        """Tell the rule what the nodes have reported. If none has yet, and the rule needs it, ask one."""
+        if self._level == 0 and rule.needs_progress:
+            await self._await_live_node(retries)
+        rule.learn(Progress(self._index, self._level))
 
     async def _find_application(self) -> bool:
         """Update the addresses and the root credential. Returns whether this had to wait for a node that was starting.
@@ -189,8 +189,8 @@ class AsyncConnection:
         self._located_until_s = now_s() + KEPT_S
         return has_waited
 
-    async def _follow_application(self, request: Request, retries: RetryLoop) -> Request:
-        """Before another round of tries: wait for a node that restarts. Returns the request for that round."""
+    async def _follow_application(self, rule: RepeatRule, retries: RetryLoop) -> None:
+        """Before another round of tries: wait for a node that restarts."""
         self._located_until_s = 0.0
         while True:
             try:
@@ -198,10 +198,10 @@ class AsyncConnection:
                     retries.extend()
             except Unreachable as error:
                 if not self.waits_for_cluster:
-                    raise retries.unknown or error from None
+                    raise rule.unknown or error from None
                 await asyncio.sleep(PAUSE_S)
             else:
-                return replace(request, headers={**request.headers, **self._headers}) if self._is_root else request
+                return
 
     def _prefer(self, address: str) -> None:
         """Make later requests start at this node."""
@@ -227,12 +227,13 @@ class AsyncConnection:
     async def _find_live_node(self, retries: RetryLoop) -> None:
         """Before the first write: find a node that answers, so that the write does not go to a node that hangs.
 
-        The answer also has the current state index. A retried write needs it for the header Idempotency-Since. If no
-        node answers, the write itself reports the error.
+        The answer also has the `Progress`, without which a write cannot be repeated. If no node answers, the write
+        itself reports the error.
         """
+        probe = Request("GET", STATUS if len(self.addresses) > 1 else LIVE, headers=self._headers)
         for address, share_s in retries.search(self._in_order()):
             try:
-                await self._send(address, Request("GET", STATUS, headers=self._headers), share_s)
+                await self._send(address, probe, share_s)
             except Unreachable as error:
                 retries.record(error)
                 continue
@@ -363,6 +364,7 @@ class AsyncConnection:
                     timeout=timeout,
                     ssl=tls,
                     allow_redirects=False,  # a redirected write could be repeated as a GET
+                    middlewares=() if method in SAFE else (_send_once,),
                 ) as response,
             ):
                 received = await response.read()
@@ -403,25 +405,6 @@ class AsyncConnection:
     def _in_order(self) -> tuple[str, ...]:
         return self.addresses[self._first :] + self.addresses[: self._first]
 
-    def _parts(self, method: str) -> int:
-        """Return how many nodes, at most, share the remaining timeout equally."""
-        if method in SAFE or self._level == 0:
-            return len(self.addresses)
-        # The first node gets half of a write's timeout, because it has just answered and is unlikely to hang. It gets
-        # the whole timeout if the cluster ignores idempotency keys: the write must then not go to a second node.
-        return 2 if self._level >= IDEMPOTENCY_LEVEL else 1
-
-    async def _honours_keys(self) -> bool:
-        """Return whether the cluster carries out a repeated write only once.
-
-        This depends on the feature level of the cluster. If the level is unknown, the client first asks a node for it.
-        """
-        for address in self._in_order() if self._level == 0 else ():
-            with suppress(PeercronError):
-                await self._send(address, Request("GET", "/livez", headers=self._headers), CONNECT_S)
-                break
-        return self._level >= IDEMPOTENCY_LEVEL
-
     def _record_headers(self, response: aiohttp.ClientResponse) -> None:
         level, index = response.headers.get("Peercron-Level", ""), response.headers.get("Peercron-Index", "")
         self._record_progress(int(index) if index.isdigit() else 0, int(level) if level.isdigit() else 0)
@@ -447,6 +430,16 @@ class AsyncConnection:
             return ssl.create_default_context(cafile=self._ca_file)
         except OSError as error:
             raise ConfigError([Problem("ca_file", f"cannot use {self._ca_file}: {_reason(error)}")]) from None
+
+
+async def _send_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """Replace the errors after which aiohttp repeats a PUT or a DELETE by itself. Only `RepeatRule` may decide that."""
+    try:
+        return await send(request)
+    except aiohttp.ClientConnectorError:  # nothing was sent
+        raise
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise aiohttp.ClientConnectionError(_reason(error)) from None
 
 
 def _url(address: str, path: str) -> URL:

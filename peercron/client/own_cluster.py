@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from threading import Event
-from typing import Any
+from typing import Any, Final
 
 from peercron.client import application, pins
 from peercron.client.application import POLL_S, START_S, Location
-from peercron.client.blocking_connection import Connection
+from peercron.client.blocking_connection import Answer, Connection
+from peercron.client.idempotency import RepeatRule
+from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
 from peercron.errors import Unreachable
+
+TIMEOUT_S: Final = 5.0
 
 
 def request(
@@ -22,7 +26,7 @@ def request(
     params: Mapping[str, object] | None = None,
     headers: Mapping[str, str] | None = None,
     wait_s: float = 0.0,
-    timeout_s: float = 5.0,
+    timeout_s: float = TIMEOUT_S,
     again: bool = False,
 ) -> Any:
     """Send a request to the cluster that `Client()` would use. Returns the JSON of the answer, or None if it is empty.
@@ -30,6 +34,19 @@ def request(
     Waits for a node that is starting. `wait_s` is added to the timeout, for a request that blocks at the node.
     `Connection.request` describes the other arguments and the errors.
     """
+
+    def send(connection: Connection) -> Answer:
+        return connection.request(method, path, body, params=params, headers=headers, answer_s=wait_s, again=again)
+
+    return _send_when_started(send, timeout_s)
+
+
+def request_under(rule: RepeatRule, sent: Request) -> Any:
+    """Like `request`, for a caller that calls again with the same rule while `rule.may_send` is true."""
+    return _send_when_started(lambda connection: connection.request_under(rule, sent), TIMEOUT_S)
+
+
+def _send_when_started(send: Callable[[Connection], Answer], timeout_s: float) -> Any:
     given, clock = application.addresses_of_environment(), SystemClock()
     began_s = ready_s = clock.monotonic()
     while True:
@@ -38,9 +55,7 @@ def request(
             ready_s = clock.monotonic()
         else:
             try:
-                answer = connect(location, timeout_s).request(
-                    method, path, body, params=params, headers=headers, answer_s=wait_s, again=again
-                )
+                answer = send(connect(location, timeout_s))
             except Unreachable:  # the request had no effect, and the node may be restarting
                 if not location.addresses or clock.monotonic() >= ready_s + timeout_s:
                     raise

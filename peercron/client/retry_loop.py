@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from peercron.client.failover import PAUSE_S, Failover
-from peercron.client.request_encoding import Request
+from peercron.client.idempotency import RepeatRule
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
 
 #: Errors that mean: the node has not carried out the request, so another node may be asked.
@@ -22,7 +21,8 @@ class RetryLoop:
     `now_s` reads a monotonic clock. `timeout_s` limits all tries together.
     """
 
-    def __init__(self, now_s: Callable[[], float], timeout_s: float) -> None:
+    def __init__(self, now_s: Callable[[], float], timeout_s: float, rule: RepeatRule) -> None:
+        self._rule = rule
         self._now_s, self._timeout_s = now_s, timeout_s
         #: True: when the timeout is over, it begins again, unless the nodes have answered that they are busy.
         self.is_endless = False
@@ -30,8 +30,6 @@ class RetryLoop:
         #: The address of the current try, and when the try began.
         self._address, self._began_s = "", now_s()
         self.failover = Failover(self._began_s, timeout_s)
-        #: The error of a try that may have been carried out.
-        self.unknown: OutcomeUnknown | None = None
         #: The addresses of the current round, and those that it has not tried yet. Empty: no round is under way.
         self._round: Sequence[str] = ()
         self._left: Sequence[str] = ()
@@ -40,12 +38,11 @@ class RetryLoop:
         """Yield one try for each address, to find a node that answers. The nodes share the time equally."""
         return (self._begin(addresses[place:], len(addresses)) for place in range(len(addresses)))
 
-    def next_try(self, order: Sequence[str], parts: int, *, waits_for_start: bool) -> Try | None:
+    def next_try(self, order: Sequence[str], *, waits_for_start: bool) -> Try | None:
         """Return the next try. None tells the caller to pause for PAUSE_S, because a round is over.
 
         Args:
             order: the addresses to try, if a new round begins now.
-            parts: how many nodes, at most, share the time that is left.
             waits_for_start: go on even if no node is running, because one may start before the timeout.
 
         Raises:
@@ -56,11 +53,11 @@ class RetryLoop:
             self._round = self._left = order
         if (left := self._left) and (is_new_round or not failover.is_over(self._now_s())):
             self._left = left[1:]
-            return self._begin(left, parts)
-        all_down = failover.is_hopeless(self._round) or (failover.no_node_answered and self.unknown is not None)
+            return self._begin(left, self._parts())
+        all_down = failover.is_hopeless(self._round) or (failover.no_node_answered and self._rule.unknown is not None)
         if (all_down and not waits_for_start) or failover.is_over(self._now_s() + PAUSE_S):
             if not self.is_endless or isinstance(failover.error, Busy):
-                raise self.unknown or failover.error
+                raise self._rule.unknown or failover.error
             self.failover = Failover(self._now_s(), self._timeout_s)
         self._round = ()
         return None
@@ -70,15 +67,29 @@ class RetryLoop:
         if not self._was_extended:
             self._was_extended, self.failover = True, Failover(self._now_s(), self._timeout_s)
 
+    def _parts(self) -> int:
+        """Return how many nodes, at most, share the time that is left."""
+        if self._rule.is_harmless:
+            return len(self._round)
+        # The first node gets half of a write's time, because it has just answered and is unlikely to hang. It gets all
+        # of it if the write must not go to a second node.
+        return 2 if self._rule.is_recognized else 1
+
     def _begin(self, left: Sequence[str], parts: int) -> Try:
         self._address, self._began_s = left[0], self._now_s()
         return left[0], self.failover.share_s(left, self._began_s, parts)
 
     def record(self, error: PeercronError) -> None:
-        """Record that the current try has failed with one of WITHOUT_EFFECT."""
-        self.failover.record(self._address, error, self._now_s() - self._began_s)
-
-    def record_unknown(self, error: OutcomeUnknown, request: Request, retry_headers: Mapping[str, str]) -> Request:
-        """Record that the current try may have been carried out. Returns the request for the further tries."""
-        self.unknown = error
-        return replace(request, headers={**request.headers, **retry_headers})
+        """Record that the current try has failed. Raises the error of the request if no other try may follow."""
+        if isinstance(error, WITHOUT_EFFECT):
+            self.failover.record(self._address, error, self._now_s() - self._began_s)
+            return
+        if not isinstance(error, OutcomeUnknown):
+            raise self._rule.record_refusal(error) from None
+        self._rule.record_unknown(error)
+        if self._rule.may_send:
+            return
+        if len(self._round) == 1:
+            raise error
+        why = "the client asked no other node, so that the request is not carried out twice"
+        raise OutcomeUnknown(f"{error}; {why}") from None

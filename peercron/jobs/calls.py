@@ -24,9 +24,9 @@ def own_queues() -> Queues:
     """Return the queues of this program's cluster."""
     if LOCAL_QUEUES:
         return LOCAL_QUEUES[-1]
-    from peercron.jobs.cluster_queues import ClusterQueues  # imported here, because most runs need no HTTP
+    from peercron.jobs.cluster_queues import OWN_QUEUES  # imported here, because most runs need no HTTP
 
-    return ClusterQueues()
+    return OWN_QUEUES
 
 
 def check_size(name: str, arguments: object) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import secrets
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -15,8 +14,9 @@ from weakref import WeakKeyDictionary
 
 from peercron.client import own_cluster
 from peercron.client.errors import more_informative
+from peercron.client.idempotency import Progress, RepeatRule
 from peercron.client.launcher.node_for_calls import start_if_down
-from peercron.client.request_encoding import format_duration, name_path
+from peercron.client.request_encoding import Request, format_duration, name_path
 from peercron.clock import Clock, SystemClock
 from peercron.errors import Busy, JobNotFound, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.jobs.interfaces import PENDING, Options, Put
@@ -33,6 +33,8 @@ RETRY_S: Final = 10.0
 #: How long a caller goes on waiting for a result while the cluster does not answer.
 OUTAGE_S_MAX: Final = 60.0
 PAUSE_S: Final = 0.2
+#: How long writes use the same `Progress`. With an older one, a busy cluster would refuse to repeat them.
+PROGRESS_KEPT_S: Final = 1.0
 #: How long one request waits at the node. After its coroutine is cancelled, a thread lives at most this long.
 LONG_POLL_S: Final = 5.0
 #: How many coroutines wait in a thread of their own. Further ones ask every POLL_S.
@@ -48,7 +50,8 @@ class ClusterQueues:
     """The queues of the cluster that `own_cluster.request` finds."""
 
     def __init__(self, clock: Clock | None = None, pause: Callable[[float], object] | None = None) -> None:
-        self._clock, self._pause = clock or SystemClock(), pause or threading.Event().wait
+        self._clock, self._pause = clock or SystemClock(), pause or (lambda pause_s: threading.Event().wait(pause_s))
+        self._progress, self._progress_until_s = Progress(), 0.0
 
     async def put(self, queue: str, arguments: object, options: Options) -> Put:
         put = partial(self.put_sync, queue, arguments, options)
@@ -78,11 +81,21 @@ class ClusterQueues:
 
     def _post(self, path: str, body: object, options: Options, more: dict[str, str]) -> Any:
         """Send a request. An instant replaces the body's delay, except on a node that is too old to know it."""
-        headers = {"Idempotency-Key": secrets.token_hex(16), "Peercron-Call": "1", **more}
+        headers = {"Peercron-Call": "1", **more}
         if options.at_ms is not None:
             headers["Peercron-At"] = str(options.at_ms)
-        send = partial(_request_for_call, "POST", path, body, headers=headers, again=True)
-        return self._repeat(send, self._clock.monotonic() + RETRY_S)
+        rule, now_s = RepeatRule("POST", path), self._clock.monotonic()
+        if is_recent := now_s < self._progress_until_s:
+            rule.learn(self._progress)
+
+        def send() -> Any:
+            start_if_down()
+            return own_cluster.request_under(rule, Request("POST", path, body, headers=headers))
+
+        answer = self._repeat(send, now_s + RETRY_S, rule)
+        if not is_recent:
+            self._progress, self._progress_until_s = rule.progress, now_s + PROGRESS_KEPT_S
+        return answer
 
     def _check(self, callee: type[Job]) -> str:
         """Return the name that a call of this function carries. Raises ConfigError if the function has a rival."""
@@ -136,17 +149,20 @@ class ClusterQueues:
         view: CallView = self._repeat(send, min(until_s, now_s + OUTAGE_S_MAX) if until_s > now_s else now_s + RETRY_S)
         return view
 
-    def _repeat(self, send: Callable[[], Any], until_s: float) -> Any:
-        """Repeat a request until a node answers it. At `until_s`, raise the error that tells the most."""
+    def _repeat(self, send: Callable[[], Any], until_s: float, rule: RepeatRule | None = None) -> Any:
+        """Repeat a read, or a write under its rule, until a node answers. At `until_s`, raise the worst error."""
         worst: PeercronError = Unreachable()
         while True:
             try:
                 return send()
             except (Unreachable, NoLeader, Busy, OutcomeUnknown) as error:
-                worst = more_informative(worst, error)
-            if self._clock.monotonic() + PAUSE_S >= until_s:
+                worst = error if isinstance(error, OutcomeUnknown) else more_informative(worst, error)
+            if self._clock.monotonic() + PAUSE_S >= until_s or (rule is not None and not rule.may_send):
                 raise worst
             self._pause(PAUSE_S)
+
+
+OWN_QUEUES: Final = ClusterQueues()
 
 
 def _request_for_call(*arguments: Any, **keys: Any) -> Any:

@@ -28,7 +28,7 @@ from tests.manual_time_loop import run_in_manual_time
     [
         (0, "GET", 3),
         (IDEMPOTENCY_LEVEL, "GET", 3),
-        (0, "PUT", 3),  # 0: no node has reported a level yet
+        (0, "PUT", 1),  # 0: no node has reported a level yet
         (IDEMPOTENCY_LEVEL - 1, "PUT", 1),  # a repeated write could take effect twice, so no second node gets it
         (IDEMPOTENCY_LEVEL, "PUT", 2),
     ],

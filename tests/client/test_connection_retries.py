@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from peercron.client.blocking_connection import Answer
-from peercron.client.connection import CONNECT_S, AsyncConnection
+from peercron.client.connection import AsyncConnection
 from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
 from peercron.client.request_encoding import Request
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
@@ -156,36 +156,17 @@ def test_the_first_write_reserves_no_time_for_nodes_that_refuse_connections() ->
     assert connection.places() == [(0.0, A, 3.0), (0.0, B, 6.0), (0.0, B, 6.0)]
 
 
-def test_the_first_write_to_a_single_node_is_sent_at_once() -> None:
+def test_only_the_first_write_to_a_single_node_asks_for_the_level() -> None:
     connection = Connection([A], 0, {A: (0.0, OK)})
-    assert connection.ask("PUT") == OK
-    assert [path for _, _, _, path, *_ in connection.attempts] == ["/v1/x"]
+    connection.on_attempt = lambda _: connection._record_progress(7, IDEMPOTENCY_LEVEL)
+    assert connection.ask("PUT") == connection.ask("PUT") == OK
+    assert [path for _, _, _, path, *_ in connection.attempts] == ["/livez", "/v1/x", "/v1/x"]
 
 
-@pytest.mark.parametrize(("level", "outcome"), [(IDEMPOTENCY_LEVEL, Answer), (IDEMPOTENCY_LEVEL - 1, OutcomeUnknown)])
-def test_the_level_is_asked_before_a_write_is_repeated(level: int, outcome: type) -> None:
-    connection = Connection([A], 0, {A: (0.0, OutcomeUnknown("a"))})
-
-    def answer(request: Request) -> None:
-        if request.path == "/livez":
-            connection._record_progress(1, level)
-            connection.answers[A] = (0.0, OK)
-
-    connection.on_attempt = answer
-    assert isinstance(connection.ask("PUT"), outcome)
-    assert connection.attempts[1][1:5] == (A, "GET", "/livez", CONNECT_S)
-
-
-def test_the_level_is_asked_at_one_node_that_answers() -> None:
-    connection = Connection([A, B, C], 0, {A: (0.0, OK), B: (0.0, Unreachable("b")), C: (0.0, OK)})
-
-    def lose_writes(request: Request) -> None:
-        connection.answers[A] = (0.0, OutcomeUnknown("a") if request.method == "PUT" else OK)
-
-    connection.on_attempt = lose_writes
-    assert isinstance(connection.ask("PUT"), OutcomeUnknown), "no node has reported a level"
-    asked = [(address, path) for _, address, _, path, *_ in connection.attempts]
-    assert asked == [(A, STATUS), (A, "/v1/x"), (B, "/livez"), (C, "/livez")]
+def test_a_write_is_not_repeated_if_no_node_has_reported_a_level() -> None:
+    connection = Connection([A, B], 0, {A: (0.0, OutcomeUnknown("a")), B: (0.0, OK)})
+    assert isinstance(connection.ask("PUT"), OutcomeUnknown)
+    assert [(address, path) for _, address, _, path, *_ in connection.attempts] == [(A, STATUS), (A, "/v1/x")]
 
 
 def test_the_next_request_begins_after_a_skipped_node() -> None:
@@ -204,7 +185,7 @@ def test_each_request_has_the_access_token() -> None:
     connection = Connection([A, B], 0, {A: (0.0, OutcomeUnknown("a")), B: (0.0, OK)}, token="t")
     connection.ask("PUT")
     sent = [(path, headers["Authorization"]) for _, _, _, path, _, headers in connection.attempts]
-    assert sent == [(STATUS, "Bearer t"), ("/v1/x", "Bearer t"), ("/livez", "Bearer t")]
+    assert sent == [(STATUS, "Bearer t"), ("/v1/x", "Bearer t")]
 
 
 def test_many_first_writes_look_for_a_live_node_once() -> None:

@@ -398,6 +398,7 @@ def test_a_write_that_waits_for_its_response_ends_when_the_client_is_closed(monk
         for _ in range(2):
             connection._frames.find(NODE, PUT)
         await turn()
+        connection._record_progress(1, 2)
         write = asyncio.ensure_future(connection.request("PUT", PUT.path))
         await turn()
         await connection.close()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.client.idempotency import IDEMPOTENCY_LEVEL, key_header, retry_header
+from peercron.client.idempotency import IDEMPOTENCY_LEVEL, Progress, RepeatRule, key_header
+from peercron.errors import OutcomeUnknown
 
 
 @pytest.mark.parametrize(
@@ -19,7 +20,11 @@ from peercron.client.idempotency import IDEMPOTENCY_LEVEL, key_header, retry_hea
 )
 def test_a_retry_names_the_index_before_the_first_attempt(level: str, index: str, since: str | None) -> None:
     headers = {"peercron-level": level, "peercron-index": index}
-    assert retry_header(headers) == ({} if since is None else {"Idempotency-Since": since})
+    rule = RepeatRule("PUT", "/v1/x")
+    rule.learn(Progress.from_headers(headers))
+    rule.record_unknown(OutcomeUnknown())
+    rule.learn(Progress(99, IDEMPOTENCY_LEVEL))
+    assert (rule.may_send, rule.headers.get("Idempotency-Since")) == (since is not None, since)
 
 
 @pytest.mark.parametrize(

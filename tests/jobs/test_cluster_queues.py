@@ -28,6 +28,7 @@ def scripted(monkeypatch, *answers):
         return answer
 
     monkeypatch.setattr(own_cluster, "request", request)
+    monkeypatch.setattr(own_cluster, "request_under", lambda rule, write: request(headers=rule.headers | write.headers))
     return ClusterQueues(clock, clock.advance), sent, clock
 
 

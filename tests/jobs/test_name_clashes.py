@@ -57,6 +57,7 @@ def serve(monkeypatch, job):
         return job if method == "GET" else {"id": 7}
 
     monkeypatch.setattr(own_cluster, "request", request)
+    monkeypatch.setattr(own_cluster, "request_under", lambda _, write: request(write.method))
     return sent
 
 
