@@ -6,8 +6,8 @@ import os
 from getpass import getuser
 
 from peercron.core.model.task_kinds import CommandTask, Task
-from peercron.system.text.piped_input import without_input
-from peercron.system.text.scripts import script_summary
+from peercron.system.shell.piped_input import without_input
+from peercron.system.shell.scripts import script_summary
 
 
 def cron_subject(task: Task, node_name: str) -> str:

@@ -26,8 +26,8 @@ from peercron.core.queries.packed_runs import has_outcome, unpack_entry
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import workers_of
 from peercron.core.struct_rows import as_struct
+from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
-from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted, format_duration, span
 from peercron.views.disconnected_attempts import confirm_down_advice, earliest_move_ms
 from peercron.views.error_lines import error_line

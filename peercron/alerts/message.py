@@ -15,8 +15,8 @@ from peercron.core.names import short_name
 from peercron.core.reasons import coded
 from peercron.core.struct_rows import as_struct
 from peercron.formats.api.history import Report
+from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
-from peercron.system.text.credentials import without_run_tokens
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
 from peercron.views.repeat_texts import repeats_text

@@ -8,7 +8,7 @@ from peercron.alerts.daemon_threads import in_daemon_thread
 from peercron.alerts.failures import NotSent, Rejected
 from peercron.alerts.mail import Letter, MailSettings, send_mail
 from peercron.alerts.smtp import Receipt
-from peercron.system.text.credentials import without_run_tokens
+from peercron.system.redaction.credentials import without_run_tokens
 
 #: A mail that cannot be sent is tried again for this long. A restart of the node restarts this period.
 TRIED_S_MAX: Final = 24 * 3_600.0

@@ -10,8 +10,8 @@ from peercron.core.model.alerts import COUNTED, OF_GROUPS, OF_JOBS, OF_NODES, No
 from peercron.core.names import short_name
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
+from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
-from peercron.system.text.credentials import without_run_tokens
 from peercron.views.json_rows import instant
 
 #: Kinds of notices which say that a problem is over.

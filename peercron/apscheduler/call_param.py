@@ -13,7 +13,7 @@ from typing import Any
 from peercron.apscheduler.function_call import TYPE, VALUE
 from peercron.apscheduler.successor import ADVICE
 from peercron.embedded.node import module_name
-from peercron.system.text.type_hints import signature_of
+from peercron.system.serialization.type_hints import signature_of
 
 
 def describe_call(function: Callable[..., object] | str, args: Iterable[object], kwargs: Mapping[str, object]) -> str:

@@ -11,7 +11,7 @@ from peercron.clock import SystemClock
 from peercron.core.schedule.slots import next_slot
 from peercron.core.schedule.zones import zone_named
 from peercron.formats.jobspec.parse import read_job
-from peercron.system.text.json_conversion import JsonValue
+from peercron.system.serialization.json_conversion import JsonValue
 from peercron.units import instant_ms
 
 

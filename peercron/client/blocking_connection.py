@@ -38,7 +38,7 @@ from peercron.errors import (
     Unreachable,
 )
 from peercron.system.net.tls.pinned_authority import fetch
-from peercron.system.text.credentials import shown_address
+from peercron.system.redaction.credentials import shown_address
 
 T = TypeVar("T")
 _CHUNK_BYTES = 64 * 1024

@@ -36,7 +36,7 @@ from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.frames import PATH as FRAMES_PATH
 from peercron.system.net.tls.pinned_authority import fetch_async
-from peercron.system.text.credentials import shown_address, without_passwords
+from peercron.system.redaction.credentials import shown_address, without_passwords
 
 #: Timeout for connecting to a node.
 CONNECT_S: Final = 2.0

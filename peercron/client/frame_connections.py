@@ -26,7 +26,7 @@ from peercron.formats.api.frames import (
     ResponseFrame,
     Responses,
 )
-from peercron.system.text.credentials import shown_address
+from peercron.system.redaction.credentials import shown_address
 
 #: Path of the shared state.
 _KEYS: Final = "/v1/state/"

@@ -23,7 +23,7 @@ from peercron.formats.api import flows as flows_api
 from peercron.formats.api import jobs as jobs_api
 from peercron.formats.api import runs as runs_api
 from peercron.formats.api.endpoint import NoFields, NoQuery
-from peercron.system.text.json_conversion import definition_json, to_json, to_param
+from peercron.system.serialization.json_conversion import definition_json, to_json, to_param
 from peercron.units import Duration
 
 #: How long one request waits for a run to change.

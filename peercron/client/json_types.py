@@ -20,4 +20,4 @@ from peercron.formats.api.runs import PayloadView as PayloadView
 from peercron.formats.api.runs import RunView as RunView
 from peercron.formats.api.runs import ShardView as ShardView
 from peercron.formats.api.streams import EventView as EventView
-from peercron.system.text.json_conversion import JsonValue as JsonValue
+from peercron.system.serialization.json_conversion import JsonValue as JsonValue

@@ -19,7 +19,7 @@ from peercron.client.errors import (
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import PIN_MARK, split_pin
 from peercron.system.net.tls.pinned_authority import authorities_in, trusting_only
-from peercron.system.text.credentials import has_ending, shown_address
+from peercron.system.redaction.credentials import has_ending, shown_address
 
 #: A process remembers the authorities of this many addresses.
 KNOWN_MAX: Final = 256

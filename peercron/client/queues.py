@@ -21,7 +21,7 @@ from peercron.core.item_pauses import default_item_pause_ms
 from peercron.errors import LeaseLost, PeercronError, Refused
 from peercron.formats.api import queues as api
 from peercron.formats.api.endpoint import Endpoint, In, NoQuery, Out
-from peercron.system.text.json_conversion import JsonValue, StoredValue, from_json, to_json
+from peercron.system.serialization.json_conversion import JsonValue, StoredValue, from_json, to_json
 from peercron.units import Duration
 
 T = TypeVar("T")

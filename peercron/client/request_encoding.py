@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import split_pin
-from peercron.system.text.json_conversion import to_json
+from peercron.system.serialization.json_conversion import to_json
 from peercron.units import DURATION_FORM, Duration, parse_duration_ms
 
 DEFAULT_NAMESPACE = "default"

@@ -25,7 +25,7 @@ from peercron.errors import Refused
 from peercron.formats.api import shared_state as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.streams import KeyChange, KeyValue
-from peercron.system.text.json_conversion import StoredValue, from_json
+from peercron.system.serialization.json_conversion import StoredValue, from_json
 from peercron.units import Duration
 
 T = TypeVar("T")

@@ -30,7 +30,7 @@ from peercron.client.loop_thread import (
 from peercron.client.queues import Delivery, Item, Queue
 from peercron.client.shared_state import State
 from peercron.errors import PeercronError
-from peercron.system.text.json_conversion import StoredValue
+from peercron.system.serialization.json_conversion import StoredValue
 from peercron.units import Duration
 
 T = TypeVar("T")

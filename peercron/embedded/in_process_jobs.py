@@ -29,8 +29,8 @@ from peercron.execution.job_classes.work import result_of
 from peercron.execution.outputs.output import Output
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.system.background_tasks import Tasks, start_task
-from peercron.system.text.exception_json import exception_json
-from peercron.system.text.masking import NO_MASK
+from peercron.system.redaction.masking import NO_MASK
+from peercron.system.serialization.exception_json import exception_json
 
 #: If no node has confirmed an attempt for this long, the process cancels it: the cluster may have given it away. A
 #: connection proves nothing, because its node may be frozen, or may never get through its start.

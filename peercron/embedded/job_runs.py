@@ -25,7 +25,7 @@ from peercron.embedded.run_output import RunOutput
 from peercron.jobs.context import RunContext
 from peercron.jobs.job_class import Job, describe_error, is_coroutine, perform
 from peercron.jobs.tracebacks import IS_LOGGED, format_traceback, own_frames
-from peercron.system.text.exception_json import class_path
+from peercron.system.serialization.exception_json import class_path
 
 #: If a cancelled job has not ended after this time, the application's log and the run's output say so.
 CANCEL_S: Final = 1.0

@@ -32,7 +32,7 @@ from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.job_class import Job, describe_error, perform
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system import linux
-from peercron.system.text.exception_json import class_path
+from peercron.system.serialization.exception_json import class_path
 
 #: Exit codes of a class process.
 CANCELLED = 128 + signal.SIGTERM

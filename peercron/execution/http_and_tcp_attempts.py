@@ -33,8 +33,8 @@ from peercron.execution.secrets.http_references import has_secrets, with_secrets
 from peercron.execution.tcp_exchange import exchange
 from peercron.system.host.references import Unresolved
 from peercron.system.net.forward_proxy import ForwardProxy
-from peercron.system.text.credentials import without_passwords
-from peercron.system.text.masking import NO_MASK, Mask
+from peercron.system.redaction.credentials import without_passwords
+from peercron.system.redaction.masking import NO_MASK, Mask
 
 log = logging.getLogger(__name__)
 

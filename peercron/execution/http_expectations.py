@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from peercron.core.model.task_kinds import HttpTask
-from peercron.system.text.masking import NO_MASK, Mask
+from peercron.system.redaction.masking import NO_MASK, Mask
 
 
 def flaw_of_response(task: HttpTask, body: bytes, charset: str | None, mask: Mask = NO_MASK) -> str:

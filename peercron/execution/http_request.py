@@ -37,7 +37,7 @@ from peercron.execution.http_expectations import flaw_of_response
 from peercron.execution.tcp_keepalive import keep_alive
 from peercron.system.net.forward_proxy import ForwardProxy
 from peercron.system.net.tls.extra_authorities import trust_also
-from peercron.system.text.masking import NO_MASK, Mask
+from peercron.system.redaction.masking import NO_MASK, Mask
 
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 #: Headers that are removed when a redirect leads to another scheme, host or port.

@@ -21,7 +21,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.jobs.django_setup import set_up_django
 from peercron.jobs.job_class import Job, describe_error, name_of
 from peercron.jobs.tracebacks import format_traceback
-from peercron.system.text.json_conversion import definition_json
+from peercron.system.serialization.json_conversion import definition_json
 
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
 NOT_ATTRIBUTES = frozenset(

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Protocol, TypeVar, Unpack
 
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
-from peercron.system.text.json_conversion import JsonValue, StoredValue, from_json, to_json
+from peercron.system.serialization.json_conversion import JsonValue, StoredValue, from_json, to_json
 
 if TYPE_CHECKING:
     from peercron.client import Client, Lock, SyncClient, SyncLock, SyncQueue

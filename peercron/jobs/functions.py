@@ -19,10 +19,10 @@ from peercron.jobs.interfaces import Options, Put, has_one_run
 from peercron.jobs.job_class import Job, name_of
 from peercron.jobs.keys import JobKeys, OnceKeys
 from peercron.jobs.name_clashes import FUNCTIONS, queue_key
-from peercron.system.text.json_conversion import from_json, to_json
-from peercron.system.text.lost_subclasses import lost_subclasses
-from peercron.system.text.pydantic_models import is_model
-from peercron.system.text.type_hints import evaluated, signature_of
+from peercron.system.serialization.json_conversion import from_json, to_json
+from peercron.system.serialization.lost_subclasses import lost_subclasses
+from peercron.system.serialization.pydantic_models import is_model
+from peercron.system.serialization.type_hints import evaluated, signature_of
 from peercron.units import Duration
 
 P = ParamSpec("P")

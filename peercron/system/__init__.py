@@ -1,1 +1,1 @@
-"""The machine around a process: settings, network, operating system, text and logs."""
+"""The machine around a process: settings, network, operating system, text, JSON and logs."""

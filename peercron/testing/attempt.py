@@ -30,7 +30,7 @@ from peercron.jobs import Facts, Job, RunContext, perform
 from peercron.jobs.context import payload_value
 from peercron.jobs.job_class import describe_error
 from peercron.jobs.tracebacks import format_traceback
-from peercron.system.text.exception_json import class_path, exception_json
+from peercron.system.serialization.exception_json import class_path, exception_json
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
 
 

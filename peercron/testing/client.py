@@ -23,7 +23,7 @@ from peercron.core.model.shared_state import Key
 from peercron.core.placement.shard_actions import holder_of
 from peercron.errors import LeaseLost, Refused
 from peercron.jobs import Facts
-from peercron.system.text.json_conversion import from_json
+from peercron.system.serialization.json_conversion import from_json
 from peercron.units import Duration
 
 T = TypeVar("T")

@@ -50,7 +50,7 @@ from peercron.errors import Refused as RefusedError
 from peercron.formats.jobspec.parse import read_job
 from peercron.jobs import AnyJob, Job, class_loader
 from peercron.jobs.calls import LOCAL_QUEUES
-from peercron.system.text.json_conversion import StoredValue, to_json, to_param
+from peercron.system.serialization.json_conversion import StoredValue, to_json, to_param
 from peercron.testing.attempt import AttemptEnd, LocalAttempt, facts_of
 from peercron.testing.client import decoded
 from peercron.testing.outcome import FlowOutcome, Outcome, flow_outcome, outcome_of

@@ -11,7 +11,7 @@ from peercron.core.queries import runs as run_queries
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.reasons import words
 from peercron.errors import RunNotFound
-from peercron.system.text.json_conversion import JsonValue
+from peercron.system.serialization.json_conversion import JsonValue
 from peercron.views.flows import flow_view
 
 

@@ -9,8 +9,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine, find_error_line, shortened
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.runs import find_run
+from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
-from peercron.system.text.credentials import without_run_tokens
 
 ERROR_LINE_LENGTH_MAX: Final = 1_000
 FAILURES: Final = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})

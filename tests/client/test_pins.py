@@ -16,8 +16,8 @@ from peercron.errors import ConfigError, Unreachable
 from peercron.formats.api.credentials import run_credential
 from peercron.system.net.tls import pinned_authority
 from peercron.system.net.tls.pinned_authority import ANSWER_BYTES_MAX, PATH, authorities_in
-from peercron.system.text.credentials import without_run_tokens
-from peercron.system.text.secret_forms import forms_of
+from peercron.system.redaction.credentials import without_run_tokens
+from peercron.system.redaction.secret_forms import forms_of
 from tests.client.recording_server import BARE, issued, serving, token_of
 from tests.client.refused_addresses import REFUSING
 

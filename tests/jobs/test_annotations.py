@@ -12,7 +12,7 @@ import pytest
 
 from peercron.apscheduler.call_param import describe_call
 from peercron.contrib.apscheduler import BackgroundScheduler
-from peercron.system.text.json_conversion import from_json
+from peercron.system.serialization.json_conversion import from_json
 from peercron.testing import LocalCluster
 
 Load = Callable[[str], ModuleType]

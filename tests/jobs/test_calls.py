@@ -17,7 +17,7 @@ from peercron.errors import CallFailed, Refused, ResultDropped, ResultExpired
 from peercron.formats.jobspec.schema import JOB_KEYS
 from peercron.jobs.class_loader import NOT_ATTRIBUTES
 from peercron.jobs.keys import JobKeys
-from peercron.system.text.exception_json import exception_json
+from peercron.system.serialization.exception_json import exception_json
 from peercron.testing import LocalCluster
 
 

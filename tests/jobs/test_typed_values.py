@@ -17,7 +17,7 @@ from pydantic import BaseModel, ConfigDict, Field, RootModel, SecretStr, compute
 
 import peercron
 from peercron.client.request_encoding import as_json
-from peercron.system.text.json_conversion import from_json, to_json, to_param
+from peercron.system.serialization.json_conversion import from_json, to_json, to_param
 from peercron.testing import LocalCluster
 
 T = TypeVar("T")
@@ -195,7 +195,7 @@ def test_the_annotation_of_further_keywords_applies_to_each():
 @pytest.mark.processes
 def test_pydantic_is_not_imported_for_other_values():
     code = (
-        "import decimal, sys, uuid; from peercron.system.text.json_conversion import from_json, to_json; "
+        "import decimal, sys, uuid; from peercron.system.serialization.json_conversion import from_json, to_json; "
         "from_json(to_json(decimal.Decimal(1)), uuid.UUID | decimal.Decimal, 'x'); assert 'pydantic' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", code], check=True, timeout=60)

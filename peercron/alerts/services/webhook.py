@@ -7,7 +7,7 @@ from typing import Any
 from peercron.alerts.message import Entry, Message
 from peercron.alerts.wording import title_of
 from peercron.core.reasons import words
-from peercron.system.text.credentials import without_run_tokens
+from peercron.system.redaction.credentials import without_run_tokens
 from peercron.views.json_rows import instant
 from peercron.views.problems.repairs import repair_view
 

@@ -27,7 +27,7 @@ from peercron.apscheduler.triggers.interval import IntervalTrigger
 from peercron.core.schedule.zones import zone_named
 from peercron.errors import ConfigError
 from peercron.system.host.timezone import host_timezone, timezone_of_variable
-from peercron.system.text.json_conversion import JsonValue
+from peercron.system.serialization.json_conversion import JsonValue
 
 TRIGGERS: Final[Mapping[str, type[BaseTrigger]]] = {
     "cron": CronTrigger,

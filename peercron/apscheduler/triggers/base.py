@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime, tzinfo
 from typing import Final
 
 from peercron.core.schedule.zones import zone_in_any_case, zone_named
-from peercron.system.text.json_conversion import JsonValue
+from peercron.system.serialization.json_conversion import JsonValue
 
 #: A point in time, and a time zone, as APScheduler accepts them.
 Time = date | datetime | str

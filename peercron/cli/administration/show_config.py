@@ -12,7 +12,7 @@ from peercron.cli.cluster.run_node import node_options
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, Row, print_rows
 from peercron.errors import ConfigError
-from peercron.system.text.credentials import shown_address
+from peercron.system.redaction.credentials import shown_address
 
 
 @click.group()

@@ -44,7 +44,7 @@ from peercron.cli.pagination import pages
 from peercron.cli.route_paths import job_parameters, job_path
 from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import Refused
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 from peercron.units import counted
 
 if TYPE_CHECKING:

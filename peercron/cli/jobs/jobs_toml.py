@@ -16,7 +16,7 @@ from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.progress import while_waiting
 from peercron.errors import ConfigError, OutcomeUnknown, Problem, Refused, Unreachable
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 from peercron.units import counted
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from peercron.cli.administration.completion import TIMEOUT_S
 from peercron.cli.options import options_of
 from peercron.cli.output import short_name
 from peercron.cli.route_paths import job_path
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

@@ -6,7 +6,7 @@ import click
 
 from peercron.cli.options import PATH
 from peercron.cli.output import print_data_line
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 
 
 def _read(ctx: click.Context, param: click.Parameter, path: str | None) -> str | None:

@@ -36,7 +36,7 @@ from peercron.contrib.apscheduler.held_jobs import CommandJobs, HeldJobs
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, LocalJobStore
 from peercron.core.names import is_valid_name
 from peercron.embedded.node_for_threads import NodeInThread, call_at_exit, start_in_thread
-from peercron.system.text.type_hints import signature_of
+from peercron.system.serialization.type_hints import signature_of
 
 #: The default of `misfire_grace_time`. With APScheduler's 1 s, an election or a restart would drop runs.
 MISFIRE_GRACE_S: Final = 3_600

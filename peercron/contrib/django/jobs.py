@@ -19,7 +19,7 @@ from peercron.errors import PeercronError
 from peercron.jobs import Job, PlainRunContext
 from peercron.jobs.calls import own_queues
 from peercron.jobs.tracebacks import IS_LOGGED, format_traceback
-from peercron.system.text.exception_json import class_path
+from peercron.system.serialization.exception_json import class_path
 
 
 class TaskQueue(Job):

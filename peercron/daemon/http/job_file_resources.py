@@ -32,7 +32,7 @@ from peercron.formats.api.jobs_toml import ResourceChange
 from peercron.formats.api.pools_and_calendars import PUT_CALENDAR, PUT_POOL
 from peercron.formats.jobspec.resources import render_resource
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 
 #: Type of a resource -> the scope of its own route.
 _SCOPES: Final[dict[type, Scope]] = {

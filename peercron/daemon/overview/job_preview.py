@@ -33,8 +33,8 @@ from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_loca
 from peercron.daemon.overview.join_preview import notes_on_join
 from peercron.daemon.overview.secrets_preview import notes_on_secrets
 from peercron.formats.api.jobs_toml import Preview
+from peercron.system.shell.remote_commands import note_on_remote_work
 from peercron.system.text.mail_addresses import invalid_address
-from peercron.system.text.remote_commands import note_on_remote_work
 from peercron.units import format_duration, format_instant
 from peercron.views.doctor.calendars import calendar_trouble
 from peercron.views.name_lists import first_names

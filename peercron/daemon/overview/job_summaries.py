@@ -17,8 +17,8 @@ from peercron.daemon.overview.conditions import Unwell, conditions_of, last_erro
 from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.formats.api import overview as api
 from peercron.formats.jobspec.triggers import render_trigger
-from peercron.system.text.credentials import shown_address
-from peercron.system.text.scripts import script_summary
+from peercron.system.redaction.credentials import shown_address
+from peercron.system.shell.scripts import script_summary
 from peercron.views.json_rows import instant, pause_view
 from peercron.views.long_runs import started_ms
 from peercron.views.recent_slots import recent_slots

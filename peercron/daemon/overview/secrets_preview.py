@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from peercron.core.model.task_kinds import ApplicationTask, HttpTask, SecretSource, Task, TcpTask
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 
 #: ${TOKEN}, $TOKEN, ${{ secrets.TOKEN }} and {{ token }}. OData's `$filter` and a hash like `$2b$…` do not match.
 _PLACEHOLDER = re.compile(

@@ -36,7 +36,7 @@ from peercron.execution.containers.engine import (
 )
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.lease import now
-from peercron.system.text.masking import Mask
+from peercron.system.redaction.masking import Mask
 
 if TYPE_CHECKING:
     import subprocess

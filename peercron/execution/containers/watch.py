@@ -17,7 +17,7 @@ from peercron.execution.containers.engine import container_name, find_engine, pr
 from peercron.execution.containers.runner import KILL_SIGNAL, PROCESS_NAME, Report, Runner
 from peercron.execution.guardian.protocol import Launch
 from peercron.system import linux
-from peercron.system.text.masking import Mask
+from peercron.system.redaction.masking import Mask
 
 
 class ContainerWatch:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from peercron.execution.flow_result_files import TOO_DEEP, encode_result
-from peercron.system.text.json_conversion import to_json
+from peercron.system.serialization.json_conversion import to_json
 
 if TYPE_CHECKING:
     from peercron.core.model.task_kinds import ClassTask

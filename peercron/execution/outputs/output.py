@@ -12,7 +12,7 @@ from peercron.execution.constants import OUTPUT_CHUNK_BYTES
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.execution.outputs.segments import SegmentWriter
 from peercron.formats.outputs.short_form import END_BYTES_MAX
-from peercron.system.text.masking import Mask, MaskedStream
+from peercron.system.redaction.masking import Mask, MaskedStream
 
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"

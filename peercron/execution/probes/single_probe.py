@@ -22,7 +22,7 @@ from peercron.execution.probes.limits import (
     THREADS_MAX,
 )
 from peercron.system.net.tls.extra_authorities import trust_also
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 from peercron.system.text.decoding import without_surrogates
 
 

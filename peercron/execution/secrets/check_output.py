@@ -12,7 +12,7 @@ from peercron.execution.secrets.env_file import secrets_among
 from peercron.execution.secrets.launch_references import describe_env_file
 from peercron.execution.shepherd.environment import read_env_file
 from peercron.system.host.references import Unresolved, read_secret
-from peercron.system.text.masking import Mask
+from peercron.system.redaction.masking import Mask
 
 
 def has_references(task: Task) -> bool:

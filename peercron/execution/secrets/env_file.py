@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from peercron.system.host.references import SECRET_BYTES_MAX, Unresolved
+from peercron.system.redaction.secret_values import may_be_secret
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
-from peercron.system.text.secret_values import may_be_secret
 
 if TYPE_CHECKING:
     from dotenv.parser import Binding

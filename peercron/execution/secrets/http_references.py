@@ -12,7 +12,7 @@ from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask, Reference
 from peercron.system.host.references import Unresolved, resolve_reference
-from peercron.system.text.masking import Mask
+from peercron.system.redaction.masking import Mask
 
 #: A server or an error may quote a part of a secret URL. A shorter part, such as "services", is taken for a word.
 URL_PART_CHARS_MIN = 12

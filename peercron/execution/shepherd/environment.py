@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from peercron.execution.guardian.protocol import EnvFile, Launch
 from peercron.execution.secrets.env_file import parse_env_file, secrets_among
 from peercron.system.host.references import Unresolved, read_bytes, read_secret
-from peercron.system.text.masking import NO_MASK, Mask
+from peercron.system.redaction.masking import NO_MASK, Mask
 
 if TYPE_CHECKING:
     import pwd

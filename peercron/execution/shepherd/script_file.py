@@ -16,7 +16,7 @@ from typing import Final
 from peercron.execution.flow_result_files import PARENT, script_prefix
 from peercron.execution.guardian.protocol import Launch
 from peercron.system import linux
-from peercron.system.text.scripts import interpreter_of
+from peercron.system.shell.scripts import interpreter_of
 
 #: Only the job's user may read the script. `core.error_lines` knows its paths.
 _MODE: Final = 0o500

@@ -47,8 +47,8 @@ from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
 from peercron.system import linux
 from peercron.system.host.references import Unresolved
-from peercron.system.text.exception_json import exception_json
-from peercron.system.text.masking import NO_MASK
+from peercron.system.redaction.masking import NO_MASK
+from peercron.system.serialization.exception_json import exception_json
 
 #: When an attempt ends, the shepherd drains the output pipe. It stops after about this many bytes, because a background
 #: process could keep writing for ever. By default, a pipe on Linux cannot hold more than this.

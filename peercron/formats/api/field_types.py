@@ -58,7 +58,7 @@ else:
 
 
 if TYPE_CHECKING:
-    from peercron.system.text.json_conversion import JsonValue
+    from peercron.system.serialization.json_conversion import JsonValue
 
     #: Any JSON in a response. Only type checkers see the recursive type, because msgspec cannot describe it.
     AnyJson: TypeAlias = JsonValue

@@ -10,7 +10,7 @@ from peercron.formats.jobspec.jobs_toml import key_to_toml, value_to_toml
 from peercron.formats.jobspec.line_diffs import OMITTED, hunks, script_diff
 from peercron.formats.jobspec.render import render_job
 from peercron.formats.jobspec.schema import JOB_KEYS
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 from peercron.units import parse_duration_ms
 
 #: Equal lines that a diff shows before and after a change. One line with OMITTED stands for those between changes.

@@ -17,7 +17,7 @@ from peercron.formats.jobspec.keys import Key
 from peercron.formats.jobspec.problems import AddProblem
 from peercron.formats.jobspec.references import parse_reference, render_reference
 from peercron.formats.jobspec.schema import Table, convert, join_path
-from peercron.system.text.credentials import shown_address
+from peercron.system.redaction.credentials import shown_address
 from peercron.system.text.mail_addresses import invalid_address
 
 #: Kinds of channels whose address is a secret. The address must stay in a file on the nodes.

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from peercron.core.limits import ARGUMENT_BYTES_MAX
 from peercron.errors import Problem
+from peercron.system.shell.scripts import interpreter_of, normalized_script
 from peercron.system.text.decoding import TextError, decode_text
-from peercron.system.text.scripts import interpreter_of, normalized_script
 
 #: No more is read of a script file. In UTF-32 with CRLF, an empty line takes 8 bytes.
 _FILE_BYTES_MAX: Final = 8 * (ARGUMENT_BYTES_MAX + 1)

@@ -44,7 +44,7 @@ from peercron.formats.jobspec.schema import (
     unknown_keys,
 )
 from peercron.formats.jobspec.scripts import checked_script
-from peercron.system.text.credentials import shown_address
+from peercron.system.redaction.credentials import shown_address
 from peercron.units import format_size, parse_size
 
 #: peercron sets the variables with this prefix. They tell a process which run it belongs to, so jobs must not set them.

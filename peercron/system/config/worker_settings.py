@@ -26,7 +26,7 @@ from peercron.system.config.settings import (
 )
 from peercron.system.net.address import is_loopback
 from peercron.system.net.forward_proxy import ForwardProxy
-from peercron.system.text.credentials import has_ending
+from peercron.system.redaction.credentials import has_ending
 from peercron.system.text.decoding import TextError, decode_text
 
 TOKEN_VARIABLE: Final = "PEERCRON_TOKEN"

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from peercron.system.text.credentials import shown_address
+from peercron.system.redaction.credentials import shown_address
 
 PORT_MAX = 65_535
 NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")

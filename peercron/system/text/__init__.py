@@ -1,1 +1,1 @@
-"""Reads and writes text and JSON. This file imports nothing: the guardian runs without site-packages."""
+"""Decodes, parses and escapes text. This file imports nothing: the guardian runs without site-packages."""

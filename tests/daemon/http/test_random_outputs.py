@@ -21,10 +21,10 @@ from peercron.execution.outputs import line_reader
 from peercron.execution.outputs.copies import make_copy
 from peercron.execution.outputs.output import Output, split_tail
 from peercron.execution.outputs.segments import SegmentWriter, parse_name
+from peercron.system.redaction import secret_forms
+from peercron.system.redaction.masking import MASK, Mask, MaskedStream
 from peercron.system.telemetry.counters import LOG_DROPS
 from peercron.system.telemetry.job_lines import Origin
-from peercron.system.text import secret_forms
-from peercron.system.text.masking import MASK, Mask, MaskedStream
 from tests.daemon.http.test_output_copies import two_sites
 from tests.execution.outputs.manual_log import ManualLog
 

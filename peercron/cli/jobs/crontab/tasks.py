@@ -8,8 +8,8 @@ from pathlib import PurePath
 from typing import Any
 
 from peercron.cli.jobs.crontab.entries import Entry
-from peercron.system.text.piped_input import command_with_input, script_with_input
-from peercron.system.text.remote_commands import note_on_remote_work
+from peercron.system.shell.piped_input import command_with_input, script_with_input
+from peercron.system.shell.remote_commands import note_on_remote_work
 
 DEFAULT_SHELL = "/bin/sh"
 #: Shells with the syntax of sh. The conversion adds code such as WAIT_FOR_ALL only to commands of these shells.

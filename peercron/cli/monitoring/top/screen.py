@@ -19,8 +19,8 @@ from peercron.cli.output import Column, R, in_zone, relative_time, short_duratio
 from peercron.cli.terminal.lines import width_of, wrap
 from peercron.cli.terminal.tables import Line, lay_out
 from peercron.cli.terminal.time_zones import zone_of_host
+from peercron.system.redaction.credentials import shown_address
 from peercron.system.text.control_characters import printable
-from peercron.system.text.credentials import shown_address
 from peercron.units import counted, parse_instant_ms
 
 if TYPE_CHECKING:

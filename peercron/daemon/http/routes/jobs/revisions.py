@@ -32,7 +32,7 @@ from peercron.formats.jobspec.jobs_toml import to_toml
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_document, render_job
 from peercron.node.history.revisions import RunCounts, count_runs_by_revision
-from peercron.system.text.credentials import without_passwords
+from peercron.system.redaction.credentials import without_passwords
 from peercron.views.json_rows import instant
 
 

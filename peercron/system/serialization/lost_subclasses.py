@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from peercron.system.text.json_conversion import from_json, to_json
-from peercron.system.text.pydantic_models import is_model
+from peercron.system.serialization.json_conversion import from_json, to_json
+from peercron.system.serialization.pydantic_models import is_model
 
 
 def lost_subclasses(value: object, kind: Any) -> list[tuple[type, type]]:

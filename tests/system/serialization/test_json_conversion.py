@@ -9,7 +9,7 @@ from enum import Enum
 
 import pytest
 
-from peercron.system.text.json_conversion import from_json, to_json, to_param
+from peercron.system.serialization.json_conversion import from_json, to_json, to_param
 
 
 class Size(Enum):

@@ -9,7 +9,7 @@ from base64 import b64encode
 from collections.abc import Iterator
 from urllib.parse import quote, quote_plus, unquote
 
-from peercron.system.text.secret_values import MASKED_CHARS_MIN, spellings_of, values_inside
+from peercron.system.redaction.secret_values import MASKED_CHARS_MIN, spellings_of, values_inside
 
 #: A shorter secret is not masked: it would match ordinary output, and the masks would give it away.
 SECRET_CHARS_MIN = 4

@@ -12,8 +12,8 @@ from datetime import date, datetime, timedelta
 from enum import Enum, EnumType
 from typing import Any, Final, Literal, TypeAlias, TypeVar, Union, cast, get_args, get_origin
 
-from peercron.system.text import pydantic_models
-from peercron.system.text.type_hints import field_types, underlying
+from peercron.system.serialization import pydantic_models
+from peercron.system.serialization.type_hints import field_types, underlying
 from peercron.units import format_duration, parse_duration_ms
 
 #: Any value that JSON can represent.

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable
 from functools import cached_property
 from typing import Literal
 
-from peercron.system.text.secret_forms import forms_of
+from peercron.system.redaction.secret_forms import forms_of
 
 MASK = b"***"
 #: A longer form of a secret is searched for in pieces of this size. So a stream holds back less than this.

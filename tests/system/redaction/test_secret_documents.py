@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from peercron.system.text.masking import Mask
+from peercron.system.redaction.masking import Mask
 
 KEY_LINES = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7VJTUt9Us8cKjMzEfYyjiWA4R4/M2"]
 KEY = "\n".join(["-----BEGIN KEY-----", *KEY_LINES, "-----END KEY-----", ""])

@@ -6,7 +6,7 @@ import pytest
 
 from peercron.cli.jobs.crontab.entries import Entry
 from peercron.cli.jobs.crontab.tasks import command_of
-from peercron.system.text.remote_commands import note_on_remote_work
+from peercron.system.shell.remote_commands import note_on_remote_work
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
-from peercron.system.text.credentials import shown_address, without_passwords, without_run_tokens
-from peercron.system.text.masking import PIECE_BYTES_MAX, Mask, MaskedStream
+from peercron.system.redaction.credentials import shown_address, without_passwords, without_run_tokens
+from peercron.system.redaction.masking import PIECE_BYTES_MAX, Mask, MaskedStream
 
 SECRET = 'Zq7x\'Kv9w "Jm3p"/ä&$Rt5y\\Hn8c'
 WORDS = ("Zq7x", "Kv9w", "Jm3p", "Rt5y", "Hn8c")

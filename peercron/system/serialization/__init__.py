@@ -1,0 +1,1 @@
+"""Converts Python values to JSON and back, by their type hints."""

@@ -1,0 +1,1 @@
+"""Reads and builds scripts and shell commands. This file imports nothing, because the guardian loads it."""
