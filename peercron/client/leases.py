@@ -34,7 +34,7 @@ class Grant:
     ttl_s: float
 
 
-class Lease:
+class ClientLease:
     """A lease that needs no renewals. It lasts until `stop` or `lose` is called, or until its parent ends.
 
     Args:
@@ -43,7 +43,7 @@ class Lease:
         on_lost: called once, if the lease is lost.
     """
 
-    def __init__(self, what: str, *, parent: Lease | None = None, on_lost: OnLost | None = None) -> None:
+    def __init__(self, what: str, *, parent: ClientLease | None = None, on_lost: OnLost | None = None) -> None:
         self.what: str = what
         self._parent, self._on_lost = parent, on_lost
         #: Why the lease was lost, or "" if it was not.
@@ -51,7 +51,7 @@ class Lease:
         #: Whether `stop` has ended the lease. From then on `lose` does nothing.
         self.ended: bool = False
         #: Leases that end with this one, oldest first.
-        self.children: dict[Lease, None] = {}
+        self.children: dict[ClientLease, None] = {}
         self._block: asyncio.Task[object] | None = None
         #: Value of `_block.cancelling()` just before this lease cancelled that task, or None if it has not done so.
         #: `finish_block` uses it to tell this lease's cancellation from cancellations by other code.
@@ -121,7 +121,7 @@ class Lease:
             child.lose(f"{child.what} was lost: {reason}")
 
 
-class RenewedLease(Lease):
+class RenewedLease(ClientLease):
     """A lease with a TTL that is renewed in the background.
 
     The client counts the TTL from when it sends a renewal, including any time in which this machine is suspended. So
@@ -143,7 +143,7 @@ class RenewedLease(Lease):
         renew: Renew,
         clock: Clock | None = None,
         *,
-        parent: Lease | None = None,
+        parent: ClientLease | None = None,
         on_lost: OnLost | None = None,
     ) -> None:
         super().__init__(what, parent=parent, on_lost=on_lost)

@@ -15,7 +15,7 @@ import msgspec
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
-from peercron.client.leases import TRANSIENT, Grant, Lease, OnLost, RenewedLease
+from peercron.client.leases import TRANSIENT, ClientLease, Grant, OnLost, RenewedLease
 from peercron.client.request_encoding import format_duration, name_parameters, seconds
 from peercron.client.session import CLOSED, Session, SessionManager
 from peercron.clock import LeaseClock
@@ -109,7 +109,7 @@ class Lock:
         self._request_id = secrets.token_hex(8)
         #: Fencing token of this grant. It is larger than those of all earlier grants of any lock. 0: not held yet.
         self.token: int = 0
-        self._lease: Lease | None = None
+        self._lease: ClientLease | None = None
         self._session: Session | None = None
         #: Body of the last acquire request. None: none was sent.
         self._last_body: api.AcquireBody | None = None
@@ -192,11 +192,11 @@ class Lock:
             raise NoLeader(f"{session.what} ended before {self._what} could be used")
         return answer, sent_s
 
-    def _new_lease(self, ttl_s: float | None, sent_s: float) -> Lease:
+    def _new_lease(self, ttl_s: float | None, sent_s: float) -> ClientLease:
         on_lost = self._options.on_lost
         if self._options.ttl is not None and ttl_s is not None:
             return RenewedLease(self._what, Grant(sent_s, float(ttl_s)), self._renew, self._clock, on_lost=on_lost)
-        lease = Lease(self._what, parent=self._session, on_lost=on_lost)
+        lease = ClientLease(self._what, parent=self._session, on_lost=on_lost)
         if self._session is not None:
             self._session.add_lease(self.token, lease)
         return lease

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import call
-from peercron.client.leases import TRANSIENT, Grant, Lease, RenewedLease
+from peercron.client.leases import TRANSIENT, ClientLease, Grant, RenewedLease
 from peercron.client.request_encoding import format_duration, name_parameters, name_path, seconds
 from peercron.client.session import SessionManager
 from peercron.clock import LeaseClock
@@ -151,12 +151,12 @@ class Delivery:
     """Items that were received together. They share one fencing token, which is larger than all earlier tokens."""
 
     def __init__(
-        self, connection: AsyncConnection, queue: str, answer: api.Received, sent_s: float, session: Lease | None
+        self, connection: AsyncConnection, queue: str, answer: api.Received, sent_s: float, session: ClientLease | None
     ) -> None:
         self._connection = connection
         self.queue: str = queue
         #: When this session ends, the delivery ends too. None: the delivery belongs to no session.
-        self.session: Lease | None = session
+        self.session: ClientLease | None = session
         self.token: int | None = answer["token"]
         self.grant: Grant = Grant(sent_s, float(answer.get("expires_in") or 0.0))
         self.items: tuple[Item, ...] = tuple(Item(self, row) for row in answer["items"])

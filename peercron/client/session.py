@@ -9,7 +9,7 @@ from typing import Final
 
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import call, path_of
-from peercron.client.leases import TRANSIENT, Grant, Lease, OnLost, RenewedLease
+from peercron.client.leases import TRANSIENT, ClientLease, Grant, OnLost, RenewedLease
 from peercron.client.request_encoding import format_duration
 from peercron.clock import Clock, LeaseClock
 from peercron.core.limits import NAME_LENGTH_MAX
@@ -56,11 +56,11 @@ class Session(RenewedLease):
         self.id: int = int(answer["client"])
         self._connection = connection
         #: Fencing token -> lease that the cluster granted to this session.
-        self._granted: dict[int, Lease] = {}
+        self._granted: dict[int, ClientLease] = {}
         grant = Grant(sent_s, float(answer["expires_in"]))
         super().__init__(f"client session {self.id}", grant, self._keep_alive, on_lost=on_lost)
 
-    def add_lease(self, token: int, lease: Lease) -> None:
+    def add_lease(self, token: int, lease: ClientLease) -> None:
         """Track a lease of this session. It is lost if a node that knows of its grant no longer lists `token`."""
         self._granted[token] = lease
 

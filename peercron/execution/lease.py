@@ -53,10 +53,10 @@ def attempt_deadlines(launch: Launch, lease: Deadlines) -> Deadlines:
     return Deadlines(stop_at, max(stop_at, kill_at - CONTAINER_KILL_LEAD_S) if "container" in launch else kill_at)
 
 
-class Lease:
+class SharedLease:
     """A pair of deadlines in shared memory. A new lease counts as ended until `set` is called.
 
-    >>> Lease().deadlines.stop_at < now()
+    >>> SharedLease().deadlines.stop_at < now()
     True
     """
 

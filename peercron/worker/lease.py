@@ -38,7 +38,7 @@ def until_next_heartbeat_s(lease_s: float, wall_ms: int) -> float:
     return (every_ms - max(past_ms, 0)) / 1000
 
 
-class Lease:
+class WorkerLease:
     """The heartbeats of one session. Times are monotonic seconds."""
 
     def __init__(self) -> None:

@@ -20,7 +20,7 @@ from peercron.worker.lease import (
     LATE_FAILOVER_SHARE,
     LATE_HEARTBEATS_MAX,
     STOP_SHARE,
-    Lease,
+    WorkerLease,
     until_next_heartbeat_s,
 )
 from peercron.worker.reports import Reports
@@ -74,7 +74,7 @@ class WorkerSession:
         self.welcome: wire.Welcome | None = None
         #: True: open no further session.
         self.is_last = False
-        self._lease = Lease()
+        self._lease = WorkerLease()
         #: The highest state index of the current session.
         self._state_index = 0
         self._connection: Connection | None = None
@@ -265,5 +265,5 @@ class WorkerSession:
         self._disconnect()
         if self.welcome is not None and not self.is_last:
             log.warning("session_lost", extra={"session": self._file.identity.session})
-        self.welcome, self._lease, self._state_index = None, Lease(), 0
+        self.welcome, self._lease, self._state_index = None, WorkerLease(), 0
         await self._owner.session_lost()

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from peercron.client.leases import Grant, Lease, RenewedLease
+from peercron.client.leases import ClientLease, Grant, RenewedLease
 from peercron.clock import ManualClock
 from peercron.errors import LeaseLost
 from tests.manual_time_loop import run_in_manual_time
@@ -43,7 +43,7 @@ def run_block(work: Callable[[], Awaitable[None]], *, lost_s: float, cancelled_s
     """
 
     async def test() -> type | None:
-        lease, loop = Lease("lock x"), asyncio.get_running_loop()
+        lease, loop = ClientLease("lock x"), asyncio.get_running_loop()
 
         async def block() -> None:
             lease.guard_block()
@@ -92,9 +92,9 @@ def test_a_loss_that_nobody_has_noticed_is_recorded_at_the_end() -> None:
     async def test() -> None:
         clock, reported = ManualClock(), list[str]()
         session = RenewedLease("session", Grant(0.0, 10.0), lambda: asyncio.sleep(0, 10.0), clock)
-        lock = Lease("lock x", parent=session, on_lost=reported.append)
-        released = Lease("lock y", parent=session)
-        assert (lock.ttl_s, Lease("lock z").ttl_s) == (10.0, 0.0)
+        lock = ClientLease("lock x", parent=session, on_lost=reported.append)
+        released = ClientLease("lock y", parent=session)
+        assert (lock.ttl_s, ClientLease("lock z").ttl_s) == (10.0, 0.0)
         await released.stop()
         assert (released.held, released.lost) == (False, "")
         with pytest.raises(LeaseLost, match="lock y is not held"):
@@ -111,7 +111,7 @@ def test_a_loss_that_nobody_has_noticed_is_recorded_at_the_end() -> None:
 
 def test_a_lease_that_is_lost_while_its_block_ends_does_not_cancel_the_task() -> None:
     async def test() -> None:
-        session = Lease("session")
+        session = ClientLease("session")
         lease = RenewedLease("item 1", Grant(0.0, 10.0), lambda: asyncio.sleep(0, 10.0), ManualClock(), parent=session)
         lease.guard_block()
         asyncio.get_running_loop().call_soon(session.lose, "gone")

@@ -9,7 +9,7 @@ import pytest
 
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.endpoints import arguments_of
-from peercron.client.leases import Grant, Lease, RenewedLease
+from peercron.client.leases import ClientLease, Grant, RenewedLease
 from peercron.client.locks import ASK_AGAIN_S, WAIT_S_MAX, Lock, LockOptions
 from peercron.client.session import SessionManager
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
@@ -395,8 +395,11 @@ def test_a_renewal_is_repeated_until_the_lease_ends(client: Client) -> None:
 
 def test_the_end_of_a_lease_ends_those_that_depend_on_it(client: Client) -> None:
     async def test() -> None:
-        session = Lease("session", on_lost=client.lost.append)
-        lock, ended = Lease("lock a", parent=session, on_lost=client.lost.append), Lease("lock b", parent=session)
+        session = ClientLease("session", on_lost=client.lost.append)
+        lock, ended = (
+            ClientLease("lock a", parent=session, on_lost=client.lost.append),
+            ClientLease("lock b", parent=session),
+        )
         await ended.stop()
         assert list(session.children) == [lock]
         session.lose("gone")

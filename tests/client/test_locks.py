@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from peercron.client import Client, Lock
-from peercron.client.leases import SLEEP_S_MAX, Grant, Lease, RenewedLease
+from peercron.client.leases import SLEEP_S_MAX, ClientLease, Grant, RenewedLease
 from peercron.clock import LeaseClock, ManualClock
 from peercron.core.commands.leases import ExpireLease
 from peercron.core.commands.locks import ReleaseLock
@@ -281,7 +281,7 @@ async def test_the_ttl_counts_from_when_the_lease_was_requested() -> None:
 async def test_a_lease_ends_with_its_parent_even_before_the_event_loop_notices() -> None:
     clock = ManualClock()
     session = RenewedLease("session", Grant(0.0, 10.0), lambda: asyncio.sleep(0, 10.0), clock)
-    lock = Lease("lock x", parent=session)
+    lock = ClientLease("lock x", parent=session)
     assert lock.held
     clock.advance(10)
     assert not lock.held
@@ -290,7 +290,7 @@ async def test_a_lease_ends_with_its_parent_even_before_the_event_loop_notices()
 
 async def test_a_released_lease_cannot_be_lost() -> None:
     lost: list[str] = []
-    lease = Lease("lock x", on_lost=lost.append)
+    lease = ClientLease("lock x", on_lost=lost.append)
     await lease.stop()
     lease.lose("the session ended")
     await asyncio.sleep(0)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from peercron.client import Client
-from peercron.client.leases import Lease
+from peercron.client.leases import ClientLease
 from peercron.core.commands.leases import CloseClient, ExpireLease
 from peercron.core.commands.locks import ReleaseLock
 from peercron.core.model.leases import LeaseKind
@@ -227,7 +227,7 @@ async def test_a_lock_that_is_granted_while_its_client_closes_is_lost(site: Site
     closing = asyncio.ensure_future(client.close())
     await asyncio.sleep(0)
     assert session.held
-    late = Lease("lock a", parent=session)
+    late = ClientLease("lock a", parent=session)
     await closing
     assert late.lost == "lock a was lost: the client was closed"
 

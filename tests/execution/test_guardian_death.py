@@ -27,7 +27,7 @@ from peercron.execution.guardian_client import connection as guardian_connection
 from peercron.execution.guardian_client import restart as guardian_restart
 from peercron.execution.host_processes import _children, find_process
 from peercron.execution.interfaces import ExecutionConfig
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.conftest import Harness, is_dead
 from tests.polling import until
@@ -226,7 +226,7 @@ def test_a_launch_with_invalid_fields_fails_and_the_guardian_goes_on(guardian: G
 
 def test_the_guardian_enforces_the_maximum_of_attempts_itself(monkeypatch: pytest.MonkeyPatch) -> None:
     own, other = socket.socketpair()
-    lease = Lease()
+    lease = SharedLease()
     lease.set(stop_at=math.inf, kill_at=math.inf)
     guardian = guardians.Guardian(own, GuardianContext("", "", "", 0, lease, None))
     order = Launch(key="k", until=[])  # type: ignore[typeddict-item]
@@ -242,7 +242,7 @@ def test_the_guardian_enforces_the_maximum_of_attempts_itself(monkeypatch: pytes
 
 def test_a_guardian_without_attempts_sleeps_until_it_gets_a_message() -> None:
     own, other = socket.socketpair()
-    guardian = guardians.Guardian(own, GuardianContext("", "", "", 0, Lease(), None))
+    guardian = guardians.Guardian(own, GuardianContext("", "", "", 0, SharedLease(), None))
     assert guardian._wait_s() is None
     guardian._received.append(b"{}")
     assert guardian._wait_s() == 0

@@ -25,7 +25,7 @@ from peercron.execution.guardian.attempt import (
     result_without_report,
 )
 from peercron.execution.guardian.protocol import Launch, LineBuffer, LineTooLong
-from peercron.execution.lease import Deadlines, Lease
+from peercron.execution.lease import Deadlines, SharedLease
 from peercron.execution.process_attempts import file_stem
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import Shepherd, ShepherdContext
@@ -158,7 +158,7 @@ def shepherd() -> Iterator[Shepherd]:
     """A shepherd without a command."""
     own, guardians = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     order = Launch(key="k", grace_s=60, keep=False, until=[], held=False)  # type: ignore[typeddict-item]
-    context = GuardianContext("", "", "", -1, Lease(), None)
+    context = GuardianContext("", "", "", -1, SharedLease(), None)
     made = Shepherd(order, own, ShepherdContext(context, (0, 0), child_exits=-1, death_signal=None))
     made._context.lease.set(stop_at=lease.now() + 50, kill_at=lease.now() + 60)
     yield made
@@ -201,12 +201,12 @@ def test_the_end_of_the_lease_does_not_change_the_result_of_a_command_that_has_e
 
 
 def test_a_lease_that_was_never_set_has_ended() -> None:
-    assert Lease().deadlines == (-math.inf, -math.inf)
+    assert SharedLease().deadlines == (-math.inf, -math.inf)
 
 
 @pytest.mark.processes
 def test_processes_that_were_forked_before_see_a_new_lease() -> None:
-    shared, (read, write) = Lease(), os.pipe()
+    shared, (read, write) = SharedLease(), os.pipe()
     child = os.fork()
     if child == 0:
         try:
@@ -222,7 +222,7 @@ def test_processes_that_were_forked_before_see_a_new_lease() -> None:
 
 
 def test_kill_never_comes_before_term() -> None:
-    shared = Lease()
+    shared = SharedLease()
     shared.set(stop_at=5.0, kill_at=4.0)
     assert shared.deadlines == (5.0, 5.0)
 

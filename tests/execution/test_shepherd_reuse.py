@@ -17,7 +17,7 @@ from peercron.execution.constants import IDLE_SHEPHERD_S, IDLE_SHEPHERDS_MAX
 from peercron.execution.cpu_time_slice import SHORT_NS
 from peercron.execution.guardian.shepherds import ShepherdProcess, Shepherds
 from peercron.execution.host_processes import find_process
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.conftest import Harness, is_dead, until
 
@@ -90,7 +90,7 @@ async def test_a_launch_that_is_too_large_for_an_idle_shepherd_gets_a_new_one(no
 
 @pytest.fixture
 def shepherds() -> Iterator[Shepherds]:
-    made = Shepherds(GuardianContext("", "", "", -1, Lease(), None))
+    made = Shepherds(GuardianContext("", "", "", -1, SharedLease(), None))
     yield made
     made.end_idle(float("inf"))
 
@@ -135,7 +135,7 @@ def test_a_fork_that_fails_leaves_no_open_files(monkeypatch: pytest.MonkeyPatch,
         raise BlockingIOError(errno.EAGAIN, "too many processes")
 
     monkeypatch.setattr(os, "fork", fork)
-    shepherds = Shepherds(GuardianContext("", "", "", -1, Lease(), None, death_signals=death_signals))
+    shepherds = Shepherds(GuardianContext("", "", "", -1, SharedLease(), None, death_signals=death_signals))
     launch: Any = {"key": "a-1", "worker": False}
     before = os.listdir("/proc/self/fd")
     with pytest.raises(BlockingIOError, match="too many processes"):
@@ -147,7 +147,7 @@ def test_a_fork_that_fails_leaves_no_open_files(monkeypatch: pytest.MonkeyPatch,
 def test_a_shepherd_needs_no_death_signal(monkeypatch: pytest.MonkeyPatch, death_signals: bool) -> None:
     """Some sandboxes do not support death signals; see `DeathSignal`."""
     monkeypatch.setattr(os, "fork", lambda: 7)
-    shepherds = Shepherds(GuardianContext("", "", "", -1, Lease(), None, death_signals=death_signals))
+    shepherds = Shepherds(GuardianContext("", "", "", -1, SharedLease(), None, death_signals=death_signals))
     launch: Any = {"key": "a-1", "worker": False}
     before = os.listdir("/proc/self/fd")
     shepherd = shepherds.start(launch)

@@ -17,7 +17,7 @@ from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.flow_result_files import remove_left_files
 from peercron.execution.guardian import protocol as guardian_protocol
 from peercron.execution.guardian.guardian import Guardian
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.system import linux
 from peercron.system.host.references import NODE_CREDENTIALS
@@ -49,7 +49,7 @@ def main(data_dir: str, node: int, lock: int, open_files: int, options: str = "{
         outputs=f"{data_dir}/output",
         boot_id=boot_id(),
         lock=lock,
-        lease=Lease(),
+        lease=SharedLease(),
         oom_score=oom_score,
         cgroups=cgroups.prepare_parent(),
         open_files=open_files,

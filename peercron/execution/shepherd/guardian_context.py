@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 
 
 class GuardianContext(NamedTuple):
@@ -15,7 +15,7 @@ class GuardianContext(NamedTuple):
     boot_id: str
     #: Descriptor of the lock file. The lock is free when neither the guardian nor a shepherd has this file open.
     lock: int
-    lease: Lease
+    lease: SharedLease
     #: The guardian lowers its own oom_score_adj when it starts. This is the value from before, which commands get.
     #: None: the guardian could not lower its value.
     oom_score: str | None

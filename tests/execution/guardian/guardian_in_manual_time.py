@@ -21,7 +21,7 @@ from peercron.execution.guardian.process_limit import ProcessLimit
 from peercron.execution.guardian.protocol import Launch, LineBuffer, decode, encode
 from peercron.execution.guardian.shepherds import ShepherdProcess, Shepherds
 from peercron.execution.host_processes import Process
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from tests.execution.selector_in_manual_time import BOOT_START_S, MONOTONIC_START_S, ManualTime
 
@@ -124,7 +124,7 @@ class GuardianInManualTime:
             monkeypatch.setattr(module, "process_table", lambda: dict(self.processes))
             monkeypatch.setattr(module, "send_signal_to_all", self._signal_all)
         monkeypatch.setattr(guardians, "kill_descendants", lambda pid: self._record("kernel", ("kill below", pid)))
-        context = GuardianContext("", "", "", -1, Lease(), None)
+        context = GuardianContext("", "", "", -1, SharedLease(), None)
         self.shepherds = _Shepherds(context, self.sockets, self._made)
         monkeypatch.setattr(guardians, "Shepherds", lambda _: self.shepherds)
         self.guardian = guardians.Guardian(guardians_end, context)

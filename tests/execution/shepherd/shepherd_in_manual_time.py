@@ -17,7 +17,7 @@ from peercron.clock import ManualClock
 from peercron.execution import host_processes, termination
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.host_processes import Process
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd import shepherd as shepherds
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import Shepherd, ShepherdContext
@@ -79,7 +79,7 @@ class ShepherdInManualTime:
         self._guardian.setblocking(False)
         for name in ("attempts", "output"):
             (folder / name).mkdir()
-        self.lease = Lease()
+        self.lease = SharedLease()
         self.lease.set(stop_at=BOOT_START_S + 60, kill_at=BOOT_START_S + 70)
         context = GuardianContext(str(folder / "attempts"), str(folder / "output"), "boot", -1, self.lease, None)
         death_signal: Any = self.death_signal

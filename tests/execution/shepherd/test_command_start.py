@@ -18,7 +18,7 @@ from peercron.core.model.task_kinds import CommandTask, EnvEntry, SecretSource
 from peercron.execution.attempt_records import MARK_VARIABLE
 from peercron.execution.cpu_time_slice import DEFAULT_NS
 from peercron.execution.interfaces import AttemptResult
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd import command_start
 from peercron.execution.shepherd.command_start import (
     NOT_FOUND,
@@ -382,7 +382,7 @@ class ForkedChild:
         """Run the child until it exits. Returns what it reports: why the command did not start, and an exit code."""
         errors, error = os.pipe()
         pipes = ChildPipes(self.GO, given.pop("input", self.INPUT), self.OUTPUT, error)
-        context = GuardianContext("", "", "", -1, Lease(), oom_score)
+        context = GuardianContext("", "", "", -1, SharedLease(), oom_score)
         order, parent = launch("k", **given), os.getppid() if shepherd is None else shepherd
         with pytest.MonkeyPatch.context() as patch:
             self._patch(patch)

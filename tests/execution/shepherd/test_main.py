@@ -15,7 +15,7 @@ import pytest
 from peercron.execution import host_processes
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.host_processes import Process
-from peercron.execution.lease import Lease
+from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd import main as shepherd_main
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import ShepherdContext
@@ -48,7 +48,7 @@ class ShepherdProcess:
     def run(self, first: str, *, open_files: int = 0, death_signal: DeathSignal | None = None) -> list[str]:
         """Run the shepherd. Returns all attempts that it has served."""
         launch: Any = first
-        context = GuardianContext("", "", "", LOCK, Lease(), None, open_files=open_files)
+        context = GuardianContext("", "", "", LOCK, SharedLease(), None, open_files=open_files)
         shepherd_main.run_shepherd(launch, self.channel, death_signal, context)
         return [launch for launch, _ in self.served]
 
