@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from peercron.alerts.details import Context, Details, clipped, details_of
 from peercron.alerts.wording import OVER, deciding, local_time, sentence, thing_of, title_of, title_of_subject
+from peercron.core import rules
 from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OF_JOBS, REPORTED, Notice, NoticeKind, ProblemKind
@@ -24,8 +25,6 @@ from peercron.views.repeat_texts import repeats_text
 #: A message describes at most this many subjects in detail. Further subjects get one line each.
 DETAILED_MAX: Final = 20
 TITLE_CHARS_MAX: Final = 400
-#: From this feature level on, the state tells an all-clear from the mere end of a problem.
-ALL_CLEAR_LEVEL: Final = 4
 
 
 class Entry(NamedTuple):
@@ -185,7 +184,7 @@ def subject_of(state: ClusterState, context: Context, given: Sequence[Notice], t
 def _true_now(state: ClusterState, notice: Notice, *, is_last: bool) -> Notice:
     """Return the notice, or one that only closes its problem if an all-clear would not be true when it is read.
 
-    A message can wait for a day, and before ALL_CLEAR_LEVEL the state stores each end of a problem as an all-clear.
+    A message can wait for a day. Below `rules.ALERT_OUTCOMES`, the state stores each end of a problem as an all-clear.
     """
     problem = notice.problem
     thing = thing_of(problem.kind)
@@ -194,7 +193,7 @@ def _true_now(state: ClusterState, notice: Notice, *, is_last: bool) -> Notice:
     kinds = [kind for kind in ProblemKind if problem_id(kind, problem.subject) in state.problems]
     still_open = ", ".join(kind.value for kind in kinds if thing_of(kind) == thing)
     # The expectations of a job are also met again after a failure, a pause or an edit.
-    is_unproven = state.level < ALL_CLEAR_LEVEL and problem.kind in OF_JOBS & REPORTED
+    is_unproven = state.level not in rules.ALERT_OUTCOMES and problem.kind in OF_JOBS & REPORTED
     if is_last and not still_open and not is_unproven:
         return notice
     why = notice.why or coded("over_gone")

@@ -8,10 +8,9 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from peercron.client.errors import SAFE
+from peercron.core import rules
 from peercron.errors import OutcomeUnknown, PeercronError
 
-#: Lowest feature level of a cluster that honours Idempotency-Key.
-IDEMPOTENCY_LEVEL: Final = 2
 #: Route that the client requests to find out whether a node answers. It works without a leader.
 STATUS: Final = "/v1/status"
 #: The cheapest route whose answer tells the `Progress`. It needs no token.
@@ -95,7 +94,7 @@ class RepeatRule:
     @property
     def is_recognized(self) -> bool:
         """Whether the cluster carries out the write once, however often it gets it."""
-        return bool(self.headers) and self.progress.level >= IDEMPOTENCY_LEVEL
+        return bool(self.headers) and self.progress.level in rules.IDEMPOTENCY_KEYS
 
     @property
     def may_send(self) -> bool:

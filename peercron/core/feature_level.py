@@ -2,7 +2,7 @@
 
 A release that adds something to the replicated state raises LEVEL, and declares each addition with that level (see
 `stored_format`). The level of a cluster rises when all of its members run a release that supports the next level. Until
-then, the cluster refuses commands that need the next level.
+then, the cluster refuses commands that need the next level. `rules` names what else changes with each level.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from enum import StrEnum
 from functools import cache, reduce
 from typing import Any, Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.model.members import VOTING, MemberInfo, Seat
@@ -68,7 +69,7 @@ def missing_seats(state: ClusterState) -> list[Seat]:
 def awaits_founders(state: ClusterState) -> bool:
     """Return whether a new cluster lacks founders, and all that have joined support LATE_FOUNDER_LEVEL."""
     return (
-        state.level == 1
+        state.level not in rules.FOUNDED
         and bool(missing_seats(state))
         and all(member.info.level >= LATE_FOUNDER_LEVEL for member in state.members.values())
     )
@@ -101,11 +102,6 @@ def level_of(value: Any) -> int:
 def late_fields(row: type) -> tuple[Field[Any], ...]:
     """Return the fields of a row that were added after level 1. These are always the last fields of the row."""
     return tuple(field for field in fields(row) if level_of_field(field) > 1)
-
-
-def level_of_named_field(row: type, name: str) -> int:
-    """Return the feature level that introduced this field of the row."""
-    return {field.name: level_of_field(field) for field in fields(row)}[name]
 
 
 def default_of(field: Field[Any]) -> Any:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.limits import NAME_LENGTH_MAX
 
-#: From this feature level on, names of jobs may have letters of any language.
-JOB_NAMES_LEVEL: Final = 3
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*")
 #: Letters beyond ASCII. This list is fixed, because Python versions disagree on which characters are letters, and
 #: members may run different versions. The ranges leave out spaces, control characters, surrogates and private
@@ -43,13 +42,13 @@ def is_valid_worker_id(worker_id: str) -> bool:
     return len(worker_id) <= 2 * NAME_LENGTH_MAX and _NAME.fullmatch(worker_id) is not None
 
 
-def is_valid_job_name(name: str, level: int = JOB_NAMES_LEVEL) -> bool:
+def is_valid_job_name(name: str, level: int = rules.NEWEST) -> bool:
     """Return whether `name` is valid for a job in a cluster of this feature level.
 
     >>> [is_valid_job_name("täglich"), is_valid_job_name("日次レポート"), is_valid_job_name("two words")]
     [True, True, False]
     """
-    if level < JOB_NAMES_LEVEL or name.isascii():
+    if level not in rules.UNICODE_JOB_NAMES or name.isascii():
         return is_valid_name(name)
     return len(name) <= NAME_LENGTH_MAX and re.fullmatch(_JOB_NAME, name) is not None
 

@@ -8,10 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.limits import JSON_DEPTH_MAX
-
-#: From this feature level on, `apply` judges text by the fixed rules of this module. Below it, Python decides.
-PORTABLE_LEVEL: Final = 5
 
 #: What Unicode 14 has as control, format, separator (but the space), surrogate, private use or noncharacter.
 _UNPRINTABLE_RANGES: Final = (
@@ -29,16 +27,16 @@ _STRING_OR_BRACKET: Final = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"?|[\[\]{}]', re
 _DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
 
 
-def is_printable(text: str, level: int = PORTABLE_LEVEL) -> bool:
+def is_printable(text: str, level: int = rules.NEWEST) -> bool:
     """Return whether the text counts as printable at this feature level. Unassigned code points do from level 5 on."""
-    if text.isascii() or level < PORTABLE_LEVEL:
+    if text.isascii() or level not in rules.PORTABLE_TEXT:
         return text.isprintable()
     return _UNPRINTABLE.search(text) is None
 
 
 def quoted(text: str, level: int) -> str:
     """Return the text as `repr` does, but let `is_printable` decide which characters are escaped."""
-    if text.isascii() or level < PORTABLE_LEVEL:
+    if text.isascii() or level not in rules.PORTABLE_TEXT:
         return repr(text)
     quote = '"' if "'" in text and '"' not in text else "'"
     inside = _UNPRINTABLE.sub(lambda found: ascii(found[0])[1:-1], text.replace("\\", "\\\\"))

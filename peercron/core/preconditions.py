@@ -4,21 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, refuse
 
 #: As `if_revision`: the object must exist, with any revision.
 ANY_REVISION: Final = -1
-#: Below this feature level, no object has ANY_REVISION, and commands have no `if_exists`.
-PRECONDITIONS_LEVEL: Final = 4
-#: Below this feature level, DeleteQueue has no `if_revision`, and the node compares before it proposes.
-QUEUE_DELETION_LEVEL: Final = 5
 
 
 def is_expected(state: ClusterState, if_revision: int | None, revision: int) -> bool:
     """Return whether an object with this revision may be written. A missing object has revision 0."""
     if if_revision == ANY_REVISION:
-        return revision > 0 and state.level >= PRECONDITIONS_LEVEL
+        return revision > 0 and state.level in rules.PRECONDITIONS
     return if_revision is None or if_revision == revision
 
 

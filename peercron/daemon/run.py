@@ -15,9 +15,8 @@ from peercron.clock import SystemClock
 from peercron.consensus.journal import JournalDamaged
 from peercron.consensus.raft import KernelMismatch
 from peercron.consensus.snapshot_store import SnapshotDamaged
+from peercron.core import rules
 from peercron.core.command_result import Refusal
-from peercron.core.commands.tokens import CreateToken
-from peercron.core.feature_level import SINCE
 from peercron.core.model.idempotency import Once
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.disconnect_when_killed import free_memory_last
@@ -379,13 +378,13 @@ async def _create_first_token(node: Node, api: NodeApi) -> None:
     first, founds = node.first_token, node.first_token.founds(node.driver.replica.journal[:])
     since_s = node.clock.monotonic()
     while not api.state.tokens:
-        if founds and api.state.level >= SINCE[CreateToken]:
+        if founds and api.state.level in rules.TOKENS:
             with suppress(ProposalError):  # for example, there is no leader: try again
                 # Each founder of the cluster sends this request. The idempotency key "first-token" lets the cluster
                 # carry it out only once. So a late founder does not create the token again after it was revoked.
                 await api.propose(first.command, SEED_TIMEOUT_S, Once("first-token", first.command.digest))
                 break
-        elif not founds and node.clock.monotonic() - since_s > FOUNDING_S and api.state.level >= SINCE[CreateToken]:
+        elif not founds and node.clock.monotonic() - since_s > FOUNDING_S and api.state.level in rules.TOKENS:
             reason = (
                 "the cluster already ran without a token, so requests need none;"
                 " create one with `peercron token create NAME --scope admin`"

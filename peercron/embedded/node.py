@@ -22,6 +22,7 @@ from peercron.client.launcher.server_processes import as_user_of_workers
 from peercron.client.node_directory import DEFAULT_FOLDER, read_record
 from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
+from peercron.core import rules
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.jobs import AnyJob, Job
@@ -292,7 +293,7 @@ class Node:
             return "the node of this host has not caught up with it yet"
         # A new cluster stays at feature level 1, which has no queues, until each founder has joined or is skipped.
         missing = [member["name"] for member in status["members"] if member.get("level", 1) is None]
-        return f"{FOUNDERS_MISSING}: {', '.join(missing)}" if missing and status["level"] == 1 else ""
+        return f"{FOUNDERS_MISSING}: {', '.join(missing)}" if missing and status["level"] not in rules.FOUNDED else ""
 
 
 def _shutdown_seconds(timeout: str | timedelta) -> float:

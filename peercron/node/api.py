@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from peercron.core.apply.idempotency import LEVEL as ONCE_LEVEL
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done, Refusal
-from peercron.core.commands import Command, Proposal
+from peercron.core.commands import Command
 from peercron.core.commands.older_levels import command_for_level
-from peercron.core.feature_level import awaits_founders, level_of_named_field, with_missing_members
+from peercron.core.feature_level import awaits_founders, with_missing_members
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
@@ -34,8 +34,6 @@ from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.units import counted
 from peercron.views.problems.problem import PlanningStop
 
-#: The lowest feature level in which a proposal contains the name of its caller.
-AUDIT_LEVEL: Final = level_of_named_field(Proposal, "by")
 #: A node is not ready while more than this many committed entries wait to be applied.
 BEHIND_MAX: Final = 1_000
 
@@ -112,8 +110,8 @@ class NodeApi:
             if awaits_founders(self.state):
                 await node.late_founders.wait_for_level(until_s)
             left_s = max(0.0, until_s - node.clock.monotonic())
-            supported_once = once if self.state.level >= ONCE_LEVEL else None
-            supported_by = by if self.state.level >= AUDIT_LEVEL else ""
+            supported_once = once if self.state.level in rules.IDEMPOTENCY_KEYS else None
+            supported_by = by if self.state.level in rules.AUDIT else ""
             supported = command_for_level(command, self.state.level)
             verdict = await node.proposals.submit(supported, left_s, once=supported_once, by=supported_by)
             if isinstance(verdict, Done):

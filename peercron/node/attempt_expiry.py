@@ -7,10 +7,11 @@ import logging
 from typing import Final
 
 from peercron.consensus.member_leases import AttemptLeases, SessionAttempt
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import ExpireAttempt
 from peercron.core.model.runs import Attempt
-from peercron.core.queries.disconnected_attempts import PATIENCE_LEVEL, disconnected_on, is_of_old_cluster
+from peercron.core.queries.disconnected_attempts import disconnected_on, is_of_old_cluster
 from peercron.errors import ProposalError
 from peercron.node.proposals import Submit
 from peercron.system.background_tasks import start_task
@@ -51,7 +52,7 @@ class AttemptExpiry:
     def _beyond_lease_s(self, state: ClusterState, attempt: Attempt) -> float:
         """Return how long the attempt may outlive a lease of the profile: its `lost_after`, plus the lease's growth."""
         lease_s = state.members[attempt.member].info.lease_ms / 1000
-        if state.level >= PATIENCE_LEVEL and is_of_old_cluster(state, attempt):  # it may have grown in lost writes
+        if state.level in rules.PATIENCE and is_of_old_cluster(state, attempt):  # it may have grown in lost writes
             lease_s = max(lease_s, self._longest_lease_s)
         return attempt.lost_after_ms / 1000 + max(0.0, lease_s - self._leases.lease_s)
 

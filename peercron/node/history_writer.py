@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from peercron.clock import SystemClock
+from peercron.core import rules
 from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_JOBS_KEPT
@@ -64,8 +65,6 @@ SETTLE_S: Final = 2.0
 #: for the rest of the node.
 REST_S: Final = 0.01
 ROWS_PER_REST: Final = 500
-#: Nodes of older releases, whose feature level is lower, kept no history.
-HISTORY_LEVEL: Final = 3
 
 
 class StateHolder(Protocol):
@@ -89,7 +88,7 @@ class History:
     ) -> None:
         self._machine, self._file, self._wall_ms = machine, file, wall_ms or SystemClock().wall_ms
         #: True: the node starts from a snapshot, so it has written a history before.
-        self._had_file = machine.state.level >= HISTORY_LEVEL
+        self._had_file = machine.state.level in rules.HISTORY_FILE
         #: The gaps of the file, as of its last change.
         self.gaps: Sequence[Gap] = ()
         #: Damage that was found in the file, which is not replaced yet. Empty: none.

@@ -14,6 +14,7 @@ from typing import Final
 
 from peercron.clock import Clock
 from peercron.consensus.driver import Driver
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import ExpireSession, OpenSession
@@ -61,7 +62,7 @@ class LateFounders:
     async def run(self) -> None:
         """Return when the cluster has left feature level 1."""
         since_s = self._clock.monotonic()
-        while (state := self._state()).level == 1:
+        while (state := self._state()).level not in rules.FOUNDED:
             now_s, missing = self._clock.monotonic(), missing_seats(state)
             is_connected = any(seat.id in self._driver.connected for seat in missing)
             can_propose = self._driver.halt_reason is None and self._driver.replica.kernel.leader is not None

@@ -11,12 +11,13 @@ from typing import Any, Final, Protocol
 from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.consensus.member_leases import Session, SessionLease, SessionLeases
+from peercron.core import rules
 from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands.members import ExpireSession, OpenSession, StopSession
-from peercron.core.feature_level import SINCE, info_in_level, with_late_fields
+from peercron.core.feature_level import info_in_level, with_late_fields
 from peercron.core.limits import LOST_AFTER_MS_MAX
 from peercron.core.model.members import Member, MemberInfo
-from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL, is_only_member
+from peercron.core.queries.disconnected_attempts import is_only_member
 from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import words
 from peercron.errors import DataDirError, NoLeader, ProposalError
@@ -223,7 +224,7 @@ class NodeSessions:
     async def mark_stopping(self) -> None:
         """Tell the cluster to give this node no new runs. Waits at most MARK_TIMEOUT_S. Failures are only logged."""
         self._marks, member = True, self.member
-        can_mark = self._leader is not None and self._machine.state.level >= SINCE[StopSession]
+        can_mark = self._leader is not None and self._machine.state.level in rules.STOPPING_SESSIONS
         if can_mark and self.is_open and member is not None and not member.stopping:
             try:
                 await self._proposals.submit(StopSession(self._member_id, member.session), MARK_TIMEOUT_S)
@@ -289,7 +290,7 @@ class NodeSessions:
             level = self._machine.state.level
             if self.member is not None:
                 self._length.inherit(self.member.info, self._clock.monotonic())
-            adopt = self._attempts_to_adopt() if level >= LOST_AFTER_LEVEL else ()
+            adopt = self._attempts_to_adopt() if level in rules.LOST_AFTER else ()
             command = OpenSession(info_in_level(self._describe(), level), self.identity.session, adopt)
             try:
                 verdict = await self._proposals.submit(command, OPEN_TIMEOUT_S)

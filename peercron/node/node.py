@@ -15,9 +15,8 @@ from peercron.consensus.log_entry import CONFIGURATION
 from peercron.consensus.proposer import Proposer
 from peercron.consensus.raft import verify_kernel
 from peercron.consensus.step_output import Output
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.members import SetProcesses
-from peercron.core.feature_level import SINCE
 from peercron.core.model.history_rows import Incident
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.tokens import KnownTokens
@@ -613,7 +612,7 @@ class Node:
 
     async def _count_processes(self) -> None:
         def open_session() -> int:
-            can_report = self.sessions.is_open and self.machine.state.level >= SINCE[SetProcesses]
+            can_report = self.sessions.is_open and self.machine.state.level in rules.ATTACHED_PROCESSES
             return self.sessions.identity.session if can_report else 0
 
         if application := application_of(self.supervisor):

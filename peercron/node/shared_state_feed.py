@@ -9,7 +9,7 @@ from typing import cast
 
 import msgspec
 
-from peercron.core.apply.shared_state_history import LEVEL
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import RELEASES, with_missing_members
 from peercron.core.model.shared_state import Change
@@ -106,8 +106,9 @@ class StateFeed:
             Compacted: some changes after `index` have been dropped.
             Refused: a member's version is too old to record changes (code `unsupported`).
         """
-        if state.level < LEVEL:
-            detail = f"cannot watch keys: some members are older than peercron {RELEASES[LEVEL]}; upgrade them"
+        if state.level not in rules.KEY_CHANGES:
+            release = RELEASES[rules.first_level(rules.KEY_CHANGES)]
+            detail = f"cannot watch keys: some members are older than peercron {release}; upgrade them"
             raise Refused("unsupported", with_missing_members(state, detail))
         if index < state.changes_floor:
             raise Compacted(state.index)

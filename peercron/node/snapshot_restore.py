@@ -12,11 +12,11 @@ import logging
 from collections.abc import AsyncIterable
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.audit import change_of
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
-from peercron.core.feature_level import level_of_named_field
 from peercron.core.queries.disconnected_attempts import attempts_before_restore
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
@@ -116,7 +116,7 @@ async def _end_runs(node: NodePort, restore_id: str) -> None:
 
     The snapshot may contain a run that is live now. Unless its attempt ends first, the work would be done twice.
     """
-    if node.state.level >= level_of_named_field(EndRuns, "most"):
+    if node.state.level in rules.RESTORE_ENDS_IN_BATCHES:
         for _ in range(len(node.state.runs) // RUNS_ENDED_AT_ONCE):
             await _propose_with_retries(node, EndRuns(restore_id, RUNS_ENDED_AT_ONCE))
     await _propose_with_retries(node, EndRuns(restore_id))

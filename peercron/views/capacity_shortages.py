@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from peercron.core import rules
 from peercron.core.apply.attempt_grants import NEXT_GRANT, held_up
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run
 from peercron.core.model.workers import group_of_queue
 from peercron.core.placement import members_to_wait_for
-from peercron.core.queries.capacity import ROOM_LEVEL, places_left
+from peercron.core.queries.capacity import places_left
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.workers import worker_index
 from peercron.core.struct_rows import as_struct
@@ -55,7 +56,7 @@ def full_members(state: ClusterState, run: Run) -> tuple[str, ...]:
     although a run may wait for it too.
     """
     job = state.jobs.get(run.job_uid)
-    if state.level < ROOM_LEVEL or run.id not in state.unplaced or job is None:
+    if state.level not in rules.NODE_CAPACITY or run.id not in state.unplaced or job is None:
         return ()
     if held_up(state, job, run) not in ("", NEXT_GRANT):
         return ()

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final, NamedTuple
 
+from peercron.core import rules
 from peercron.core.apply.calendars import after_edit, calendar_keys
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import MOVE_DAYS_MAX
@@ -15,7 +16,7 @@ from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.reasons import code_of, words
 from peercron.core.schedule.calendars import end_of_day_ms, zone_of
 from peercron.core.schedule.dropped_slots import dropped_slots, is_rescheduled
-from peercron.core.schedule.edits import EDITS_LEVEL, Calendars, with_trigger
+from peercron.core.schedule.edits import Calendars, with_trigger
 from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.core.schedule.moved_slots import CANNOT_MOVE, moved_to
 from peercron.core.schedule.moves import DAY_MS
@@ -57,7 +58,7 @@ def notes_on_slots(
     state: ClusterState, job: Job, definition: Definition, calendars: Calendars, now_ms: int
 ) -> list[SlotNote]:
     """Return what happens to the slots near now if the job gets this definition and these calendars."""
-    if state.level < EDITS_LEVEL or is_application_job(job) or is_leaderless(job.definition):
+    if state.level not in rules.EDITS_KEEP_SLOTS or is_application_job(job) or is_leaderless(job.definition):
         return []
     before = _Version(job, state.cursors[job.uid], state.calendars)
     after = _Version(*after_edit(state, job, definition, calendars, now_ms), calendars)

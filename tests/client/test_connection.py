@@ -15,7 +15,6 @@ import pytest
 
 from peercron.client.blocking_connection import Answer
 from peercron.client.connection import CONNECT_S, SEPARATE_REQUESTS_MAX, AsyncConnection
-from peercron.client.idempotency import IDEMPOTENCY_LEVEL
 from peercron.client.request_encoding import Request
 from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Unreachable
 from peercron.formats.api.frames import ResponseFrame
@@ -27,10 +26,10 @@ from tests.manual_time_loop import run_in_manual_time
     ("level", "method", "parts"),
     [
         (0, "GET", 3),
-        (IDEMPOTENCY_LEVEL, "GET", 3),
+        (2, "GET", 3),
         (0, "PUT", 1),  # 0: no node has reported a level yet
-        (IDEMPOTENCY_LEVEL - 1, "PUT", 1),  # a repeated write could take effect twice, so no second node gets it
-        (IDEMPOTENCY_LEVEL, "PUT", 2),
+        (1, "PUT", 1),  # a repeated write could take effect twice, so no second node gets it
+        (2, "PUT", 2),
     ],
 )
 async def test_the_first_node_leaves_time_for_those_that_may_be_asked_after_it(

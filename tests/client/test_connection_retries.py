@@ -13,7 +13,7 @@ import pytest
 
 from peercron.client.blocking_connection import Answer
 from peercron.client.connection import AsyncConnection
-from peercron.client.idempotency import IDEMPOTENCY_LEVEL, STATUS
+from peercron.client.idempotency import STATUS
 from peercron.client.request_encoding import Request
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.manual_time_loop import run_in_manual_time
@@ -133,7 +133,7 @@ def test_an_unknown_outcome_stays_unknown() -> None:
 
 
 def test_a_write_is_not_repeated_in_a_cluster_that_ignores_keys() -> None:
-    connection = Connection([A, B], IDEMPOTENCY_LEVEL - 1, {A: (0.0, OutcomeUnknown("a")), B: (0.0, OK)})
+    connection = Connection([A, B], 1, {A: (0.0, OutcomeUnknown("a")), B: (0.0, OK)})
     assert isinstance(connection.ask("PUT"), OutcomeUnknown)
     assert connection.places() == [(0.0, A, 6.0)]
 
@@ -158,7 +158,7 @@ def test_the_first_write_reserves_no_time_for_nodes_that_refuse_connections() ->
 
 def test_only_the_first_write_to_a_single_node_asks_for_the_level() -> None:
     connection = Connection([A], 0, {A: (0.0, OK)})
-    connection.on_attempt = lambda _: connection._record_progress(7, IDEMPOTENCY_LEVEL)
+    connection.on_attempt = lambda _: connection._record_progress(7, 2)
     assert connection.ask("PUT") == connection.ask("PUT") == OK
     assert [path for _, _, _, path, *_ in connection.attempts] == ["/livez", "/v1/x", "/v1/x"]
 

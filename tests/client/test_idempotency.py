@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from peercron.client.idempotency import IDEMPOTENCY_LEVEL, Progress, RepeatRule, key_header
+from peercron.client.idempotency import Progress, RepeatRule, key_header
 from peercron.errors import OutcomeUnknown
 
 
 @pytest.mark.parametrize(
     ("level", "index", "since"),
     [
-        (str(IDEMPOTENCY_LEVEL), "7", "7"),
-        (str(IDEMPOTENCY_LEVEL + 1), "0", "1"),
-        (str(IDEMPOTENCY_LEVEL - 1), "7", None),
+        ("2", "7", "7"),
+        (str(3), "0", "1"),
+        (str(1), "7", None),
         ("", "7", None),
-        (str(IDEMPOTENCY_LEVEL), "", None),
+        ("2", "", None),
     ],
 )
 def test_a_retry_names_the_index_before_the_first_attempt(level: str, index: str, since: str | None) -> None:
@@ -23,7 +23,7 @@ def test_a_retry_names_the_index_before_the_first_attempt(level: str, index: str
     rule = RepeatRule("PUT", "/v1/x")
     rule.learn(Progress.from_headers(headers))
     rule.record_unknown(OutcomeUnknown())
-    rule.learn(Progress(99, IDEMPOTENCY_LEVEL))
+    rule.learn(Progress(99, 2))
     assert (rule.may_send, rule.headers.get("Idempotency-Since")) == (since is not None, since)
 
 

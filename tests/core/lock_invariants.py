@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from peercron.core import rules
 from peercron.core.apply.locks import waiters_by_client
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.locks import Grant, LockKind
-from peercron.core.queries.locks import DISTINCT_LEVEL
 
 
 def lock_violations(state: ClusterState) -> Iterator[str]:
@@ -92,7 +92,7 @@ def _indexes(state: ClusterState) -> Iterator[str]:
         (who, id_): key for who, table in state.lock_owners.items() for id_, key in table.items()
     }:
         yield "`lock_owners` does not match the grants and waiters"
-    if state.level >= DISTINCT_LEVEL:
+    if state.level in rules.DISTINCT_IDS:
         for key in state.lock_grants.keys() & state.lock_waiters.keys():
             if same := state.lock_grants[key].keys() & state.lock_waiters[key].keys():
                 yield f"a grant and a waiter of lock {key} have the same numbers: {same}"

@@ -7,8 +7,9 @@ from itertools import product
 
 import pytest
 
+from peercron.core import rules
 from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.core.names import JOB_NAMES_LEVEL, is_valid_job_name, is_valid_name, matches
+from peercron.core.names import is_valid_job_name, is_valid_name, matches
 
 
 def test_a_pattern_matches_what_a_regular_expression_matches() -> None:
@@ -39,5 +40,5 @@ def test_a_pattern_without_a_namespace_matches_jobs_of_the_default_namespace() -
 )
 def test_only_names_of_jobs_may_have_letters_of_all_languages(name: str, valid: bool, for_jobs: bool) -> None:
     assert (is_valid_name(name), is_valid_job_name(name)) == (valid, for_jobs)
-    assert is_valid_job_name(name, JOB_NAMES_LEVEL) is for_jobs
-    assert is_valid_job_name(name, JOB_NAMES_LEVEL - 1) is valid
+    assert is_valid_job_name(name, rules.first_level(rules.UNICODE_JOB_NAMES)) is for_jobs
+    assert is_valid_job_name(name, rules.first_level(rules.UNICODE_JOB_NAMES) - 1) is valid

@@ -18,7 +18,7 @@ from peercron.core.limits import JSON_DEPTH_MAX
 from peercron.core.model import params
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.task_kinds import CommandTask, HttpTask
-from peercron.core.portable_text import PORTABLE_LEVEL, is_printable, is_too_deep, quoted
+from peercron.core.portable_text import is_printable, is_too_deep, quoted
 from peercron.core.queries.flow_step_results import EarlierResults
 from peercron.core.reasons import coded
 from peercron.core.validation.jobs import flaw
@@ -45,16 +45,16 @@ def is_accepted(command: AcquireLock | PutJob, level: int) -> bool:
 @pytest.mark.parametrize("character", NEW)
 def test_the_owner_of_a_lock_may_have_new_characters(character: str) -> None:
     command = AcquireLock("default", "m", Claim(f"ann {character}", 10_000, "r"), True, LockKind.MUTEX, 1, "id-a", 1)
-    assert is_accepted(command, PORTABLE_LEVEL)
-    assert is_accepted(command, PORTABLE_LEVEL - 1) is character.isprintable()
+    assert is_accepted(command, 5)
+    assert is_accepted(command, 4) is character.isprintable()
 
 
 @pytest.mark.parametrize("field", changes(""))
 @pytest.mark.parametrize("character", NEW)
 def test_a_job_may_have_new_characters(field: str, character: str) -> None:
     command = PutJob(definition(**changes(character)[field]))
-    assert is_accepted(command, PORTABLE_LEVEL)
-    assert is_accepted(command, PORTABLE_LEVEL - 1) is character.isprintable()
+    assert is_accepted(command, 5)
+    assert is_accepted(command, 4) is character.isprintable()
 
 
 def test_the_ranges_agree_with_unicode() -> None:
@@ -66,7 +66,7 @@ def test_the_ranges_agree_with_unicode() -> None:
             expected = character.isprintable()
         else:
             expected = not (0xFDD0 <= point <= 0xFDEF or point & 0xFFFE == 0xFFFE)
-        assert is_printable(character, PORTABLE_LEVEL) is expected, hex(point)
+        assert is_printable(character, 5) is expected, hex(point)
 
 
 def test_only_one_module_of_core_asks_python_what_is_printable() -> None:
@@ -76,7 +76,7 @@ def test_only_one_module_of_core_asks_python_what_is_printable() -> None:
 
 @pytest.mark.parametrize("text", ["", "a'b", "ä'", "ä'\"", 'ä"', "ä\\\n\x7f\xa0\u200b\ud800\U000f0000"])
 def test_old_characters_are_quoted_as_by_python(text: str) -> None:
-    assert quoted(text, PORTABLE_LEVEL) == repr(text)
+    assert quoted(text, 5) == repr(text)
 
 
 @pytest.mark.parametrize("character", NEW)
@@ -101,7 +101,7 @@ def test_a_condition_that_reads_deep_json_is_false(value: str) -> None:
 
 
 def test_an_older_level_reads_open_brackets_as_text() -> None:
-    assert holds('state("a") != 1', lambda _, __: b"[" * (JSON_DEPTH_MAX + 1), PORTABLE_LEVEL - 1)
+    assert holds('state("a") != 1', lambda _, __: b"[" * (JSON_DEPTH_MAX + 1), 4)
 
 
 @pytest.mark.parametrize("depth", [JSON_DEPTH_MAX + 1, 1_500])
@@ -110,7 +110,7 @@ def test_a_job_cannot_expect_deep_json(depth: int) -> None:
     assert flaw(job) == coded("http_json_too_deep", JSON_DEPTH_MAX)
 
 
-@pytest.mark.parametrize(("depth", "level"), [(JSON_DEPTH_MAX, PORTABLE_LEVEL), (JSON_DEPTH_MAX + 1, 4)])
+@pytest.mark.parametrize(("depth", "level"), [(JSON_DEPTH_MAX, 5), (JSON_DEPTH_MAX + 1, 4)])
 def test_a_job_may_expect_json_within_the_limit_of_its_level(depth: int, level: int) -> None:
     assert is_accepted(PutJob(definition(task=HttpTask("GET", "http://x", expect_json=nested(depth)))), level)
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from peercron.clock import ManualClock
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands.shared_state import PutKey
@@ -20,7 +21,7 @@ from peercron.daemon import run
 from peercron.errors import NoLeader
 from peercron.errors import Refused as RefusedError
 from peercron.execution.interfaces import ImportedModule
-from peercron.node.api import ONCE_LEVEL, NodeApi, open_access_warning
+from peercron.node.api import NodeApi, open_access_warning
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.jobs_from_modules import ModuleResult
 from peercron.system.telemetry.counters import Gauges
@@ -95,7 +96,7 @@ async def test_a_command_has_only_the_fields_that_all_members_know() -> None:
             proposals=SimpleNamespace(submit=submit),
         )
         await NodeApi(node).propose(PutKey("default", "k", b""), 5.0, once, "ops")
-        known = {"once": once if level >= ONCE_LEVEL else None, "by": "ops" if level >= AUDIT_LEVEL else ""}
+        known = {"once": once if level in rules.IDEMPOTENCY_KEYS else None, "by": "ops" if level >= AUDIT_LEVEL else ""}
         assert sent.pop() == known, level
 
 

@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
+from peercron.core import rules
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.shared_state import PutKey
@@ -115,7 +116,7 @@ def test_mutant_a_placeholder_with_the_newest_level_locks_that_founder_out() -> 
 
 
 def test_mutant_a_rule_for_placeholders_at_the_older_level_lets_that_founder_diverge() -> None:
-    with patch("peercron.core.apply.placement_history.PLACEHOLDERS_LEVEL", PREVIOUS.level):
+    with patch.object(rules, "LATE_FOUNDER_HEALTH", rules.from_level(PREVIOUS.level)):
         scene = late_founder_of_the_previous_release()
     assert {finding.kind for finding in scene.cluster.findings} == {"state machine safety"}
 

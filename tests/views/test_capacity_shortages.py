@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.limits import NODE_UNSTARTED_MAX
@@ -11,7 +12,6 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.placement import members_to_wait_for
-from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.views.capacity_shortages import Shortage, due_ms, full_members, shortages
 from tests.core.builders import NOW, SECOND, attempt_of, cluster, done, fired, info, job, only_run, place, put
 
@@ -36,9 +36,9 @@ def test_a_run_waits_for_members_only_if_all_of_them_have_their_most_attempts() 
     place(state)
     running, _, waiting = (state.runs[run_id] for run_id in ids)
     assert [full_members(state, run) for run in (running, waiting)] == [(), ("id-a", "id-b")]
-    state.level = ROOM_LEVEL - 1
+    state.level = rules.first_level(rules.NODE_CAPACITY) - 1
     assert full_members(state, waiting) == (), "in older feature levels, no node is ever full"
-    state.level = ROOM_LEVEL
+    state.level = rules.first_level(rules.NODE_CAPACITY)
     assert full_members(state, replace(waiting, job_uid="gone")) == ()
     assert full_members(state, replace(waiting, not_before_ms=NOW + 1)) == (), "the run waits for its retry"
     done(state, OpenSession(info("a", runs_max=2), 1))

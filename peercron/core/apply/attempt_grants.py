@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
+from peercron.core import rules
 from peercron.core.apply.job_locks import grant_job_lock, join_lock_queue, leave_lock_queue
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pools import join_pool_queue, leave_pool_queue
@@ -23,12 +24,6 @@ from peercron.core.reconciler.lost_after import granted_lost_after_ms
 from peercron.core.struct_rows import replace
 
 NEXT_GRANT = coded("waits_for_grant")
-#: From this feature level on, an attempt records why its node was chosen.
-WHY_LEVEL = 2
-#: A job can change to mode `parallel` or `contend` while its run waits in the queue of a pool or a lock. From this
-#: feature level on, the run then leaves the queue, because its shards join the queue instead. At older levels, the run
-#: stays in the queue and can block other runs.
-SHARED_LEVEL = 3
 
 
 def held_up(state: ClusterState, job: Job, run: Run) -> str:
@@ -86,7 +81,7 @@ def wait(state: ClusterState, run: Run, reason: str, busy: Collection[str] = ())
     if not is_shared(job, run):
         join_pool_queue(state, run)
         join_lock_queue(state, job, run)
-    elif state.level >= SHARED_LEVEL:  # the shards of the run join the queues instead
+    elif state.level in rules.SHARDS_QUEUE_INSTEAD:  # the shards of the run join the queues instead
         leave_pool_queue(state, run)
         leave_lock_queue(state, run)
 
@@ -97,7 +92,7 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
     assert token > state.last_token, "each attempt needs a new token"
     attempt = Attempt(
         *(len(run.attempts) + 1, holder, member.session, token, AttemptState.ASSIGNED, state.now_ms),
-        why=stored(state.level, why) if state.level >= WHY_LEVEL else "",
+        why=stored(state.level, why) if state.level in rules.PLACEMENT_REASONS else "",
     )
     granted = replace(
         run,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.apply.alerts.pings import note_start
 from peercron.core.apply.attempt_grants import record_step
 from peercron.core.apply.declaration import applies
@@ -26,7 +27,6 @@ from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run, RunState
 from peercron.core.placement.failure_budget import is_over_budget
 from peercron.core.placement.missing_job_classes import add_missing_class, class_missing_everywhere, target_of
-from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL
 from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, substitute_for
 from peercron.core.queries import retries
 from peercron.core.queries.calls import keep_result_ms
@@ -50,8 +50,6 @@ OUTCOMES = {
 
 #: States of a live attempt whose start was not reported yet.
 UNSTARTED = frozenset({AttemptState.ASSIGNED, AttemptState.READY})
-#: From this feature level on, a run that has lost several attempts pauses before its next attempt.
-PAUSES_LEVEL = 2
 
 assert OUTCOMES.keys() | {AttemptState.LOST, AttemptState.REFUSED} | LIVE_ATTEMPT_STATES == set(AttemptState)
 
@@ -258,7 +256,7 @@ def _is_released(state: ClusterState, run: Run, attempt: Attempt) -> bool:
 
     If so, the attempt's process may be running already, although the node has not reported the start.
     """
-    return state.level >= TAKEOVER_LEVEL and attempt.state is AttemptState.READY and not at_barrier(state, run)
+    return state.level in rules.SHARD_TAKEOVER and attempt.state is AttemptState.READY and not at_barrier(state, run)
 
 
 def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
@@ -272,7 +270,7 @@ def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
     started = released or lost.started_ms is not None
     if run.cancel_requested:
         end(state, run, RunState.CANCELLED, run.reason)
-    elif run.parent and (definition.mode is not Mode.PARALLEL or state.level < TAKEOVER_LEVEL):
+    elif run.parent and (definition.mode is not Mode.PARALLEL or state.level not in rules.SHARD_TAKEOVER):
         end(state, run, RunState.LOST, lost.reason)  # the other shards go on without this one
     elif definition.guarantee is Guarantee.AT_MOST_ONCE and started:
         end(state, run, RunState.LOST, coded("lost_at_most_once", lost.reason))
@@ -281,7 +279,9 @@ def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
     elif run.is_pinned_shard:
         _queue_lost_shard(state, run)
     else:
-        _queue_again(state, run, retries.pause_after_loss_ms(run, state.level) if state.level >= PAUSES_LEVEL else 0)
+        _queue_again(
+            state, run, retries.pause_after_loss_ms(run, state.level) if state.level in rules.PAUSE_AFTER_LOSSES else 0
+        )
 
 
 def _queue_lost_shard(state: ClusterState, shard: Run) -> None:

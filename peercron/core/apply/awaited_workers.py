@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.snapshot_restore import StopAwaitingWorkers
-from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL
 
 #: The wait covers at most this much of a `kill_grace`, so that one job cannot hold up all others for long.
 GRACE_MS_MAX: Final = 300_000
@@ -20,7 +20,7 @@ GRACE_MS_MAX: Final = 300_000
 
 def await_workers(state: ClusterState) -> None:
     """Begin the wait, unless no job runs on workers."""
-    if state.level < OLD_CLUSTER_LEVEL:
+    if state.level not in rules.OLD_CLUSTER:
         return
     graces = [job.definition.kill_grace_ms for job in state.jobs.values() if job.definition.workers]
     if graces:

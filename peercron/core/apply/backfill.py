@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import pairwise
 
+from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import find
@@ -15,7 +16,7 @@ from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, OLD_SUCCESSES_MAX, POSTED_RUNS_MAX, QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
-from peercron.core.model.repairs import REPAIRS_LEVEL, BackfillRow, Repair
+from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.queries.application_jobs import is_application_job
@@ -23,9 +24,6 @@ from peercron.core.queries.runs import entries_of, live_runs
 from peercron.core.queries.slot_outcomes import jobs_of_slot, live_slots
 from peercron.core.reasons import coded
 from peercron.core.validation.params import flaw_of_run
-
-#: From this feature level on, the command says when its slots were judged.
-JUDGED_LEVEL = 4
 
 
 @applies(Backfill)
@@ -52,7 +50,7 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
     if queued + len(wanted) > QUEUED_SLOTS_MAX:
         return refuse(state.index, Refusal.LIMIT, "backfill_limit", len(wanted), queued, QUEUED_SLOTS_MAX)
     backfill_id, repair = ledger.run_id_of_request(job.uid, state.index), None
-    if wanted and state.level >= REPAIRS_LEVEL:
+    if wanted and state.level in rules.REPAIRS:
         outcomes, repair = (RunState.QUEUED,) * len(wanted), Repair(command.force)
         row = BackfillRow(backfill_id, job.uid, state.now_ms, wanted, outcomes, command.force)
         state.backfills[backfill_id] = replace(row, old_successes=command.old_successes)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Container, Iterable
 
+from peercron.core import rules
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -20,7 +21,6 @@ from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import has_moves
 from peercron.core.schedule.edits import (
-    EDITS_LEVEL,
     Calendars,
     cursor_after_edit,
     former_calendars,
@@ -44,11 +44,11 @@ def set_calendar(state: ClusterState, command: SetCalendar) -> Verdict:
 
 def store_calendars(state: ClusterState, calendars: Calendars) -> None:
     """Create or replace valid calendars. A job that uses several of them sees one edit."""
-    if edited := [name for name, rules in calendars.items() if state.calendars.get(name, rules) != rules]:
+    if edited := [name for name, days in calendars.items() if state.calendars.get(name, days) != days]:
         _follow_edit_of_calendars(state, edited, {**state.calendars, **calendars})
-    for name, rules in calendars.items():
-        state.calendars[name] = rules
-        state.record_event("calendar", "set", name, rules=len(rules))
+    for name, days in calendars.items():
+        state.calendars[name] = days
+        state.record_event("calendar", "set", name, rules=len(days))
 
 
 def refusal_of_calendar(state: ClusterState, command: SetCalendar) -> Refused | None:
@@ -88,7 +88,7 @@ def after_edit(
     """Return a job and its cursor as they are with this definition and these calendars. This changes nothing."""
     before, cursor = job.definition, state.cursors[job.uid]
     edited = job if definition is before else replace(job, definition=definition)
-    if state.level < EDITS_LEVEL or isinstance(definition.task, ApplicationTask):
+    if state.level not in rules.EDITS_KEEP_SLOTS or isinstance(definition.task, ApplicationTask):
         return edited, _cursor_without_backlogs(state, edited, before, now_ms)
     cursor = cursor_after_edit(cursor, before, definition, now_ms)
     if former := former_calendars((before, state.calendars), (definition, calendars), now_ms):
@@ -125,7 +125,7 @@ def calendar_keys(definition: Definition) -> tuple[object, ...]:
 
 
 def _cursor_without_backlogs(state: ClusterState, job: Job, before: Definition, now_ms: int) -> Cursor:
-    """Return the cursor after an edit below EDITS_LEVEL: the slots count from now on, and none gets a second turn."""
+    """Return the cursor after an edit below `rules.EDITS_KEEP_SLOTS`: slots count from now on, and only once."""
     now, cursor = job.definition, state.cursors[job.uid]
     if now.trigger != before.trigger:
         # The cursor never goes back. Otherwise a slot before it could be decided a second time.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from peercron.core import rules
 from peercron.core.apply.attempt_grants import record_step
 from peercron.core.apply.attempts import live_attempt, lose_attempt, lost_after_in_range, stale_attempt
 from peercron.core.apply.declaration import applies
@@ -20,7 +21,6 @@ from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import at_barrier, live_shards, needed_at_barrier, substitute_for
 from peercron.core.queries.disconnected_attempts import (
-    PATIENCE_LEVEL,
     disconnected_on,
     is_disconnected,
     is_of_old_cluster,
@@ -96,7 +96,7 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
     """
     are_dead = successor is not None and is_same_host(ended.info, successor)
     # A clone of the only member would be a cluster of its own. So that member's word counts, even from a new container.
-    is_alone = successor is not None and state.level >= PATIENCE_LEVEL and is_only_member(state, successor.id)
+    is_alone = successor is not None and state.level in rules.PATIENCE and is_only_member(state, successor.id)
     for listed, attempt in disconnected_on(state, ended.info.id):
         if not _is_of(ended, attempt):
             continue
@@ -151,7 +151,7 @@ def _must_prepare_again(state: ClusterState, run: Run) -> bool:
     The barrier of an old cluster may have opened in lost writes, so its attempts may run.
     """
     attempt = run.attempts[-1]
-    if state.level < PATIENCE_LEVEL or attempt.started_ms is not None or is_of_old_cluster(state, attempt):
+    if state.level not in rules.PATIENCE or attempt.started_ms is not None or is_of_old_cluster(state, attempt):
         return False
     return at_barrier(state, run)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import pairwise
 
+from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.alerts.problems import note_missed_slot
 from peercron.core.apply.declaration import applies
@@ -17,7 +18,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands.jobs import Fire
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
-from peercron.core.model.rewinds import REWINDS_LEVEL, Span
+from peercron.core.model.rewinds import Span
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import AtTrigger
@@ -28,17 +29,10 @@ from peercron.core.queries.rewinds import has_run_early
 from peercron.core.queries.runs import entries_of
 from peercron.core.reasons import code_of, coded
 from peercron.core.schedule.dropped_slots import is_rescheduled
-from peercron.core.schedule.edits import EDITS_LEVEL
 from peercron.core.schedule.moved_slots import CANNOT_MOVE
 from peercron.core.struct_rows import replace as replace_row
 
 NO_LEADER = coded("no_leader")
-#: If very many slots are due at once, the older ones share one ledger entry. If they fell into a pause, the entry
-#: says whether the job or the cluster was paused. From this feature level on, that refers to the time when the slots
-#: were due. At older levels, it refers to the time when the entry is written.
-PAUSES_LEVEL = 3
-#: From this feature level on, a slot that a user has put into the past is not blamed on a missing leader.
-PAST_SLOTS_LEVEL = 5
 
 
 @applies(Fire)
@@ -135,8 +129,9 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     if is_leaderless(job.definition):  # the backlog is from before an edit, and only the nodes can start runs now
         missed = (coded("due_at_edit"),) * len(due)
     for slot_ms in command.slots:
-        is_lost = state.level >= EDITS_LEVEL and code_of(out.get(slot_ms, "")) == CANNOT_MOVE
-        is_excluded = state.level >= EDITS_LEVEL and slot_ms in out and not is_lost  # it needs no repair after a pause
+        is_lost = state.level in rules.EDITS_KEEP_SLOTS and code_of(out.get(slot_ms, "")) == CANNOT_MOVE
+        # An excluded slot needs no repair after a pause.
+        is_excluded = state.level in rules.EDITS_KEEP_SLOTS and slot_ms in out and not is_lost
         if slot_ms <= pause_ends_ms and not is_excluded:
             paused = ledger.PAUSED if slot_ms <= own_ends_ms else ledger.CLUSTER_PAUSED
             _record(state, job, slot_ms, RunState.SKIPPED, paused)
@@ -151,7 +146,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
         # run. Open a problem to tell people that the job has not run.
         run_id = ledger.run_id_of_slot(job.uid, due[-1])
         note_missed_slot(state, job.uid, run_id, _outcome_without_run(command, due[-1], missed[-1])[1])
-    if len(chosen) < len(command.slots) and command.backlog is None and state.level >= REWINDS_LEVEL:
+    if len(chosen) < len(command.slots) and command.backlog is None and state.level in rules.REWINDS:
         cursor = replace_row(cursor, long_gap=_long_gap(cursor.long_gap, command, chosen))
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
     return sum(admit(state, job, ledger.run_id_of_slot(job.uid, slot_ms), slot_ms) for slot_ms in chosen)
@@ -169,7 +164,7 @@ def _long_gap(known: Span | None, command: Fire, chosen: list[int]) -> Span | No
 
 def _already_past(state: ClusterState, job: Job, slot_ms: int) -> str:
     """Return a reason if the job's only slot was already too old for a run when the job was defined. Else return ""."""
-    if not isinstance(job.definition.trigger, AtTrigger) or state.level < PAST_SLOTS_LEVEL:
+    if not isinstance(job.definition.trigger, AtTrigger) or state.level not in rules.PAST_SLOTS:
         return ""
     window = window_ms(job.definition.misfire, 0)
     return coded("already_past", window) if job.updated_ms - slot_ms > window else ""
@@ -213,7 +208,7 @@ def _decide_unlisted_slots(state: ClusterState, job: Job, command: Fire, own_end
     outcome: RunState
     why: str
     is_own = last_ms <= own_ends_ms
-    if state.level < PAUSES_LEVEL:
+    if state.level not in rules.PAUSE_WHEN_DUE:
         # All members must record the same reason, so do what release 0.2.0 does: look at what is paused now, not at
         # what was paused when the slot was due.
         is_own = job.paused or not state.paused

@@ -1,4 +1,4 @@
-"""Marks the repairs that are live when the cluster reaches REPAIRS_LEVEL, and records their backfills."""
+"""Marks the repairs that are live when the cluster reaches `rules.REPAIRS`, and records their backfills."""
 
 from __future__ import annotations
 

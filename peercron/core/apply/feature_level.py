@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.apply.earlier_repairs import adopt_repairs
-from peercron.core.apply.shared_state_history import LEVEL as CHANGES_LEVEL
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.repairs import REPAIRS_LEVEL
 
 
 def raise_level(state: ClusterState) -> None:
@@ -21,9 +20,9 @@ def raise_level(state: ClusterState) -> None:
         before, state.level = state.level, max(state.level, min(levels))
         if state.level > before:
             state.record_event("cluster", "level_raised", "", level=state.level)
-        if before < REPAIRS_LEVEL <= state.level:
+        if before not in rules.REPAIRS and state.level in rules.REPAIRS:
             adopt_repairs(state)
-        if before < CHANGES_LEVEL:
-            # Below CHANGES_LEVEL, the cluster records no changes of keys. So a watcher that resumes from an index of
+        if before not in rules.KEY_CHANGES:
+            # Until now, the cluster has recorded no changes of keys. So a watcher that resumes from an index of
             # that time must list the keys again.
             forget_changes(state)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict, refuse
 from peercron.core.commands import Command
@@ -12,10 +13,6 @@ from peercron.core.limits import ANSWERS_KEPT, NAME_LENGTH_MAX
 from peercron.core.model.idempotency import Answered, Once
 from peercron.core.queries.runs import skip_reason
 
-#: From this feature level on, the state keeps the results of requests that have an idempotency key.
-LEVEL = 2
-#: From this feature level on, a webhook call that has started no run does not use up its key.
-RESEND_LEVEL = 4
 #: Maximum length of `Once.request`, the hash of a request.
 REQUEST_BYTES_MAX = 32
 
@@ -32,7 +29,7 @@ def answer_once(
     newest index that the client had seen before it first sent the request. If any result after that index has been
     dropped, the request is refused with `Refusal.UNKNOWN`.
     """
-    if once is None or state.level < LEVEL:
+    if once is None or state.level not in rules.IDEMPOTENCY_KEYS:
         return apply_command()
     known = state.answers.get(once.key)
     if known is not None:
@@ -48,7 +45,7 @@ def answer_once(
 
 
 def _may_be_sent_again(state: ClusterState, command: Command, verdict: Verdict) -> bool:
-    if type(command) is not CallHook or state.level < RESEND_LEVEL:
+    if type(command) is not CallHook or state.level not in rules.WEBHOOK_RESEND:
         return False
     if isinstance(verdict, Refused):
         return verdict.code is not Refusal.INTERNAL  # after a bug, the run may exist

@@ -7,12 +7,13 @@ command starts an attempt and grants it the lock. The attempt and the lock grant
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.apply.locks import add_waiter, drop_waiter, grant_to_attempt
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
-from peercron.core.queries.capacity import POOL_TURN_LEVEL, job_full, pool_full
+from peercron.core.queries.capacity import job_full, pool_full
 from peercron.core.queries.locks import can_queue, claim_of, lock_taken, waiter_id_of
 from peercron.core.queries.retries import start_delay
 
@@ -33,7 +34,7 @@ def join_lock_queue(state: ClusterState, job: Job, run: Run) -> None:
 
 
 def _waits_for_pool(state: ClusterState, job: Job, run: Run) -> bool:
-    if state.level < POOL_TURN_LEVEL:
+    if state.level not in rules.POOL_TURNS:
         return bool(pool_full(state, job, run))
     return run.id in state.pool_lines.get(job.definition.pool, ())
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.edited_jobs import move_alerts
 from peercron.core.apply.flows.edited_jobs import move_in_nights
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.reasons import coded
 
 #: Old key -> new key. No key is both.
@@ -71,7 +71,7 @@ def move_keys(state: ClusterState, moves: Moves) -> None:
         if state.unwritten is not None:
             state.unwritten.append(JobMove(state.now_ms, job.uid, job.key, new))
     state.flow_graph = None
-    if state.level >= UIDS_LEVEL:
+    if state.level in rules.FOLLOW_UIDS:
         move_alerts(state, jobs)
         move_in_nights(state, moves)
         state.rewired.extend(jobs)  # a live flow may have a step of a deleted job with such a key

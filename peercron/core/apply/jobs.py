@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from peercron.core import rules
 from peercron.core.apply import ledger, placement_history, revisions
 from peercron.core.apply.alerts.edited_jobs import follow_former_steps, forget_alerts
 from peercron.core.apply.alerts.pings import forget_pings
@@ -55,16 +56,14 @@ from peercron.core.model.application_jobs import PAUSED_BY
 from peercron.core.model.flows import ALONE
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Cursor, Definition, Job
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.resources import DeclaredCalendar
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.preconditions import PRECONDITIONS_LEVEL, is_expected
+from peercron.core.preconditions import is_expected
 from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.calls import former_targets
-from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
@@ -153,7 +152,7 @@ def move_job(state: ClusterState, command: MoveJob) -> Verdict:
     if refused := refusal_of_put(state, present, PutJob(definition, status=command.status)):
         return refused
     move_keys(state, {present.key: definition.key})
-    if state.level < UIDS_LEVEL:
+    if state.level not in rules.FOLLOW_UIDS:
         _forget_key(state, present)
     job = _edit(state, present, definition)
     _set_status(state, job, command.paused, command.status, is_new=False)
@@ -303,7 +302,7 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
         return earlier
     cause = coded("cause_again", command.again) if command.again else ""
     run_id = ledger.run_id_of_request(job.uid, state.index)
-    is_repair = command.again and state.level >= REPAIRS_LEVEL
+    is_repair = command.again and state.level in rules.REPAIRS
     repair = retry_of(state, command.again) if is_repair else None
     flow = ALONE if command.alone else _rejoin_flow(state, job, command.again) if command.again else None
     admit(
@@ -357,7 +356,7 @@ def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, par
     entry = find_entry(state, run_id)
     if entry is None or run_id.partition("/")[0] != job.uid:
         return refuse(state.index, Refusal.NOT_FOUND, "no_such_run_of_job", job.key, run_id)
-    known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level >= REPAIRS_LEVEL else None
+    known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level in rules.REPAIRS else None
     return entry.slot_ms, params_of_retry(state, job, None, known.flow if known is not None else None)
 
 
@@ -471,7 +470,7 @@ def _delete(state: ClusterState, job: Job) -> None:
 
 
 def _forget_key(state: ClusterState, job: Job) -> None:
-    """Drop the ended flows and the alerts of a deleted job. Below UIDS_LEVEL, a moved job loses them too."""
+    """Drop the ended flows and the alerts of a deleted job. Below `rules.FOLLOW_UIDS`, a moved job loses them too."""
     state.ended_flows.pop(job.uid, None)
     forget_alerts(state, job)
 
@@ -577,7 +576,7 @@ def _not_found(state: ClusterState, key: str) -> Refused:
 
 
 def _conflict(state: ClusterState, key: str, present: Job | None, if_revision: int | None) -> Refused:
-    if if_revision == 0 and state.level >= PRECONDITIONS_LEVEL:
+    if if_revision == 0 and state.level in rules.PRECONDITIONS:
         return refuse(state.index, Refusal.CONFLICT, "exists_already", "job", key)
     detail = coded("job_revision", key, present.revision) if present is not None else coded("no_job", key)
     return Refused(state.index, Refusal.CONFLICT, detail)

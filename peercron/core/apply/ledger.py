@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import islice
 
+from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_run, note_skipped_slot
 from peercron.core.apply.alerts.problems import note_missed_slot
 from peercron.core.apply.backfill_rows import note_slot
@@ -18,7 +19,6 @@ from peercron.core.limits import (
     RUNS_KEPT_PER_JOB,
 )
 from peercron.core.model.flows import End
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.admission import origin_in_ledger, result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
@@ -31,8 +31,6 @@ CLUSTER_PAUSED = coded("cluster_paused")
 #: How many of the newest entries are searched for a duplicate. A duplicate would follow soon after the first entry, and
 #: searching all entries would cost too much.
 ENTRIES_COMPARED = 8
-#: From this feature level on, runs belong to flows; see `model.flows`.
-FLOWS_LEVEL = 3
 
 
 def run_id_of_slot(job_uid: str, slot_ms: int) -> str:
@@ -83,7 +81,7 @@ def record_slot(
     state.record_event("run", outcome.value, key, run=run_id, reason=reason)
     if outcome is RunState.MISSED:
         note_missed_slot(state, job_uid, run_id, kept)
-    if state.level >= FLOWS_LEVEL and (flow or (flow == "" and key in state.followers and not manual)):
+    if state.level in rules.FLOWS and (flow or (flow == "" and key in state.followers and not manual)):
         state.ended.append(End(key, run_id, slot_ms, outcome, flow, has_run=False, reason=kept))
 
 
@@ -101,7 +99,7 @@ def entry_of_run(state: ClusterState, run: Run) -> LedgerEntry:
         token=last[0].token if last else 0,
         decided_ms=state.now_ms,
         revision_number=run.revision_number,
-        origin=origin_in_ledger(run) if state.level >= REPAIRS_LEVEL else "",
+        origin=origin_in_ledger(run) if state.level in rules.REPAIRS else "",
     )
 
 

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import CLIENT_ENDS, ENDS, begin_lease, drop_lease, refusal_of_ttl
 from peercron.core.cluster_state import ClusterState
@@ -38,7 +39,7 @@ from peercron.core.model.locks import Claim, Grant, Lock, LockKind, Waiter
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.queries.deadlocks import deadlock
-from peercron.core.queries.locks import DISTINCT_LEVEL, can_grant, first_waiter, grant_due_ms
+from peercron.core.queries.locks import can_grant, first_waiter, grant_due_ms
 from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import coded, shortened
 
@@ -324,9 +325,9 @@ def _has_token(state: ClusterState, key: str) -> bool:
     """Return whether the current command can grant the lock to a waiter. If not, the planner proposes a GrantLock.
 
     The index of the command becomes the fencing token of the grant. So a command can make only one grant. From
-    DISTINCT_LEVEL on, it can make none if its index is already the id of a lease, or of a waiter for this lock.
+    `rules.DISTINCT_IDS` on, it can make none if its index is already the id of a lease, or of a waiter for this lock.
     """
-    if state.level >= DISTINCT_LEVEL and (state.index in state.leases or state.index in state.lock_waiters[key]):
+    if state.level in rules.DISTINCT_IDS and (state.index in state.leases or state.index in state.lock_waiters[key]):
         return False
     return state.last_token < state.index
 
@@ -366,7 +367,7 @@ def free_locks_of_attempt(state: ClusterState, run_id: str, token: int, *, lost:
     """
     held = state.lock_owners.get(f"run {run_id}")
     claims = tuple(held.items()) if held else ()
-    if state.level >= DISTINCT_LEVEL:
+    if state.level in rules.DISTINCT_IDS:
         # Remove the waiters before the grants end. Otherwise a lock that becomes free could go to the ended attempt.
         waiters = [(id_, key, state.lock_waiters.get(key, {}).get(id_)) for id_, key in claims]
         _drop_waiters(state, [(id_, key) for id_, key, row in waiters if row and row.claim.attempt == token])
@@ -389,7 +390,7 @@ def _drop_lease_of(state: ClusterState, token: int, grant: Grant) -> None:
     A grant that lasts until the end of an attempt has no lease. If a lease with the id `token` exists anyway, it must
     stay: it belongs to a key with a TTL, written by the same command that granted the lock.
     """
-    if grant.claim.ttl_ms or grant.claim.client or state.level < DISTINCT_LEVEL:
+    if grant.claim.ttl_ms or grant.claim.client or state.level not in rules.DISTINCT_IDS:
         drop_lease(state, token)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.problems import forget_node, note_node
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.disconnected_attempts import adopt, lose_or_disconnect
@@ -27,7 +28,6 @@ from peercron.core.limits import (
 )
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.workers import Worker
-from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL
 from peercron.core.queries.late_founders import is_placeholder
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
@@ -222,7 +222,7 @@ def _stays_for_attempts(state: ClusterState, member: Member) -> bool:
 
 def _gives_up_name(state: ClusterState, member: Member) -> bool:
     """Return whether the member was removed. If only its successors are up, none of them could end its session."""
-    return state.level >= OLD_CLUSTER_LEVEL and bool(state.seats) and member.info.id not in state.seats
+    return state.level in rules.OLD_CLUSTER and bool(state.seats) and member.info.id not in state.seats
 
 
 def _free_name(state: ClusterState, successor: MemberInfo) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -20,11 +21,6 @@ from peercron.core.placement.fail_back_delay import after_failure
 from peercron.core.placement.modes.standby import in_order, incumbent_of, suspect_incumbent
 from peercron.core.placement.modes.turns import moved_back, turn_order
 from peercron.core.queries.member_names_and_sessions import find_node
-
-#: From this feature level on, the state keeps the health history of the members.
-SINCE_LEVEL = 2
-#: From this feature level on, a late founder does not inherit the failure of its placeholder.
-PLACEHOLDERS_LEVEL = 6
 
 
 def remember(state: ClusterState, job: Job, member: Member) -> None:
@@ -62,7 +58,7 @@ def note_opened(state: ClusterState, member: Member, before: Member | None) -> N
 
     If its previous session was still open, record the end of that session as a failure of the member.
     """
-    if state.level < SINCE_LEVEL:
+    if state.level not in rules.PLACEMENT_HISTORY:
         return
     if before is not None and before.open:
         note_ended(state, before)
@@ -72,14 +68,14 @@ def note_opened(state: ClusterState, member: Member, before: Member | None) -> N
 
 def note_ended(state: ClusterState, member: Member) -> None:
     """Record the end of a member's session as a failure of the member."""
-    if state.level >= SINCE_LEVEL:
+    if state.level in rules.PLACEMENT_HISTORY:
         known = state.wellness.get(member.info.id, Wellness(member.opened_ms))
         state.wellness[member.info.id] = after_failure(known, state.now_ms)
 
 
 def forget_placeholder(state: ClusterState, member_id: str) -> None:
     """Give a late founder that has just joined a history without failures."""
-    if state.level >= PLACEHOLDERS_LEVEL:
+    if state.level in rules.LATE_FOUNDER_HEALTH:
         state.wellness[member_id] = Wellness(state.now_ms)
 
 
@@ -95,7 +91,7 @@ def note_unfit(state: ClusterState, member: Member) -> None:
 
 def note_undrained(state: ClusterState, member_id: str) -> None:
     """Record that a drained member gets work again: it counts as healthy from now on. This is not a failure."""
-    if state.level >= SINCE_LEVEL and find_node(state, member_id) is not None:
+    if state.level in rules.PLACEMENT_HISTORY and find_node(state, member_id) is not None:
         known = state.wellness.get(member_id, Wellness(state.now_ms))
         state.wellness[member_id] = replace(known, well_ms=state.now_ms)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peercron.core import placement
+from peercron.core import placement, rules
 from peercron.core.apply.attempt_grants import held_up, is_shared
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.pools import is_missing_in_pool_queue
@@ -12,12 +12,10 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.limits import REASON_LENGTH_MAX, SHARDS_PER_PLACEMENT_MAX
 from peercron.core.model.jobs import Job
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import shard_id
 from peercron.core.queries.admission import turn_has_come
-from peercron.core.queries.capacity import ROOM_LEVEL, awaited_members
-from peercron.core.queries.counted_shards import COUNTS_LEVEL
+from peercron.core.queries.capacity import awaited_members
 from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import shortened
@@ -30,7 +28,7 @@ def barrier_is_due(state: ClusterState, run: Run) -> bool:
 
 def _waits_for_room(state: ClusterState, job: Job, run: Run) -> str:
     """Return why no node has room for the run, or "" if the run is not waiting for room on a node."""
-    if state.level < ROOM_LEVEL:
+    if state.level not in rules.NODE_CAPACITY:
         return ""
     if run.is_pinned_shard:
         return shard_waits_for(state, run)
@@ -66,13 +64,13 @@ def _place(state: ClusterState, run_id: str) -> Verdict:
     If no node will ever take the run, for example because all have refused it, the run fails.
     """
     # Many plans can arrive for the shards of a run that has just ended. Each search would unpack all its shards.
-    is_only_live = state.level >= COUNTS_LEVEL and "#" in run_id
+    is_only_live = state.level in rules.COUNTED_SHARDS and "#" in run_id
     run = state.runs.get(run_id) if is_only_live else find_run(state, run_id)
     if run is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_run", run_id)
     if barrier_is_due(state, run):
         settle(state, run)
-        if run.id not in state.runs and state.level >= REPAIRS_LEVEL:
+        if run.id not in state.runs and state.level in rules.REPAIRS:
             advance(state, run.job_uid)
         return Done(state.index, state.last_token)
     if run.id not in state.unplaced:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.call_results import call_of, keep_result
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.leases import ENDS, begin_lease, drop_lease, refusal_of_ttl
@@ -40,7 +41,7 @@ from peercron.core.model.policies import Retry
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.calls import has_had_its_run
 from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.retries import ITEM_PAUSES_LEVEL, has_failed_for_good, item_pause_ms
+from peercron.core.queries.retries import has_failed_for_good, item_pause_ms
 from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded, free_text, shortened, stored
 
@@ -188,7 +189,7 @@ def pause_of_item_ms(state: ClusterState, run: Run, outcome: RunState) -> int:
     Only a failure causes a pause. The item of a lost or cancelled run is ready at once.
     """
     delivery = state.deliveries.get(run.delivery)
-    if delivery is None or state.level < ITEM_PAUSES_LEVEL or outcome not in {RunState.FAILED, RunState.TIMED_OUT}:
+    if delivery is None or state.level not in rules.ITEM_PAUSES or outcome not in {RunState.FAILED, RunState.TIMED_OUT}:
         return 0
     retry = run.definition.retry if run.definition is not None else Retry()
     return item_pause_ms(retry, state.items[delivery.queue][delivery.items[0]].attempts)

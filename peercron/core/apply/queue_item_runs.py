@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import begin_flow, mark_as_repair
@@ -34,7 +35,7 @@ from peercron.core.limits import ATTEMPTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Mode
-from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
+from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.modes.queue import free_capacity
 from peercron.core.queries.admission import success_of
@@ -72,7 +73,7 @@ def take_item(state: ClusterState, command: TakeItem) -> Verdict:
 
 def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, token: int) -> None:
     """Create the run for a received item. That for the replayed dead letter of a slot is a repair of this slot."""
-    replayed_ms = slot_of_item(state, job.uid, item) if state.level >= REPAIRS_LEVEL else None
+    replayed_ms = slot_of_item(state, job.uid, item) if state.level in rules.REPAIRS else None
     slot_ms = state.now_ms if replayed_ms is None else replayed_ms
     run = Run(
         *(run_id, job.uid, job.key, slot_ms, False, RunState.QUEUED),

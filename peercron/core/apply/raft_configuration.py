@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from peercron.core import struct_rows
+from peercron.core import rules, struct_rows
 from peercron.core.apply.alerts.problems import forget_node
 from peercron.core.apply.awaited_workers import await_workers
 from peercron.core.apply.feature_level import raise_level
@@ -17,8 +17,7 @@ from peercron.core.apply.workers.rows import return_name
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, REMOVED_KEPT
 from peercron.core.model.members import Configuration, Seat
-from peercron.core.queries.disconnected_attempts import OLD_CLUSTER_LEVEL, PATIENCE_LEVEL, all_disconnected
-from peercron.core.queries.member_names_and_sessions import NAMES_LEVEL
+from peercron.core.queries.disconnected_attempts import all_disconnected
 from peercron.core.queries.unknown_attempts import NOT_YET
 from peercron.core.reconciler.lost_after import lost_after_range
 
@@ -35,7 +34,7 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
         _forget_directories(state)
         begin_generation(state, state.generation + 1)
         await_workers(state)
-        if state.level >= PATIENCE_LEVEL:
+        if state.level in rules.PATIENCE:
             state.took_over_ms = NOT_YET
         _extend_disconnected(state)
         state.record_event("cluster", "recovered", "", generation=state.generation)
@@ -70,7 +69,7 @@ def begin_generation(state: ClusterState, generation: int) -> None:
 
 def remember_names(state: ClusterState, names: Mapping[str, str]) -> None:
     """Remember the names of former members (member id -> name)."""
-    if state.level < NAMES_LEVEL:
+    if state.level not in rules.REMOVED_NAMES:
         return
     kept = {id_: name for id_, name in state.former_names.items() if id_ not in names} | dict(names)
     state.former_names = dict(list(kept.items())[-FORMER_NAMES_KEPT:])
@@ -105,7 +104,7 @@ def _record_seat_events(state: ClusterState, before: dict[str, Seat]) -> None:
 
 def _extend_disconnected(state: ClusterState) -> None:
     """Give disconnected attempts their longest `lost_after`. The lost entries may have adopted and extended them."""
-    if state.level < OLD_CLUSTER_LEVEL:
+    if state.level not in rules.OLD_CLUSTER:
         return
     for run, attempt in tuple(all_disconnected(state)):
         lost_after_ms = max(attempt.lost_after_ms, lost_after_range(state, run).longest_ms)

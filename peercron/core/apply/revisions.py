@@ -8,11 +8,12 @@ from functools import cache
 from operator import attrgetter
 from typing import Any, Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import REVISIONS_KEPT_BYTES, REVISIONS_KEPT_PER_JOB
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import merged
-from peercron.core.model.revisions import OWN_HOSTS_LEVEL, REVISIONS_LEVEL, Revision
+from peercron.core.model.revisions import Revision
 from peercron.core.queries.revisions import current_revision
 from peercron.core.queries.run_params import params_of_step
 from peercron.core.queries.runs import live_runs
@@ -28,14 +29,14 @@ _long_fields: Final = attrgetter(
 
 def as_first_revision(state: ClusterState, job: Job, *, is_applied: bool) -> Job:
     """Return a new job with its author. The job has no row in `state.revisions` until it changes."""
-    if state.level < REVISIONS_LEVEL:
+    if state.level not in rules.REVISIONS:
         return job
     return replace(job, changed_by=state.actor, is_applied=is_applied)
 
 
 def as_next_revision(state: ClusterState, present: Job, job: Job, *, is_applied: bool, restored: int) -> Job:
     """Keep the revision of `present`, and return the changed `job` with the next number and its author."""
-    if state.level < REVISIONS_LEVEL:
+    if state.level not in rules.REVISIONS:
         return job
     _keep(state, present.uid, current_revision(present))
     return replace(
@@ -53,7 +54,7 @@ def follow_default_params(state: ClusterState, job: Job, before: Definition) -> 
 
     Only slots and steps of flows do so. The params of another run may have been given, and only look like defaults.
     """
-    if state.level < OWN_HOSTS_LEVEL or job.definition.params == before.params:
+    if state.level not in rules.OWN_HOSTS or job.definition.params == before.params:
         return
     for run in live_runs(state, job.uid):
         flow, name = state.flows.get(run.flow), run.id.partition("/")[2]

@@ -24,10 +24,10 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import islice
 
-from peercron.core import placement
+from peercron.core import placement, rules
 from peercron.core.apply import ledger, placement_history, shards
 from peercron.core.apply.alerts.interruptions import note_next_attempt
-from peercron.core.apply.attempt_grants import NEXT_GRANT, SHARED_LEVEL, grant, held_up, is_shared, record_step, wait
+from peercron.core.apply.attempt_grants import NEXT_GRANT, grant, held_up, is_shared, record_step, wait
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow, mark_as_repair, order_flows
 from peercron.core.apply.flows.results import reason_of_success
@@ -46,7 +46,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.params import Params, merged
 from peercron.core.model.policies import Mode, Overlap
-from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
+from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.placement import Choice
 from peercron.core.placement.edited_jobs import keeps_own_hosts, lost_checks
@@ -117,7 +117,7 @@ def admit(
     `flow`, `repair`, `is_rerun`: see `enqueue`. `earlier`: see `Run.earlier`.
     """
     assert run_id not in state.runs, "a slot gets at most one run"
-    policy = job.definition.flow.overlap if flow is None and state.level >= ledger.FLOWS_LEVEL else None
+    policy = job.definition.flow.overlap if flow is None and state.level in rules.FLOWS else None
     if policy is None:
         why_not = _make_way(state, job, run_id, is_retry=repair is not None)
     else:
@@ -182,7 +182,7 @@ def overlap_obstacle(state: ClusterState, job: Job, *, is_retry: bool = False) -
 
 
 def _policy_for_retry(state: ClusterState, overlap: Overlap) -> Overlap:
-    return Overlap.QUEUE_ALL if overlap is Overlap.REPLACE and state.level >= REPAIRS_LEVEL else overlap
+    return Overlap.QUEUE_ALL if overlap is Overlap.REPLACE and state.level in rules.REPAIRS else overlap
 
 
 def _policy_for_slot(overlap: Overlap, *, is_held_up: bool) -> Overlap:
@@ -265,7 +265,7 @@ def enqueue(
         flow=begin_flow(state, job, run_id, slot_ms, params, at_once=at_once) if flow is None else flow,
         earlier=earlier,
     )
-    if state.level >= REPAIRS_LEVEL:
+    if state.level in rules.REPAIRS:
         run = _with_admission(state, run, repair, is_rerun=is_rerun)
     if waits_for_flow(state, run):
         run = replace(run, reason=stored(state.level, WAITS_FOR_FLOWS))
@@ -305,12 +305,12 @@ def _must_wait_for_item(state: ClusterState, run: Run) -> bool:
 
     An earlier item would stand before those of the runs for which this one waits.
     """
-    return run.is_repair or (state.level >= REPAIRS_LEVEL and bool(waits_for_flow(state, run)))
+    return run.is_repair or (state.level in rules.REPAIRS and bool(waits_for_flow(state, run)))
 
 
 def _lacks_item(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether a run whose turn has come must now get its item; see `_must_wait_for_item`."""
-    if job.definition.mode is not Mode.QUEUE or state.level < REPAIRS_LEVEL or run.parent or is_under_way(run):
+    if job.definition.mode is not Mode.QUEUE or state.level not in rules.REPAIRS or run.parent or is_under_way(run):
         return False
     return run.is_repair or (run.id in state.flows and state.flows[run.id].beside > 0)
 
@@ -495,7 +495,7 @@ def _start_shards(state: ClusterState, job: Job, run: Run) -> None:
     candidates = untried_members(state, definition, run, placement.eligible_for_shards(state, definition))
     if candidates and not lost_checks(state, job, run) and shards.create_shards(state, job, run, candidates):
         leave_pool_queue(state, run)
-        if state.level >= SHARED_LEVEL:
+        if state.level in rules.SHARDS_QUEUE_INSTEAD:
             leave_lock_queue(state, run)
         begun = state.runs[run.id]
         if definition.mode is Mode.PARALLEL and (run.earlier or is_over_budget(state, begun)):

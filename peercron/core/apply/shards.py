@@ -9,6 +9,7 @@ import dataclasses
 from collections.abc import Sequence
 from typing import Any
 
+from peercron.core import rules
 from peercron.core.apply.node_capacity_queues import stop_waiting
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, refuse
@@ -20,7 +21,6 @@ from peercron.core.model.runs import Run, RunState, Shard, ShardCounts
 from peercron.core.placement.eligibility import exclusion, is_candidate
 from peercron.core.placement.modes.parallel import absent_nodes, shard_members
 from peercron.core.placement.shard_actions import member_of_shard, shard_id
-from peercron.core.queries.capacity import ROOM_LEVEL
 from peercron.core.queries.counted_shards import counts_shards, has_failed_on_node
 from peercron.core.queries.late_results import is_shard_done
 from peercron.core.queries.member_names_and_sessions import find_node
@@ -54,7 +54,7 @@ def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[
     members = shard_members(state, definition, run, candidates)
     if all(exclusion(state, definition, member) for member in members):
         return False
-    if definition.sync and state.level >= ROOM_LEVEL:
+    if definition.sync and state.level in rules.NODE_CAPACITY:
         # Every run with `sync` places its shards in the order of the member ids. Otherwise two runs could deadlock on
         # full nodes. See `shard_before`.
         members.sort(key=lambda member: member.info.id)

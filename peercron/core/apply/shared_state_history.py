@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CHANGE_BYTES_MIN, CHANGES_KEPT, CHANGES_KEPT_BYTES
 from peercron.core.model.shared_state import Change
-
-#: From this feature level on, the state keeps the last changes of keys.
-LEVEL = 2
 
 
 def note_change(state: ClusterState, namespace: str, key: str, value: bytes | None) -> None:
@@ -16,7 +14,7 @@ def note_change(state: ClusterState, namespace: str, key: str, value: bytes | No
     Drops the oldest changes if the history exceeds its limits.
     """
     state.notify("key", namespace, key)
-    if state.level < LEVEL:
+    if state.level not in rules.KEY_CHANGES:
         return
     change = Change(state.index, namespace, key, value)
     state.changes[state.change_count] = change
@@ -30,7 +28,7 @@ def note_change(state: ClusterState, namespace: str, key: str, value: bytes | No
 
 def forget_changes(state: ClusterState) -> None:
     """Drop the change history. A watcher that resumes from an older index must list the keys again."""
-    if state.level >= LEVEL:
+    if state.level in rules.KEY_CHANGES:
         state.changes, state.changes_bytes, state.changes_floor = {}, 0, state.index
 
 

@@ -16,6 +16,7 @@ from functools import cache
 from hashlib import blake2b
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.alerts.problems import end_replaced_problems
 from peercron.core.apply.application_jobs.claims import lose_claimed_runs
 from peercron.core.apply.attempts import lose_attempt
@@ -43,16 +44,10 @@ from peercron.core.limits import (
     RESTORE_PARTS_MAX,
 )
 from peercron.core.model.alerts import OF_JOBS, Problem
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.snapshot_restore import Stage
-from peercron.core.queries.disconnected_attempts import (
-    OLD_CLUSTER_LEVEL,
-    PATIENCE_LEVEL,
-    attempts_before_restore,
-    inherited_tokens,
-)
+from peercron.core.queries.disconnected_attempts import attempts_before_restore, inherited_tokens
 from peercron.core.queries.runs import live_runs
-from peercron.core.reasons import CODES_LEVEL, coded
+from peercron.core.reasons import coded
 from peercron.units import counted
 
 #: Counters that never decrease. After a restore, each is at least as large as before, and at least as large as in the
@@ -76,9 +71,6 @@ KEPT: Final = GROWING | frozenset({
 })  # fmt: skip
 DIGEST_BYTES: Final = 32
 LOST: Final = coded("restored_over")
-#: A restore marks the snapshot's live attempts as lost, which can start retries. Below this feature level, the restore
-#: may mark these retries as lost too. From this level on, it does not.
-LOST_ONCE_LEVEL: Final = 3
 ENDING: Final = coded("ended_for_restore")
 
 
@@ -185,10 +177,11 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     Each job continues at its cursor in the snapshot, so its misfire policy decides about the slots since the snapshot.
     All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
-    tokens, is_older = state.tokens or restored.tokens, restored.level < REPAIRS_LEVEL <= state.level
+    tokens = state.tokens or restored.tokens
+    is_older = restored.level not in rules.REPAIRS and state.level in rules.REPAIRS
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
-    may_still_run = state.level >= OLD_CLUSTER_LEVEL and not is_same_cluster(state, restored)
-    may_run_unknown = may_still_run and min(state.level, restored.level) >= PATIENCE_LEVEL
+    may_still_run = state.level in rules.OLD_CLUSTER and not is_same_cluster(state, restored)
+    may_run_unknown = may_still_run and min(state.level, restored.level) in rules.PATIENCE
     old_nodes, holders = (restored.members, restored.workers, restored.drained), tuple(state.live_attempts)
     inherited = {token: state.restored_attempts[token] for token in inherited_tokens(state)}
     for name in KEPT - GROWING:
@@ -248,7 +241,7 @@ def _release_old_cluster(restored: ClusterState, over: Iterable[str] | None) -> 
     restored.worker_queues, restored.awaited_workers, restored.worker_index = {}, {}, None
     drop_waiters_of_member(restored, None)
     lost: Iterable[str] = (run_id for held in tuple(restored.live_attempts.values()) for run_id in tuple(held))
-    if restored.level >= LOST_ONCE_LEVEL:
+    if restored.level in rules.RESTORE_LOSES_ONCE:
         lost = tuple(lost)  # copy now, so that the retries that `lose_attempt` starts are not included
     for run_id in lost if over is None else over:
         lose_attempt(restored, restored.runs[run_id], LOST)
@@ -291,8 +284,8 @@ def _occupied(state: ClusterState, restore_id: str, *, force: bool) -> Refused |
         # Perhaps the sender does not know yet that this restore has already succeeded.
         return refuse(state.index, Refusal.CONFLICT, "restored_before")
     has = {"job": len(state.jobs), "run": len(state.runs) + len_of(state.ended_runs), "key": state.key_count}
-    # Below CODES_LEVEL, keep the wrong plural of release 0.2.0 ("1 jobs"): all members must store the same text.
-    as_0_2 = state.level < CODES_LEVEL
+    # Without codes, keep the wrong plural of release 0.2.0 ("1 jobs"): all members must store the same text.
+    as_0_2 = state.level not in rules.REASON_CODES
     counts = " and ".join([f"{n} {noun}s" if as_0_2 else counted(n, noun) for noun, n in has.items() if n])
     if not counts:
         return refuse(state.index, Refusal.CONFLICT, "replaces_history")

@@ -3,29 +3,26 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final
 
+from peercron.core import rules
 from peercron.core.commands import Command
 from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, StageJobs
 from peercron.core.model.jobs import Definition
 from peercron.core.model.triggers import AtTrigger, EveryTrigger
 
-#: From this feature level on, `every` and `at` keep their time zone.
-ZONES_LEVEL: Final = 5
-
 
 def definition_for_level(definition: Definition, level: int) -> Definition:
     """Return the definition as the release of this feature level reads it from the same text."""
     trigger = definition.trigger
-    if level >= ZONES_LEVEL or not isinstance(trigger, EveryTrigger | AtTrigger) or trigger.timezone == "UTC":
+    if level in rules.TRIGGER_ZONES or not isinstance(trigger, EveryTrigger | AtTrigger) or trigger.timezone == "UTC":
         return definition
     return replace(definition, trigger=replace(trigger, timezone="UTC"))
 
 
 def command_for_level(command: Command, level: int) -> Command:
     """Return the command with `definition_for_level` applied to its definitions."""
-    if level >= ZONES_LEVEL:
+    if level in rules.TRIGGER_ZONES:
         return command
     if isinstance(command, PutJob | DeclareJob | MoveJob) and command.definition is not None:
         return replace(command, definition=definition_for_level(command.definition, level))

@@ -20,8 +20,9 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final, NoReturn
 
+from peercron.core import rules
 from peercron.core.limits import CONDITION_DEPTH_MAX, CONDITION_VALUE_BYTES_MAX
-from peercron.core.portable_text import PORTABLE_LEVEL, is_too_deep, quoted
+from peercron.core.portable_text import is_too_deep, quoted
 from peercron.core.reasons import ReasonError, coded
 from peercron.core.struct_rows import as_struct
 
@@ -97,7 +98,7 @@ Node = Literal | Read | Prefixed | Joined
 
 
 @lru_cache(maxsize=4_096)
-def parse(text: str, level: int = PORTABLE_LEVEL) -> Node:
+def parse(text: str, level: int = rules.NEWEST) -> Node:
     """Parse a condition. Raises ConditionError.
 
     >>> parse('state("stock") <')
@@ -115,7 +116,7 @@ def parse(text: str, level: int = PORTABLE_LEVEL) -> Node:
 
 def parse_stored(text: str) -> Node:
     """Parse the condition of a stored job. It may come from an older feature level, which accepted more digits."""
-    return parse(text, PORTABLE_LEVEL - 1)
+    return parse(text, rules.first_level(rules.PORTABLE_TEXT) - 1)
 
 
 def keys(node: Node) -> tuple[tuple[str, str], ...]:
@@ -131,7 +132,7 @@ def keys(node: Node) -> tuple[tuple[str, str], ...]:
             return ()
 
 
-def holds(text: str, read_key: ReadKey, level: int = PORTABLE_LEVEL) -> bool:
+def holds(text: str, read_key: ReadKey, level: int = rules.NEWEST) -> bool:
     """Return whether the condition is true now. Raises ConditionError.
 
     >>> holds('state("stock") < 10', lambda namespace, key: b"9")
@@ -147,7 +148,7 @@ class _Reader:
     """Parses a condition, one token at a time."""
 
     def __init__(self, text: str, level: int) -> None:
-        self._level, self._tokens = level, _PORTABLE_TOKEN if level >= PORTABLE_LEVEL else _TOKEN
+        self._level, self._tokens = level, _PORTABLE_TOKEN if level in rules.PORTABLE_TEXT else _TOKEN
         self._text, self._at, self._depth = text, 0, 0
         self.token, self._kind, self.column = "", "", 1
         self._step()
@@ -283,7 +284,7 @@ def _parse_value(value: bytes | None, level: int) -> Any:
         text = value.decode()
     except UnicodeDecodeError:
         raise _NotComputable from None
-    if level >= PORTABLE_LEVEL and is_too_deep(text):
+    if level in rules.PORTABLE_TEXT and is_too_deep(text):
         raise _NotComputable
     try:
         found = json.loads(text, parse_constant=_no_number)

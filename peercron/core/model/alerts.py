@@ -13,8 +13,6 @@ from typing import Final
 from peercron.core.model.task_kinds import Reference
 from peercron.core.stored_format import since, values_since
 
-#: From this feature level on, the state has streaks, and tells an all-clear from other ends of a problem.
-OUTCOMES_LEVEL: Final = 4
 #: The outcomes in `Streak.runs` and `Streak.flows`.
 FAILURE: Final = "x"
 SUCCESS: Final = "."

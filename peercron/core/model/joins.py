@@ -9,14 +9,9 @@ Ends that have no schedule behind them need no leader. They form a night as soon
 
 from __future__ import annotations
 
-from typing import Final
-
 from peercron.core.model.runs import RunState
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
-
-#: From this feature level on, joins pair by night. Below it, the rules of `model.dependencies` apply.
-NIGHTS_LEVEL: Final = 4
 
 
 @as_struct

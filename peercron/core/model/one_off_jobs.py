@@ -9,8 +9,6 @@ from peercron.core.model.triggers import ManualTrigger
 
 NAMESPACE: Final = "exec"
 OWNER: Final = "peercron exec"
-#: From this feature level on, the node of an application runs such a job once, and not once for each process.
-ONCE_PER_NODE_LEVEL: Final = 5
 
 
 def is_one_off(definition: Definition) -> bool:

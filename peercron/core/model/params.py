@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from peercron.core import rules
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
 from peercron.core.model.task_kinds import HttpTask, Task
-from peercron.core.portable_text import PORTABLE_LEVEL, is_printable, quoted
+from peercron.core.portable_text import is_printable, quoted
 from peercron.core.reasons import coded
 
 #: Parameters, each as (name, value).
@@ -30,7 +31,7 @@ class DeclaredParam:
     required: bool = False
 
 
-def flaw(params: Params, task: Task, level: int = PORTABLE_LEVEL) -> str:
+def flaw(params: Params, task: Task, level: int = rules.NEWEST) -> str:
     """Check the parameters for a run of `task`. Return the reason code of the first error, or "" if they are valid.
 
     >>> from peercron.core.model.task_kinds import CommandTask

@@ -5,13 +5,8 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
-
-#: From this feature level on, runs are marked as repairs, and backfills are recorded.
-REPAIRS_LEVEL: Final = 5
 
 
 @as_struct

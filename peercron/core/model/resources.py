@@ -9,25 +9,22 @@ from peercron.core.model.task_kinds import Reference
 from peercron.core.stored_format import tagged
 from peercron.core.struct_rows import as_struct
 
-#: From this feature level on, a job file can declare resources, and the status of a job.
-RESOURCES_LEVEL: Final = 5
 
-
-@tagged("declared_calendar", since=RESOURCES_LEVEL)
+@tagged("declared_calendar", since=5)
 @as_struct
 class DeclaredCalendar:
     name: str
     rules: tuple[str, ...]
 
 
-@tagged("declared_pool", since=RESOURCES_LEVEL)
+@tagged("declared_pool", since=5)
 @as_struct
 class DeclaredPool:
     name: str
     size: int
 
 
-@tagged("declared_channel", since=RESOURCES_LEVEL)
+@tagged("declared_channel", since=5)
 @as_struct
 class DeclaredChannel:
     """The settings of a channel; see `model.alerts.Channel`."""

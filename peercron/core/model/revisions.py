@@ -6,15 +6,8 @@ the revisions of one job from 1 instead.
 
 from __future__ import annotations
 
-from typing import Final
-
 from peercron.core.model.jobs import Definition
 from peercron.core.struct_rows import as_struct
-
-#: From this feature level on, the state keeps revisions. A job from an earlier level begins with number 1.
-REVISIONS_LEVEL: Final = 4
-#: From this feature level on, a run whose task was edited keeps its hosts too; see `placement.edited_jobs`.
-OWN_HOSTS_LEVEL: Final = 5
 
 
 @as_struct
@@ -25,7 +18,7 @@ class Revision:
     #: The `Job.revision` that the job had with this definition.
     index: int
     definition: Definition
-    #: When the definition was set. 0: with the creation of the job, or below REVISIONS_LEVEL.
+    #: When the definition was set. 0: with the creation of the job, or below `rules.REVISIONS`.
     changed_ms: int
     #: The client that has set it, as in `Proposal.by`. Empty: unknown.
     changed_by: str

@@ -13,8 +13,6 @@ from typing import Final
 
 from peercron.core.struct_rows import as_struct
 
-#: From this feature level on, the state records what a rewind needs: when deadlines were set, and long gaps.
-REWINDS_LEVEL: Final = 6
 #: Stands for the time at which a deadline was set, if a user has named its date. It is before every rewind.
 NAMED: Final = 1
 

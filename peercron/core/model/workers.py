@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final
 
 from peercron.core.model.members import Member
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
-
-#: From this feature level on, the state has the faults of workers.
-FAULTS_LEVEL: Final = 5
 
 
 class FaultKind(StrEnum):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
@@ -11,13 +12,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run
 from peercron.core.model.workers import queue_of_group
 from peercron.core.placement.edited_jobs import definition_for_placement, lost_checks
-from peercron.core.placement.eligibility import (
-    WAITING_SHARDS_LEVEL,
-    eligible,
-    eligible_for_shards,
-    ineligibility,
-    may_run,
-)
+from peercron.core.placement.eligibility import eligible, eligible_for_shards, ineligibility, may_run
 from peercron.core.placement.missing_job_classes import class_missing_everywhere, target_of, untried_members
 from peercron.core.placement.modes.queue import first_with_room
 from peercron.core.placement.modes.single import least_loaded
@@ -158,7 +153,7 @@ def placeable(state: ClusterState, job: Job, run: Run) -> bool:
     PlaceRun so that the run fails.
     """
     definition = run.definition or job.definition
-    if definition.mode in SHARED and not run.parent and state.level >= WAITING_SHARDS_LEVEL:
+    if definition.mode in SHARED and not run.parent and state.level in rules.WAITING_SHARDS:
         online: Sequence[Member] = eligible_for_shards(state, definition)
     else:
         online = _online(state, _job_for_placement(state, job, run), run)

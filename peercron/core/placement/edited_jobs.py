@@ -10,9 +10,9 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.revisions import OWN_HOSTS_LEVEL
 from peercron.core.model.runs import Run
 from peercron.core.queries.revisions import has_other_task
 from peercron.core.reasons import coded
@@ -30,7 +30,7 @@ def definition_for_placement(state: ClusterState, job: Job, run: Run) -> Definit
         return own
     if keeps_own_hosts(state, job, run):
         return replace(own, concurrency=now.concurrency)
-    if now.order and state.level >= OWN_HOSTS_LEVEL:
+    if now.order and state.level in rules.OWN_HOSTS:
         return replace(now, nodes=now.order)  # the run began without shards, and only shards look at `order`
     return now
 

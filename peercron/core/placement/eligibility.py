@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import matches
 from peercron.core.feature_level import LEVEL, level_of
@@ -16,12 +17,6 @@ from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem, is_probed_by_members
 from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded
-
-#: From this feature level on, members that have reached the job's limit per node also get a shard of a new run. The
-#: shard waits until its member is below the limit. At lower feature levels, these members do not take part in the run.
-WAITING_SHARDS_LEVEL = 3
-#: From this feature level on, a run records the workers that it has left out because they are too old for its job.
-OLD_WORKERS_LEVEL = 5
 
 
 def eligible(state: ClusterState, definition: Definition) -> list[Member]:
@@ -38,11 +33,11 @@ def eligible_for_shards(state: ClusterState, definition: Definition) -> list[Mem
     """Return the members that can get a shard of a new run, in the order of `state.members`.
 
     A member gets a shard even if it has reached the job's limit `concurrency.per_node`. The shard then waits. Such a
-    member is left out in two cases: below WAITING_SHARDS_LEVEL, and in mode contend with losers = skip, where one node
+    member is left out in two cases: below `rules.WAITING_SHARDS`, or in mode contend with losers = skip, where one node
     does all the work.
     """
     one_does_all = definition.mode is Mode.CONTEND and definition.losers is Losers.SKIP
-    if state.level < WAITING_SHARDS_LEVEL or one_does_all or not definition.concurrency.per_node:
+    if state.level not in rules.WAITING_SHARDS or one_does_all or not definition.concurrency.per_node:
         return eligible(state, definition)
     return eligible(state, replace(definition, concurrency=Concurrency()))
 
@@ -93,7 +88,7 @@ def is_candidate(state: ClusterState, definition: Definition, member: Member) ->
 
 def is_meant_for(state: ClusterState, definition: Definition, member: Member) -> bool:
     """Return whether the member is a candidate for the job, or is a worker that would be one after its upgrade."""
-    if state.level >= OLD_WORKERS_LEVEL and isinstance(member, Worker) and member.info.level < LEVEL:
+    if state.level in rules.OLD_WORKERS and isinstance(member, Worker) and member.info.level < LEVEL:
         member = replace(member, info=replace(member.info, level=LEVEL))
     return is_candidate(state, definition, member)
 

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ATTEMPTS_MAX
 from peercron.core.model.jobs import Definition
@@ -27,9 +28,8 @@ from peercron.core.model.runs import AttemptState, Run, RunState, Shard
 from peercron.core.placement.edited_jobs import lost_checks
 from peercron.core.placement.eligibility import exclusion
 from peercron.core.placement.failure_budget import is_over_budget, outcome_by_budget
-from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, is_missed, shard_name, substitute, success_without
-from peercron.core.queries.capacity import ROOM_LEVEL
-from peercron.core.queries.disconnected_attempts import PATIENCE_LEVEL, is_disconnected
+from peercron.core.placement.modes.parallel import is_missed, shard_name, substitute, success_without
+from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.member_names_and_sessions import find_node, name_to_store
 from peercron.core.queries.retries import node_awaited_until_ms
@@ -153,7 +153,7 @@ def shard_before(state: ClusterState, shard: Run) -> str:
     A shard that waits at a barrier occupies capacity on its node until all its siblings are placed. Two runs could
     deadlock if each occupied a node that the other needs. So every run places its shards in the order of member ids.
     """
-    if state.level < ROOM_LEVEL or not at_barrier(state, shard):
+    if state.level not in rules.NODE_CAPACITY or not at_barrier(state, shard):
         return ""
     others = live_shards(state, state.runs[shard.parent])
     return next((each.id for each in others if each.state is RunState.QUEUED and each.member < shard.member), "")
@@ -249,12 +249,12 @@ def _without_node(state: ClusterState, definition: Definition, live: Sequence[Ru
     """
     ends: list[tuple[Run, RunState, str]] = []
     for shard in _queued(live):
-        if not shard.member or (state.level >= TAKEOVER_LEVEL and state.now_ms < shard.not_before_ms):
+        if not shard.member or (state.level in rules.SHARD_TAKEOVER and state.now_ms < shard.not_before_ms):
             continue
         if reason := shard_problem(state, definition, shard):
             if other := substitute_for(state, shard):
                 return ShardActions(move=((shard, other),))
-            until_ms = node_awaited_until_ms(shard, state.now_ms) if state.level >= TAKEOVER_LEVEL else 0
+            until_ms = node_awaited_until_ms(shard, state.now_ms) if state.level in rules.SHARD_TAKEOVER else 0
             if until_ms:
                 return ShardActions(wait=((shard, until_ms),))
             ends.append((shard, _outcome_without_node(state, definition, shard), reason))
@@ -336,7 +336,7 @@ def _is_ready(state: ClusterState, shard: Run) -> bool:
     attempt = shard.live_attempt
     if attempt is None or attempt.state is not AttemptState.READY:
         return False
-    return state.level < PATIENCE_LEVEL or not is_disconnected(state, attempt)
+    return state.level not in rules.PATIENCE or not is_disconnected(state, attempt)
 
 
 def _outcome(state: ClusterState, run: Run, definition: Definition) -> tuple[RunState, str]:

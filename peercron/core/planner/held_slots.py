@@ -7,14 +7,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import MisfirePolicy, Overlap
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement.eligibility import is_candidate, may_run
 
-#: From this feature level on, the wait for a process does not count towards the misfire window.
-HELD_SINCE_LEVEL: Final = 5
 #: Below that level, a shorter misfire window could end during a reload of the application.
 WINDOW_MS_MIN: Final = 60_000
 
@@ -26,7 +25,7 @@ def waits_for_application(definition: Definition, level: int) -> bool:
         isinstance(definition.task, ClassTask)
         and definition.overlap in (Overlap.FORBID, Overlap.QUEUE_ONE)
         and misfire.policy is MisfirePolicy.LATEST
-        and (level >= HELD_SINCE_LEVEL or not 0 < misfire.window_ms < WINDOW_MS_MIN)
+        and (level in rules.HELD_SLOTS or not 0 < misfire.window_ms < WINDOW_MS_MIN)
     )
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import OUTCOMES_LEVEL, ProblemKind, ProblemReport
+from peercron.core.model.alerts import ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import overdue_since_ms
@@ -26,7 +27,7 @@ def problems_of_jobs(state: ClusterState, now_ms: int) -> Iterator[ProblemReport
     Also yields None before each job, so that the caller can let other work run. Jobs without `expect` cost nothing
     while they have no live run and their slots succeed.
     """
-    recheck = state.level >= OUTCOMES_LEVEL
+    recheck = state.level in rules.ALERT_OUTCOMES
     for uid in tuple(state.listening.get(EXPECTING, ())):
         yield None
         if (job := state.jobs.get(uid)) is not None:

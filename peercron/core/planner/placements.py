@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
-
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.limits import SHARDS_PER_PLACEMENT_MAX
 from peercron.core.placement.shard_actions import shard_id
-
-#: From this feature level on, one PlaceRun can place several shards.
-MORE_SHARDS_LEVEL: Final = 5
 
 
 class Placements:
@@ -28,7 +24,7 @@ class Placements:
     def add(self, run_id: str) -> bool:
         """Place a live run after those so far. Return whether it has joined the command before it."""
         state, run = self._state, self._state.runs[run_id]
-        if self._commands and state.level >= MORE_SHARDS_LEVEL and run.parent in state.shard_counts:
+        if self._commands and state.level in rules.BATCHED_PLACEMENTS and run.parent in state.shard_counts:
             first, more = self._commands[-1]
             if state.runs[first].parent == run.parent and len(more) + 1 < SHARDS_PER_PLACEMENT_MAX:
                 more.append(run.shard)

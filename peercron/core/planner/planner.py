@@ -9,8 +9,7 @@ from collections import deque
 from dataclasses import replace
 from itertools import islice
 
-from peercron.core import placement
-from peercron.core.apply.due_slots import PAST_SLOTS_LEVEL
+from peercron.core import placement, rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command
@@ -45,7 +44,7 @@ from peercron.core.placement.shard_actions import (
 from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.planner.cursors import backlog_fire, is_pending, next_fire
-from peercron.core.planner.held_slots import HELD_SINCE_LEVEL, lacks_process, waits_for_application
+from peercron.core.planner.held_slots import lacks_process, waits_for_application
 from peercron.core.planner.joins import JoinPlanner
 from peercron.core.planner.lock_grants import LockPlanner
 from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
@@ -61,7 +60,6 @@ from peercron.core.queries.disconnected_attempts import waits_for_workers
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
 from peercron.core.queries.unknown_attempts import unknown_attempts_end_ms
 from peercron.core.reasons import code_of, stored, words
-from peercron.core.schedule.edits import EDITS_LEVEL
 from peercron.core.schedule.moved_slots import last_origin_ms, skipped_slots
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
@@ -331,7 +329,7 @@ class Planner:
     def _fire(self, uid: str) -> Fire | None:
         job, cursor, calendars = self._state.jobs[uid], self._state.cursors[uid], self._state.calendars
         # A calendar that was changed under this leader may have moved a slot into the time before it.
-        is_moved = cursor.calendars_index > self._first_index and self._state.level >= PAST_SLOTS_LEVEL
+        is_moved = cursor.calendars_index > self._first_index and self._state.level in rules.PAST_SLOTS
         may_wait = waits_for_application(job.definition, self._state.level) and not cursor.backlogs
         # Slots that have waited for a process count as due during a downtime.
         since_ms = 0 if is_moved else self._now_ms if uid in self._held else self._leading_since_ms
@@ -343,7 +341,7 @@ class Planner:
             if out := skipped_slots(job, cursor, calendars, fire.slots):
                 reasons = [(slot_ms, stored(self._state.level, reason)) for slot_ms, reason in out]
                 fire = replace(fire, left_out=tuple(reasons))
-            if job.definition.move is not None and self._state.level < EDITS_LEVEL:
+            if job.definition.move is not None and self._state.level not in rules.EDITS_KEEP_SLOTS:
                 fire = replace(fire, last_origin_ms=last_origin_ms(job, calendars, fire.included_slots))
         except ScheduleError as error:
             reason = str(error)  # for example, the time zone data of this machine is too old
@@ -353,7 +351,7 @@ class Planner:
             if may_wait and fire.slots and (self._lacks_process or lacks_process(self._state, job.definition)):
                 self._held.setdefault(uid, self._now_ms)
                 return None
-            if uid in self._held and self._state.level >= HELD_SINCE_LEVEL:
+            if uid in self._held and self._state.level in rules.HELD_SLOTS:
                 fire = replace(fire, held_since_ms=self._held[uid])
             self._firing[uid] = fire
             return fire

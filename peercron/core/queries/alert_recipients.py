@@ -4,19 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NOTICES_MAX
-from peercron.core.model.alerts import (
-    FAILURE,
-    OF_JOBS,
-    OF_NODES,
-    OUTCOMES_LEVEL,
-    REPORTED,
-    TOO_SLOW,
-    Problem,
-    ProblemKind,
-    Streak,
-)
+from peercron.core.model.alerts import FAILURE, OF_JOBS, OF_NODES, REPORTED, TOO_SLOW, Problem, ProblemKind, Streak
 from peercron.core.model.policies import NOBODY, Notify
 from peercron.core.names import matches
 from peercron.core.queries.expectations import breaches_in_a_row
@@ -58,7 +49,7 @@ def untold_channels(state: ClusterState, problem: Problem, now_ms: int) -> tuple
 
 def _has_lasted(state: ClusterState, problem: Problem, after: int, now_ms: int) -> bool:
     """Return whether a problem has reached `notify.after`."""
-    if state.level < OUTCOMES_LEVEL:
+    if state.level not in rules.ALERT_OUTCOMES:
         return problem.kind is not ProblemKind.FAILED or problem.count >= after
     if after == 1 or is_by_calendar(problem.reason):  # no slot will ever end such a stall
         return True
@@ -73,7 +64,7 @@ def times_in_a_row(state: ClusterState, problem: Problem, now_ms: int) -> int:
 
     For the problems that the leader reports, the number grows without a command, so `Problem.count` can be behind.
     """
-    if state.level < OUTCOMES_LEVEL or problem.kind not in REPORTED or problem.kind not in OF_JOBS:
+    if state.level not in rules.ALERT_OUTCOMES or problem.kind not in REPORTED or problem.kind not in OF_JOBS:
         return problem.count
     job = state.jobs.get(state.job_uids.get(problem.subject, ""))
     if job is None:
@@ -92,7 +83,11 @@ def _informed_otherwise(state: ClusterState, problem: Problem) -> list[str]:
     if problem.kind in _PART_OF_FLAPPING:
         flapping = problem_of(state, ProblemKind.FLAPPING, problem.subject)
         return list(flapping.told) if flapping is not None else []
-    if state.level < OUTCOMES_LEVEL or problem.kind not in _OF_FAILURES or problem.subject not in state.job_uids:
+    if (
+        state.level not in rules.ALERT_OUTCOMES
+        or problem.kind not in _OF_FAILURES
+        or problem.subject not in state.job_uids
+    ):
         return []
     key, step = problem.subject, problem.step
     others = [problem_of(state, ProblemKind.FLAPPING, key)]
@@ -120,7 +115,7 @@ def channels_to_remind(state: ClusterState, problem: Problem, now_ms: int) -> tu
     is_due = bool(problem.told and notify.remind_ms) and now_ms - problem.told_ms >= notify.remind_ms
     if not is_due or is_silenced(state, problem.subject, now_ms):
         return ()
-    return tuple([name for name in problem.told if name in notify.to or state.level < OUTCOMES_LEVEL])
+    return tuple([name for name in problem.told if name in notify.to or state.level not in rules.ALERT_OUTCOMES])
 
 
 def kinds_open(state: ClusterState, problem: Problem) -> list[ProblemKind]:

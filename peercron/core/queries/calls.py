@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALL_NODES_KEPT, FORMER_TARGETS_KEPT, KEEP_RESULT_MS
 from peercron.core.model.call_results import Tries
@@ -12,12 +13,6 @@ from peercron.core.model.task_kinds import ClassTask
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import coded
 
-#: From this feature level on, the state keeps the results of calls.
-CALL_RESULTS_LEVEL = 4
-#: From this feature level on, calls have ids that no earlier cluster had, and a put says whether it was a duplicate.
-CALL_IDS_LEVEL = 5
-#: From this feature level on, a call names its function, and a job keeps the earlier names of its function.
-CALLEES_LEVEL = 5
 #: The reason in the result of a cancelled call.
 CANCELLED = coded("item_cancelled")
 
@@ -25,7 +20,7 @@ CANCELLED = coded("item_cancelled")
 def former_targets(state: ClusterState, job: Job, edited: Definition) -> tuple[str, ...]:
     """Return the earlier names of a job's function after an edit."""
     old, new = _target(job.definition), _target(edited)
-    if state.level < CALLEES_LEVEL or not job.definition.queue or old in ("", new):
+    if state.level not in rules.CALLEES or not job.definition.queue or old in ("", new):
         return job.former_targets
     return (*[each for each in job.former_targets if each not in (old, new)], old)[-FORMER_TARGETS_KEPT:]
 
@@ -49,7 +44,7 @@ def has_had_its_run(item: Item, run: Run) -> bool:
 
 def keep_result_ms(state: ClusterState, run: Run) -> int:
     """Return how long the result of this run is kept for its caller. 0: it is not kept, or the run is not a call."""
-    if not run.delivery or run.posted or state.level < CALL_RESULTS_LEVEL:
+    if not run.delivery or run.posted or state.level not in rules.CALL_RESULTS:
         return 0
     job = state.jobs.get(run.job_uid)
     definition = run.definition or (job.definition if job is not None else None)

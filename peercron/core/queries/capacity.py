@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from operator import indexOf
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTARTED_MAX
 from peercron.core.model.jobs import Definition, Job
@@ -19,12 +20,6 @@ from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.queries.locks import waiter_id_of
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
-
-#: From this feature level on, a member gets no more attempts than it has room for.
-ROOM_LEVEL = 3
-#: From this feature level on, a run that waits for its lock or for room on a node keeps its turn in its pool. In older
-#: levels, such a run can go back to the end of the pool's queue again and again, and never start.
-POOL_TURN_LEVEL = 3
 
 
 def job_full(state: ClusterState, job: Job, run: Run) -> str:
@@ -57,7 +52,7 @@ def room_on(state: ClusterState, member_id: str) -> int:
     slow node so busy that its session expires. For the second limit, CALLS_PER_UNSTARTED HTTP or TCP calls count as one
     attempt.
     """
-    if state.level < ROOM_LEVEL:
+    if state.level not in rules.NODE_CAPACITY:
         return NODE_RUNS_MAX
     counts = _counts(state)
     processes, calls = counts.get(_processes_key(member_id), 0), counts.get(_calls_key(member_id), 0)
@@ -120,7 +115,7 @@ def pool_full(state: ClusterState, job: Job, run: Run) -> str:
     if size is None:
         return coded("pool_unknown", name)
     used, ahead = pool_use(state, name), _ahead(state, name, run.id)
-    if state.level >= POOL_TURN_LEVEL and (waiter_id_of(state, job, run) or awaited_members(state, run.id)):
+    if state.level in rules.POOL_TURNS and (waiter_id_of(state, job, run) or awaited_members(state, run.id)):
         ahead = 0
     if used + ahead < size:
         return ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SHARD_TAILS_KEPT, SHARDS_SHOWN_MAX
 from peercron.core.model.jobs import Definition
@@ -9,8 +10,6 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.queries.runs import find_entry, find_run
 
-#: From this feature level on, a run can have more than SHARDS_SHOWN_MAX shards.
-COUNTS_LEVEL = 4
 #: The only events of a shard in a run with many shards.
 _FAILURES = frozenset({"retrying", RunState.FAILED.value, RunState.TIMED_OUT.value, RunState.LOST.value})
 
@@ -33,7 +32,7 @@ def find_for_report(state: ClusterState, run_id: str) -> Run | None:
     Such a report comes too late, and hundreds of them would each unpack all shards.
     """
     parent_id, mark, _ = run_id.partition("#")
-    if mark and state.level >= COUNTS_LEVEL and parent_id not in state.runs:
+    if mark and state.level in rules.COUNTED_SHARDS and parent_id not in state.runs:
         entry = find_entry(state, parent_id)
         if entry is None or entry.attempts > SHARDS_SHOWN_MAX:
             return None

@@ -5,18 +5,12 @@ An attempt stays disconnected until a new session of its node adopts it, or unti
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, Run
 from peercron.core.queries.member_names_and_sessions import has_open_session, node_of
-
-#: From this feature level on, an attempt can outlive its session.
-LOST_AFTER_LEVEL = 4
-#: From this feature level on, a recovery and a restore allow for attempts that the old cluster has left running.
-OLD_CLUSTER_LEVEL = 5
-#: From this feature level on, a young attempt has a `lost_after` too, and the lease of a member can grow.
-PATIENCE_LEVEL = 6
 
 
 def is_disconnected(state: ClusterState, attempt: Attempt) -> bool:
@@ -32,7 +26,7 @@ def is_only_member(state: ClusterState, member_id: str) -> bool:
 
 def is_of_old_cluster(state: ClusterState, attempt: Attempt) -> bool:
     """Return whether the attempt began before the last recovery or restore, so that writes about it may be missing."""
-    return state.level >= OLD_CLUSTER_LEVEL and attempt.token < (state.generation - 1) << GENERATION_SHIFT
+    return state.level in rules.OLD_CLUSTER and attempt.token < (state.generation - 1) << GENERATION_SHIFT
 
 
 def inherited_tokens(state: ClusterState) -> set[int]:

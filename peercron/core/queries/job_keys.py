@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 
-#: From this feature level on, flows, nights, problems and silences follow a job's uid, and not its name.
-UIDS_LEVEL: Final = 5
 #: Follows the key of a deleted job. No name of a job has a space.
 _DELETED: Final = " (deleted"
 
@@ -18,7 +17,7 @@ def current_key(state: ClusterState, run_id: str, key: str) -> str:
     A deleted job keeps its key until another job takes it. It then gets a key that no job can have.
     """
     uid = run_id.partition("/")[0]
-    if state.level < UIDS_LEVEL or not uid or state.job_uids.get(key) == uid:
+    if state.level not in rules.FOLLOW_UIDS or not uid or state.job_uids.get(key) == uid:
         return key
     if (job := state.jobs.get(uid)) is not None:
         return job.key
@@ -26,8 +25,8 @@ def current_key(state: ClusterState, run_id: str, key: str) -> str:
 
 
 def is_of_deleted_job(state: ClusterState, run_id: str) -> bool:
-    """Return whether the job of this run was deleted. Always False below UIDS_LEVEL."""
-    return state.level >= UIDS_LEVEL and bool(run_id) and run_id.partition("/")[0] not in state.jobs
+    """Return whether the job of this run was deleted. Always False below `rules.FOLLOW_UIDS`."""
+    return state.level in rules.FOLLOW_UIDS and bool(run_id) and run_id.partition("/")[0] not in state.jobs
 
 
 def as_deleted(key: str) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import FlowGraph
-from peercron.core.queries.job_keys import UIDS_LEVEL
 
 
 def first_job(state: ClusterState, key: str) -> str:
@@ -58,8 +58,8 @@ def steps_behind(state: ClusterState, start: str) -> dict[str, None]:
 
 
 def has_left(state: ClusterState, start: str, key: str) -> bool:
-    """Return whether a step is no longer part of the flows of the job `start`. Always False below UIDS_LEVEL."""
-    return state.level >= UIDS_LEVEL and key != start and key not in steps_behind(state, start)
+    """Return whether a step is no longer part of the flows of the job `start`. False below `rules.FOLLOW_UIDS`."""
+    return state.level in rules.FOLLOW_UIDS and key != start and key not in steps_behind(state, start)
 
 
 def awaited(state: ClusterState, start: str, key: str) -> tuple[str, ...]:

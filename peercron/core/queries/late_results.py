@@ -8,14 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Attempt, AttemptState, RunState, Shard
 from peercron.core.queries.packed_runs import packed_rows_of
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded
-
-#: From this feature level on, a retry of the failed shards leaves out those that have succeeded late.
-LATE_SUCCESS_LEVEL: Final = 5
 
 _CODE: Final = "late_result"
 _SUCCEEDED: Final = coded(_CODE, AttemptState.SUCCEEDED.value)
@@ -45,4 +43,4 @@ def has_run_succeeded_late(state: ClusterState, run_id: str) -> bool:
 
 def is_shard_done(shard: Shard, level: int) -> bool:
     """Return whether a retry of the failed shards leaves out this shard."""
-    return shard.state is RunState.SUCCEEDED or (level >= LATE_SUCCESS_LEVEL and has_succeeded_late(shard.attempts))
+    return shard.state is RunState.SUCCEEDED or (level in rules.LATE_SUCCESS and has_succeeded_late(shard.attempts))

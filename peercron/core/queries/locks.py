@@ -3,23 +3,14 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LOCK_WAITERS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.locks import Claim, Lock, LockKind, Waiter, has_room
 from peercron.core.model.runs import Run
 from peercron.core.reasons import coded
-
-#: The id of a grant, a waiter or a lease is the index of the command that created it. If one command creates two
-#: such objects, for example a grant and the lease of a key, they share an id. Release 0.2.0 confused them. From this
-#: feature level on, members tell them apart. In older levels, members repeat the bug on purpose, so that all members
-#: have the same state.
-DISTINCT_LEVEL: Final = 3
-#: From this feature level on, a run that no node can take leaves the queue of its lock when its turn comes. In older
-#: levels, such a run stays and blocks the free lock.
-BLOCKED_LEVEL: Final = 3
 
 
 def first_waiter(state: ClusterState, key: str) -> tuple[int, Waiter] | None:
@@ -97,7 +88,7 @@ def can_queue(state: ClusterState, job: Job) -> bool:
     """
     key = job.definition.lock
     waiters = state.lock_waiters.get(key, {})
-    if state.level >= DISTINCT_LEVEL and state.index in state.lock_grants.get(key, {}):
+    if state.level in rules.DISTINCT_IDS and state.index in state.lock_grants.get(key, {}):
         return False
     return len(waiters) < LOCK_WAITERS_MAX and state.index not in waiters
 
@@ -118,5 +109,5 @@ def blocks_free_lock(state: ClusterState, job: Job, run: Run) -> bool:
 
     If no node can take the run, the run must leave the queue, so that others can get the lock.
     """
-    is_first = state.level >= BLOCKED_LEVEL and bool(waiter_id_of(state, job, run))
+    is_first = state.level in rules.BLOCKED_RUNS_LEAVE_LOCKS and bool(waiter_id_of(state, job, run))
     return is_first and not lock_taken(state, job, run)

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
 from peercron.core.names import is_valid_worker_id
-
-#: From this feature level on, the state keeps the names of removed members, and stored reasons use these names.
-NAMES_LEVEL = 3
-WORKERS_LEVEL = 4
 
 
 def find_node(state: ClusterState, node_id: str) -> Member | None:
@@ -31,16 +28,16 @@ def name_of(state: ClusterState, member_id: str) -> str:
     if name := state.former_names.get(member_id) or state.removed_workers.get(member_id):
         return name
     # The state keeps no name of an ephemeral worker that has left. But its id is its name with a suffix.
-    is_of_worker = state.level >= WORKERS_LEVEL and is_valid_worker_id(member_id)
+    is_of_worker = state.level in rules.WORKERS and is_valid_worker_id(member_id)
     return (member_id.rpartition(".")[0] or member_id) if is_of_worker else member_id
 
 
 def name_to_store(state: ClusterState, member_id: str) -> str:
     """Return the member's name, for use in a reason that `apply` stores.
 
-    Below NAMES_LEVEL, return the id of a removed member instead, as release 0.2.0 does.
+    Below `rules.REMOVED_NAMES`, return the id of a removed member instead, as release 0.2.0 does.
     """
-    return name_of(state, member_id) if state.level >= NAMES_LEVEL or member_id in state.members else member_id
+    return name_of(state, member_id) if state.level in rules.REMOVED_NAMES or member_id in state.members else member_id
 
 
 def has_open_session(state: ClusterState, member_id: str, session: int) -> bool:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Step
 from peercron.core.model.policies import Require
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.jobs_of_flow import awaited, has_left, steps_behind
@@ -117,7 +117,7 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
 def without_successes(state: ClusterState, known: KnownFlow, again: list[str], start: str = "") -> list[str]:
     """Return those of `steps_to_retry` that can get an attempt. A success stays, unless the retry starts from one."""
     done = {key for key, step in known.steps.items() if step.state is RunState.SUCCEEDED}
-    if start in done or state.level < REPAIRS_LEVEL:
+    if start in done or state.level not in rules.REPAIRS:
         return again
     once = (Require.ALL_SUCCEEDED, Require.ALL_DONE)
     return [key for key in again if key not in done or job_of(state, key).definition.require not in once]

@@ -8,11 +8,12 @@ from json import dumps, loads
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.job_keys import UIDS_LEVEL, current_key
+from peercron.core.queries.job_keys import current_key
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.runs import attempts_of, find_run
 from peercron.core.struct_rows import replace
@@ -156,7 +157,7 @@ def _flow_begun_by(state: ClusterState, first: str, job: Job, run_id: str) -> st
             return flow_id
     # Search the packed flows, because unpacking takes long. Only a step begins with `["job key","run id",[`.
     text = dumps([job.key, run_id, []], ensure_ascii=False, separators=(",", ":"))[:-2]
-    if state.level >= UIDS_LEVEL and run_id.startswith(f"{job.uid}/"):
+    if state.level in rules.FOLLOW_UIDS and run_id.startswith(f"{job.uid}/"):
         text = text[text.index(",") :]  # the job may have had another key
     start = text.encode("utf-8", "surrogatepass")
     return next((_place(each).flow_id for each in reversed(state.ended_flows.get(first, ())) if start in each), "")

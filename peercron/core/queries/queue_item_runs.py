@@ -8,6 +8,7 @@ from dataclasses import replace
 from json import dumps, loads
 from typing import Any
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, NAME_LENGTH_MAX
 from peercron.core.model.flows import ALONE
@@ -19,13 +20,10 @@ from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import HttpTask, Task
 from peercron.core.model.triggers import ManualTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
-from peercron.core.portable_text import PORTABLE_LEVEL, quoted
+from peercron.core.portable_text import quoted
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded
 
-#: From this feature level on, an item that was returned to its queue gets a new run if the old run is still running.
-#: See `run_to_continue`.
-RETURNED_ITEMS_LEVEL = 3
 #: Matches the start of `payload_of`: the run and its slot.
 _OWN_PAYLOAD = re.compile(rb'\{"job":"[^"]*","run":"([^"]*)","slot":([0-9]{1,14}),')
 
@@ -68,7 +66,7 @@ def run_to_continue(state: ClusterState, job_uid: str, queue_key: str, item: Ite
     run.
     """
     run = posted_run(state, queue_key, item)
-    if run is None or run.job_uid != job_uid or (run.live_attempt is not None and state.level >= RETURNED_ITEMS_LEVEL):
+    if run is None or run.job_uid != job_uid or (run.live_attempt is not None and state.level in rules.RETURNED_ITEMS):
         return None
     return run
 
@@ -162,7 +160,7 @@ def _with_body(task: HttpTask, item: Item) -> HttpTask:
     return replace(task, body=item.payload, headers=(*task.headers, *typed))
 
 
-def flaw_of_queue(definition: Definition, level: int = PORTABLE_LEVEL) -> str:
+def flaw_of_queue(definition: Definition, level: int = rules.NEWEST) -> str:
     """Return the first problem with the queue settings of a job, as a reason code, or "" if there is none."""
     key = definition.queue
     if not key:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from hashlib import blake2b
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.item_pauses import default_item_pause_ms
 from peercron.core.limits import ATTEMPTS_MAX
@@ -24,13 +25,9 @@ FAILURES = frozenset({AttemptState.FAILED, AttemptState.TIMED_OUT})
 #: After the second loss, the pause is at most LOST_BASE_MS. Each further loss doubles this limit, up to LOST_CAP_MS.
 LOST_BASE_MS = 1_000
 LOST_CAP_MS = 60_000
-#: UNSTARTED_FREE applies from this feature level on. Below this level, all lost attempts count alike.
-UNSTARTED_LEVEL = 3
 #: A run can lose this many unstarted attempts without doubling its pause. Further losses double the pause, because the
 #: node or the cluster probably has a lasting problem.
 UNSTARTED_FREE = 6
-#: From this feature level on, the queue item of a failed run waits before its next delivery.
-ITEM_PAUSES_LEVEL = 4
 
 
 def may_retry(run: Run) -> bool:
@@ -108,7 +105,7 @@ def pause_after_loss_ms(run: Run, level: int) -> int:
     `level`: the cluster's feature level.
     """
     lost = [attempt for attempt in run.attempts if attempt.state is AttemptState.LOST]
-    unstarted = sum(attempt.started_ms is None for attempt in lost) if level >= UNSTARTED_LEVEL else 0
+    unstarted = sum(attempt.started_ms is None for attempt in lost) if level in rules.UNSTARTED_LOSSES else 0
     losses = len(lost) - min(unstarted, UNSTARTED_FREE)
     if unstarted > 1 and lost[-1].started_ms is None:
         losses = max(2, losses)  # without a pause, two nodes could pass the run back and forth very fast

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.revisions import OWN_HOSTS_LEVEL, REVISIONS_LEVEL, Revision
+from peercron.core.model.revisions import Revision
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.queries.runs import live_runs
@@ -76,7 +77,7 @@ def restored_definition(job: Job, revision: Revision) -> Definition:
 def has_other_task(state: ClusterState, run: Run, definition: Definition) -> bool:
     """Return whether the run began with another task than this definition has. Default params count as the task."""
     own = run.definition
-    if own is None or own is definition or state.level < OWN_HOSTS_LEVEL:
+    if own is None or own is definition or state.level not in rules.OWN_HOSTS:
         return False
     return (own.task, own.params) != (definition.task, definition.params)
 
@@ -95,4 +96,4 @@ def number_for_run(state: ClusterState, job: Job, run: Run | None = None) -> int
     """Return the `Run.revision_number` of a run that gets an attempt now. A run that has begun keeps its own."""
     if run is not None and run.definition is not None:
         return run.revision_number
-    return job.revision_number if state.level >= REVISIONS_LEVEL else 0
+    return job.revision_number if state.level in rules.REVISIONS else 0

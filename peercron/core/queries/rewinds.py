@@ -6,10 +6,11 @@ from bisect import bisect_right
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import EARLY_SPANS_MAX, TIME_AHEAD_MS_MAX, UNKNOWN_SLOTS_MS_MAX
 from peercron.core.model.jobs import Cursor, Job
-from peercron.core.model.rewinds import NAMED, REWINDS_LEVEL, Rewind, Span
+from peercron.core.model.rewinds import NAMED, Rewind, Span
 from peercron.core.model.runs import NO_RUN_STATES
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.jobs_of_flow import first_job
@@ -38,7 +39,7 @@ class RewoundSlots(NamedTuple):
 
 def set_now_ms(state: ClusterState, *, is_named: bool = False) -> int:
     """Return what a row stores beside a deadline that is set now; see `Rewind.deadline_ms`."""
-    return 0 if state.level < REWINDS_LEVEL else NAMED if is_named else state.now_ms
+    return 0 if state.level not in rules.REWINDS else NAMED if is_named else state.now_ms
 
 
 def is_of_false_future(state: ClusterState, slot_ms: int) -> bool:

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
-
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.reasons import coded
 from peercron.core.schedule.slice_mode import INSTANT_NEVER
-
-#: From this feature level on, a slot that is skipped while the cluster is paused gets the reason "cluster_paused".
-#: Release 0.2.0 always records "job_paused".
-CLUSTER_PAUSE_LEVEL: Final = 3
 
 
 def cluster_pause_after_ms(state: ClusterState, job: Job) -> int:
@@ -24,7 +19,7 @@ def cluster_pause_after_ms(state: ClusterState, job: Job) -> int:
     """
     own_ends_ms = (job.pause_end_ms or INSTANT_NEVER) if job.paused else state.cursors[job.uid].paused_through_ms
     is_longer = state.paused or state.paused_through_ms > own_ends_ms
-    return own_ends_ms if is_longer and state.level >= CLUSTER_PAUSE_LEVEL else INSTANT_NEVER
+    return own_ends_ms if is_longer and state.level in rules.CLUSTER_PAUSE_IN_SLICES else INSTANT_NEVER
 
 
 def paused_entry(slot_ms: int, cluster_after_ms: int) -> SliceEntry:

@@ -23,12 +23,11 @@ from json import dumps, loads
 from json.encoder import encode_basestring as quoted
 from typing import Any, Final
 
+from peercron.core import rules
 from peercron.core.reasons.texts import TEXTS
 from peercron.core.reasons.texts_of_0_2 import LEVEL_2_TEXTS
 from peercron.units import counted, format_duration
 
-#: From this feature level on, the state keeps reasons as codes instead of sentences.
-CODES_LEVEL: Final = 3
 #: The first character of a coded reason. Free text never begins with it: see `free_text`.
 MARK: Final = "\x1f"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -42,7 +41,7 @@ class Coded(str):
     """A reason that `coded` has made. All other text is a plain str, even if it looks like a coded reason."""
 
     parts: tuple[str | int, ...]
-    #: A cluster below feature level CODES_LEVEL stores the sentence of the reason instead of the code. This is the
+    #: A cluster below `rules.REASON_CODES` stores the sentence of the reason instead of the code. This is the
     #: maximum length of that sentence. 0: no limit.
     sentence_max: int = 0
 
@@ -65,7 +64,7 @@ def _without_arguments(code: str) -> Coded:
 
 def stored(level: int, text: str) -> str:
     """Return the reason in the form in which a cluster at this feature level stores it."""
-    return str(text) if level >= CODES_LEVEL or type(text) is not Coded else _level_2_text(text)
+    return str(text) if level in rules.REASON_CODES or type(text) is not Coded else _level_2_text(text)
 
 
 def words(text: str) -> str:
@@ -100,9 +99,9 @@ def parts_of(text: str) -> list[str]:
 def free_text(level: int, text: str) -> str:
     """Return free text without a MARK at its beginning, so that nothing takes it for a coded reason.
 
-    Below CODES_LEVEL, return the text unchanged, as release 0.2.0 does.
+    Below `rules.REASON_CODES`, return the text unchanged, as release 0.2.0 does.
     """
-    return text.lstrip(MARK) if level >= CODES_LEVEL else text
+    return text.lstrip(MARK) if level in rules.REASON_CODES else text
 
 
 def shortened(text: str, length: int) -> str:

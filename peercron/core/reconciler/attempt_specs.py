@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from peercron.core.model.task_kinds import Task
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
-
-#: A worker below this feature level cannot read a spec that has `output_bytes_max`.
-OUTPUT_LIMIT_LEVEL: Final = 5
 
 
 class Until(NamedTuple):
@@ -62,7 +59,7 @@ class AttemptSpec:
     #: True: the run is a call whose caller gets the job's value or exception.
     is_call: bool = False
     #: How much of the output is kept. 0: `limits.ATTEMPT_OUTPUT_BYTES`.
-    output_bytes_max: int = since(OUTPUT_LIMIT_LEVEL, default=0)
+    output_bytes_max: int = since(5, default=0)
 
     @property
     def outlives_session(self) -> bool:

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.workers import Worker
-from peercron.core.queries.disconnected_attempts import LOST_AFTER_LEVEL, PATIENCE_LEVEL
 from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.schedule.slot_distance import slot_distance_ms
 
@@ -54,7 +54,7 @@ def lost_after_range(state: ClusterState, run: Run) -> LostAfterRange:
     """Return the range for the run's live attempt."""
     definition = run.definition
     assert definition is not None, "a run has a definition from its first attempt on"
-    if state.level < LOST_AFTER_LEVEL or definition.mode is Mode.SLICE:
+    if state.level not in rules.LOST_AFTER or definition.mode is Mode.SLICE:
         return LostAfterRange()
     if definition.lost_after_ms is not None:
         own_ms = _within_timeout(definition, definition.lost_after_ms)
@@ -62,7 +62,7 @@ def lost_after_range(state: ClusterState, run: Run) -> LostAfterRange:
     if definition.mode is Mode.STANDBY:
         return LostAfterRange()  # the purpose of this mode is a quick takeover
     # A timeout does not shorten the default: the attempt may have succeeded, and only its report is late.
-    default_ms = _default_ms(run, definition) if state.level >= PATIENCE_LEVEL else 0
+    default_ms = _default_ms(run, definition) if state.level in rules.PATIENCE else 0
     least_ms = _within_timeout(definition, _least_ms(state, run, definition))
     return LostAfterRange(max(default_ms, least_ms), max(default_ms, _within_timeout(definition, ONE_NODE_MS)))
 

@@ -21,11 +21,12 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
 
+from peercron.core import rules
 from peercron.core.limits import CALENDARS_MAX, CALENDARS_PER_JOB_MAX, INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, FormerCalendars, Job
 from peercron.core.model.policies import Mode, Move
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, Trigger, dates_of, timezone_of
-from peercron.core.portable_text import PORTABLE_LEVEL, quoted
+from peercron.core.portable_text import quoted
 from peercron.core.reasons import coded
 from peercron.core.schedule.moves import DAY_MS, Moves, step_of
 from peercron.core.schedule.pins import ALL_DAY, NO_PINS, PINS_KEPT, Pins, Times, pins_of
@@ -87,7 +88,7 @@ class _Days:
         return self.ranges[begun][0] if begun < len(self.ranges) else None
 
 
-def flaw_of_rule(rule: str, level: int = PORTABLE_LEVEL) -> str:
+def flaw_of_rule(rule: str, level: int = rules.NEWEST) -> str:
     """Return why the rule is invalid, or "" if it is valid.
 
     >>> from peercron.core.reasons import words
@@ -125,18 +126,18 @@ def flaw_of_calendars(definition: Definition) -> str:
     return ""
 
 
-def holds(rules: tuple[str, ...], day: date) -> bool:
+def holds(calendar: tuple[str, ...], day: date) -> bool:
     """Return whether the day is in the calendar."""
-    return day in _days_of(rules)
+    return day in _days_of(calendar)
 
 
-def last_day(rules: Rules) -> date | None:
+def last_day(calendar: Rules) -> date | None:
     """Return the last day that the calendar names by its date, or None if it has only days of each week or year.
 
     >>> last_day(("2026-12-24..2027-01-01", "2026-12-25", "sat"))
     datetime.date(2027, 1, 1)
     """
-    ranges = _days_of(rules).ranges
+    ranges = _days_of(calendar).ranges
     return ranges[-1][1] if ranges else None
 
 
@@ -224,16 +225,16 @@ def included_bits(definition: Definition, calendars: Mapping[str, Rules], days: 
     """Return one bit for each of these days since 1970, the lowest first: whether the job's calendars include it."""
     include, exclude = _rules_of(definition, calendars)
     bits = 0 if include else (1 << len(days)) - 1
-    for rules in include:
-        bits |= _bits(rules, days)
-    for rules in exclude:
-        bits &= ~_bits(rules, days)
+    for calendar in include:
+        bits |= _bits(calendar, days)
+    for calendar in exclude:
+        bits &= ~_bits(calendar, days)
     return bits
 
 
 @lru_cache(maxsize=2 * CALENDARS_MAX)
-def _bits(rules: Rules, days: range) -> int:
-    held, last = _days_of(rules), _LAST_SEARCHED_DAY.toordinal()
+def _bits(calendar: Rules, days: range) -> int:
+    held, last = _days_of(calendar), _LAST_SEARCHED_DAY.toordinal()
     return sum(1 << n for n, day in enumerate(days) if date.fromordinal(min(EPOCH_DAY + day, last)) in held)
 
 
@@ -248,7 +249,7 @@ def _rules_of(definition: Definition, calendars: Mapping[str, Rules]) -> tuple[t
     maxsize=SEARCHES_KEPT
 )  # jobs with the same calendars share one object, and so the caches that it is a key of
 def _moves(include: tuple[Rules, ...], exclude: tuple[Rules, ...], move: Move | None) -> Moves:
-    included, excluded = [_days_of(rules) for rules in include], [_days_of(rules) for rules in exclude]
+    included, excluded = [_days_of(calendar) for calendar in include], [_days_of(calendar) for calendar in exclude]
 
     def is_included(day: int) -> bool:
         has_date = 0 < EPOCH_DAY + day < _LAST_SEARCHED_DAY.toordinal()
@@ -282,7 +283,7 @@ def included_slot_from(job: Job, calendars: Mapping[str, Rules], slot_ms: int | 
 def _search(
     schedule: Schedule, uid: str, include: tuple[Rules, ...], exclude: tuple[Rules, ...], first_ms: int
 ) -> int | None:
-    included, excluded = [_days_of(rules) for rules in include], [_days_of(rules) for rules in exclude]
+    included, excluded = [_days_of(calendar) for calendar in include], [_days_of(calendar) for calendar in exclude]
     trigger = schedule.trigger if isinstance(schedule, Moved) else schedule
     slot_ms: int | None = first_ms
     for _ in range(SLOTS_SEARCHED_MAX):
@@ -338,10 +339,10 @@ def zone_of(trigger: Trigger) -> tzinfo:
 
 
 @lru_cache(maxsize=2 * CALENDARS_MAX)
-def _days_of(rules: Rules) -> _Days:
-    weekdays = frozenset(WEEKDAYS.index(rule) for rule in rules if rule in WEEKDAYS)
-    yearly = frozenset((int(found[1]), int(found[2])) for rule in rules if (found := _YEARLY.fullmatch(rule)))
-    dated = [rule.split("..") for rule in rules if rule not in WEEKDAYS and not _YEARLY.fullmatch(rule)]
+def _days_of(calendar: Rules) -> _Days:
+    weekdays = frozenset(WEEKDAYS.index(rule) for rule in calendar if rule in WEEKDAYS)
+    yearly = frozenset((int(found[1]), int(found[2])) for rule in calendar if (found := _YEARLY.fullmatch(rule)))
+    dated = [rule.split("..") for rule in calendar if rule not in WEEKDAYS and not _YEARLY.fullmatch(rule)]
     ranges: list[tuple[date, date]] = []
     for first, last in sorted((_day(ends[0]), _day(ends[-1])) for ends in dated):
         if ranges and first <= ranges[-1][1]:

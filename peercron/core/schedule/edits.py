@@ -20,8 +20,6 @@ from peercron.core.schedule.moves import DAY_MS
 from peercron.core.schedule.slots import without_dates
 from peercron.core.struct_rows import replace
 
-#: From this feature level on, an edit keeps every slot. Before it, `Cursor.last_origin_ms` only prevents repetitions.
-EDITS_LEVEL: Final = 5
 #: A local day is at most this many days away from the day in UTC.
 _ZONE_DAYS: Final = 1
 #: An edit can move the origins of MOVE_DAYS_MAX days into the past. Their own days depend on as many further days.

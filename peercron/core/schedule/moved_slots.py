@@ -1,7 +1,7 @@
 """Where a moved slot comes from, and why a slot is left out.
 
 The origin of a slot is its instant before the move. `pins` keeps a slot in place once it has had its turn. Below
-`edits.EDITS_LEVEL`, an edit can give it a second instant instead. The cursor then remembers the newest origin, and that
+`rules.EDITS_KEEP_SLOTS`, an edit can give it a second instant instead. The cursor remembers the newest origin, and that
 second slot is skipped.
 """
 

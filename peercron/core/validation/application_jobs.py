@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.limits import APPLICATION_DATA_BYTES_MAX, LIVE_RUNS_PER_JOB_MAX, NAME_LENGTH_MAX, TARGET_LENGTH_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.portable_text import PORTABLE_LEVEL, is_printable
+from peercron.core.portable_text import is_printable
 from peercron.core.reasons import coded
 
 #: The fields that such a job may set. The others decide when, where and how a node runs a job.
@@ -21,7 +22,7 @@ FIELDS_OF_APPLICATION_JOBS: Final = frozenset(
 )
 
 
-def flaw_of_application_task(task: ApplicationTask, level: int = PORTABLE_LEVEL) -> str:
+def flaw_of_application_task(task: ApplicationTask, level: int = rules.NEWEST) -> str:
     """Return the first problem with the task as a reason code, or an empty text."""
     for key, text, most in (
         ("function", task.function, TARGET_LENGTH_MAX),

@@ -9,6 +9,7 @@ data of the machine, and members with different data would get different results
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.expressions.node_filter import filter_problem
 from peercron.core.limits import (
     AFTER_MAX,
@@ -51,7 +52,7 @@ from peercron.core.model.policies import SIDE_BY_SIDE, Guarantee, Keep, Mode, On
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger, Trigger, dates_of
 from peercron.core.names import is_valid_job_name, is_valid_name
-from peercron.core.portable_text import PORTABLE_LEVEL, is_printable
+from peercron.core.portable_text import is_printable
 from peercron.core.queries.queue_item_runs import flaw_of_queue
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
@@ -66,7 +67,7 @@ from peercron.core.validation.unscheduled_triggers import flaw_of_event_trigger
 _OVERLAPS_WITHOUT_QUORUM = (Overlap.FORBID, Overlap.ALLOW)
 
 
-def flaw(definition: Definition, level: int = PORTABLE_LEVEL) -> str:
+def flaw(definition: Definition, level: int = rules.NEWEST) -> str:
     """Return the first problem with the definition as a reason code, or an empty text.
 
     `level` is the feature level of the cluster.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from peercron.core import rules
 from peercron.core.expressions.patterns import Matcher, size_of
 from peercron.core.limits import (
     CHOICES_MAX,
@@ -15,7 +16,7 @@ from peercron.core.model.health_checks import FileProbe
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import DeclaredParam, Params, flaw, variable
 from peercron.core.model.triggers import EventTrigger, HookTrigger, ManualTrigger, ProbeTrigger
-from peercron.core.portable_text import PORTABLE_LEVEL, quoted
+from peercron.core.portable_text import quoted
 from peercron.core.reasons import ReasonError, coded, free_text
 
 #: A reason quotes this many characters of a value, and lists names or choices up to this length.
@@ -26,7 +27,7 @@ _SHARED_LENGTH_MIN = 3
 
 
 def flaw_of_run(
-    definition: Definition, given: Params, level: int = PORTABLE_LEVEL, matcher: Matcher | None = None
+    definition: Definition, given: Params, level: int = rules.NEWEST, matcher: Matcher | None = None
 ) -> str:
     """Return why a run of the job must not start with these params, as a reason code, or "" if it may.
 
@@ -152,7 +153,7 @@ def _flaw_of_patterns(declarations: Sequence[DeclaredParam]) -> str:
 
 
 def _flaw_of_value(declared: DeclaredParam, value: str, matcher: Matcher) -> str:
-    shown = quoted(value[:_QUOTED_LENGTH_MAX], PORTABLE_LEVEL)
+    shown = quoted(value[:_QUOTED_LENGTH_MAX], rules.NEWEST)
     if declared.choices and value not in declared.choices:
         problem = coded("param_not_a_choice", declared.name, _listed(declared.choices), shown)
         return _with_hint(problem, value[:_QUOTED_LENGTH_MAX], declared.choices)
@@ -171,5 +172,5 @@ def _with_hint(problem: str, word: str, known: Sequence[str]) -> str:
 
 
 def _listed(words: Sequence[str]) -> str:
-    text = free_text(PORTABLE_LEVEL, ", ".join(words))
+    text = free_text(rules.NEWEST, ", ".join(words))
     return text if len(text) <= _LISTED_LENGTH_MAX else f"{text[:_LISTED_LENGTH_MAX]}…"

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from peercron.core import rules
 from peercron.core.limits import CALENDAR_RULES_MAX, CHANNEL_TARGET_LENGTH_MAX, NAME_LENGTH_MAX, POOL_SIZE_MAX
-from peercron.core.model.resources import RESOURCES_LEVEL, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
+from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.reasons import coded
@@ -14,7 +15,7 @@ from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
 from peercron.core.validation.references import flaw_of_reference
 
 
-def flaw_of_resource(resource: Resource, level: int = RESOURCES_LEVEL) -> str:
+def flaw_of_resource(resource: Resource, level: int = rules.NEWEST) -> str:
     """Return the first problem of a resource. Its sentence begins with the key in jobs.toml."""
     if not is_valid_name(resource.name):
         return coded("invalid_resource_name", resource.name[: NAME_LENGTH_MAX + 1])
@@ -25,10 +26,10 @@ def flaw_of_resource(resource: Resource, level: int = RESOURCES_LEVEL) -> str:
     return flaw_of_address(resource, level) or flaw_of_delivery(resource, level)
 
 
-def flaw_of_rules(rules: Sequence[str], level: int) -> str:
-    if not 0 < len(rules) <= CALENDAR_RULES_MAX:
+def flaw_of_rules(days: Sequence[str], level: int) -> str:
+    if not 0 < len(days) <= CALENDAR_RULES_MAX:
         return coded("calendar_rules", CALENDAR_RULES_MAX)
-    problem = next(filter(None, (flaw_of_rule(rule, level) for rule in rules)), "")
+    problem = next(filter(None, (flaw_of_rule(rule, level) for rule in days)), "")
     return coded("labelled", "days", problem) if problem else ""
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from json import loads
 
+from peercron.core import rules
 from peercron.core.limits import (
     ADDRESS_LENGTH_MAX,
     ARGUMENT_BYTES_MAX,
@@ -26,7 +27,7 @@ from peercron.core.model.task_kinds import (
     Task,
     TcpTask,
 )
-from peercron.core.portable_text import PORTABLE_LEVEL, is_printable, is_too_deep
+from peercron.core.portable_text import is_printable, is_too_deep
 from peercron.core.reasons import coded
 from peercron.core.validation.application_jobs import flaw_of_application_task
 from peercron.core.validation.containers import flaw_of_container
@@ -130,7 +131,7 @@ def _flaw_of_http(task: HttpTask, level: int) -> str:
     size = len(task.expect_body.encode()) + len(task.expect_json.encode())
     if size > ARGUMENT_BYTES_MAX:
         return coded("too_many_bytes_together", "http.expect.body, http.expect.json", size, ARGUMENT_BYTES_MAX)
-    if level >= PORTABLE_LEVEL and is_too_deep(task.expect_json):
+    if level in rules.PORTABLE_TEXT and is_too_deep(task.expect_json):
         return coded("http_json_too_deep", JSON_DEPTH_MAX)
     if task.expect_json and not _is_json(task.expect_json):
         return coded("invalid_http_json")

@@ -18,8 +18,9 @@ from peercron.alerts.senders import Delivery, Outbox, deliver, notice_id
 from peercron.alerts.services.pagerduty import NOTICES_MAX as PAGERDUTY_NOTICES_MAX
 from peercron.alerts.wording import OVER
 from peercron.clock import Clock
+from peercron.core import rules
 from peercron.core.commands.alerts import BeginMessage, RecordDelivery
-from peercron.core.model.alerts import OUTCOMES_LEVEL, Channel, ChannelKind, Notice
+from peercron.core.model.alerts import Channel, ChannelKind, Notice
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.queries.runs import find_run
 from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
@@ -150,7 +151,9 @@ class AlertSender:
     def _record_of_rejection(self, delivery: Delivery, sent: RecordDelivery, why: str) -> RecordDelivery:
         """Return the record that removes a rejected message, so that it does not hold up later ones."""
         state, name = self._node.state, sent.name
-        if state.level < OUTCOMES_LEVEL:  # the state cannot keep the rejection, so the doctor gets it from the log
+        if (
+            state.level not in rules.ALERT_OUTCOMES
+        ):  # the state cannot keep the rejection, so the doctor gets it from the log
             log.warning("alert_dropped", extra={"channel": name, "reason": why})
             return sent
         log.warning("alert_not_sent", extra={"channel": name, "reason": why, "given_up": True})

@@ -17,6 +17,7 @@ from urllib.parse import quote
 import aiohttp
 
 from peercron.clock import Clock
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
 from peercron.core.queries.runs import find_run
@@ -42,8 +43,6 @@ SEND_S_MAX: Final = 30.0
 RETRY_S_MAX: Final = 3_600.0
 #: If a node does not accept a copy, the next node is asked. One try asks at most this many nodes.
 TRIED_MAX: Final = 2
-#: Members with a lower feature level take only the short form of an output.
-LONG_COPIES_LEVEL: Final = 5
 #: If a copy has failed for this long, the link may be too slow for it. Then its short form is tried as well.
 LONG_COPY_S_MAX: Final = 600.0
 
@@ -179,7 +178,7 @@ class OutputSender:
 
     async def put(self, member: Member, name: str, data: bytes, *, is_short: bool = False) -> bool:
         """Send a compressed output to a member. Returns whether it has stored the copy."""
-        if is_short or member.info.level < LONG_COPIES_LEVEL:
+        if is_short or member.info.level not in rules.LONG_OUTPUT_COPIES:
             data = await asyncio.to_thread(for_release_0_4, data)
         node, certificates = self._node, self._certificates
         credential = root_credential(node.credential_key, node.settings.cluster, self._clock.wall_ms())

@@ -12,11 +12,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from peercron.clock import Clock
-from peercron.core.apply.alerts.problems import ALERTS_LEVEL, problem_id
+from peercron.core import rules
+from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import ReportProblems
 from peercron.core.limits import PROBLEM_REPORTS_MAX
-from peercron.core.model.alerts import OF_JOBS, OUTCOMES_LEVEL, REPORTED, Problem, ProblemKind, ProblemReport
+from peercron.core.model.alerts import OF_JOBS, REPORTED, Problem, ProblemKind, ProblemReport
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.queries.alert_recipients import channels_to_remind, untold_channels
 from peercron.core.queries.late_founders import real_problems
@@ -64,7 +65,7 @@ class ProblemWatcher:
 
     async def _report_changes(self) -> None:
         node, now_ms = self._node, self._clock.wall_ms()
-        if node.leader() is None or node.state.level < ALERTS_LEVEL:
+        if node.leader() is None or node.state.level not in rules.ALERTS:
             return
         leads = node.leader() == node.name
         watched = await filter_cooperatively(
@@ -164,6 +165,6 @@ async def _to_tell(state: ClusterState, now_ms: int) -> list[ProblemReport]:
         real_problems(state),
     )
     # A problem may have ended in between. Its report would open it again.
-    recheck = state.level >= OUTCOMES_LEVEL
+    recheck = state.level in rules.ALERT_OUTCOMES
     still_open = (problem for problem in due if problem_id(problem.kind, problem.subject) in state.problems)
     return [ProblemReport(problem.kind, problem.subject, True, recheck=recheck) for problem in still_open]

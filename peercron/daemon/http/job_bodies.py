@@ -8,9 +8,9 @@ from typing import Any
 
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.resources import RESOURCES_LEVEL
 from peercron.core.queries.job_statuses import has_effect
 from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.errors import BadRequest
@@ -36,7 +36,11 @@ async def json_or_toml(request: web.Request) -> Any:
 
 def status_for_level(state: ClusterState, spec: JobSpec, key: str, now_ms: int) -> JobSpec:
     """Drop a status that would not change the job `key`, if the feature level has none. So an export still applies."""
-    if state.level >= RESOURCES_LEVEL or spec.status is None or has_effect(find(state, key), spec.status, now_ms):
+    if (
+        state.level in rules.JOB_FILE_RESOURCES
+        or spec.status is None
+        or has_effect(find(state, key), spec.status, now_ms)
+    ):
         return spec
     return replace(spec, status=None, paused=spec.paused if spec.status.pause is None else None)
 

@@ -8,18 +8,12 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.model.alerts import Channel
 from peercron.core.model.jobs import Job
-from peercron.core.model.resources import (
-    NOUNS,
-    RESOURCES_LEVEL,
-    DeclaredCalendar,
-    DeclaredChannel,
-    DeclaredPool,
-    Resource,
-)
+from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.resources import present_resource
 from peercron.core.struct_rows import replace
@@ -48,7 +42,7 @@ def needed_resources(request: web.Request, state: ClusterState, resources: Seque
 
     The others stay even if they are unchanged, so that a request that is sent again has the same parts.
     """
-    scopes = scopes_of(request) if resources and state.level >= RESOURCES_LEVEL else []
+    scopes = scopes_of(request) if resources and state.level in rules.JOB_FILE_RESOURCES else []
     return tuple(each for each in resources if _SCOPES[type(each)] in scopes or present_resource(state, each) != each)
 
 

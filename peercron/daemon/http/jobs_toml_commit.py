@@ -7,9 +7,9 @@ import secrets
 
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.command_result import Done
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
-from peercron.core.feature_level import SINCE
 from peercron.daemon.http.commit import commit, idempotency_key
 from peercron.daemon.http.interfaces import node_of
 from peercron.formats.jobspec.commands import parts_of
@@ -22,7 +22,7 @@ async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
     If the cluster's feature level does not support StageJobs yet, the whole file must fit into one command.
     """
     parts = await list_cooperatively(parts_of(command))
-    if len(parts) < 2 or node_of(request).state.level < SINCE[StageJobs]:
+    if len(parts) < 2 or node_of(request).state.level not in rules.STAGED_JOB_FILES:
         return await commit(request, command)
     key = idempotency_key(request)
     # The id is derived from the Idempotency-Key. So a client that sends the request again, to any node, continues the

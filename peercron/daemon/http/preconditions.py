@@ -7,8 +7,9 @@ from collections.abc import Callable
 
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.preconditions import ANY_REVISION, PRECONDITIONS_LEVEL
+from peercron.core.preconditions import ANY_REVISION
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import fresh_state
@@ -43,7 +44,7 @@ async def revision_to_replace(request: web.Request, present: Callable[[ClusterSt
     Members of release 0.3.0 refuse ANY_REVISION. While the cluster has one, the write expects the present revision.
     """
     revision = expected_revision(request)
-    if revision == ANY_REVISION and node_of(request).state.level < PRECONDITIONS_LEVEL:
+    if revision == ANY_REVISION and node_of(request).state.level not in rules.PRECONDITIONS:
         return present(await fresh_state(request)) or ANY_REVISION
     return revision
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from peercron.core.apply.alerts.problems import ALERTS_LEVEL
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
@@ -45,7 +45,7 @@ async def unwell_jobs(state: ClusterState, slow: Iterable[str]) -> Unwell:
             unwell.failing.add(problem.subject)
         elif problem.kind in OVERDUE_KINDS:
             unwell.overdue.add(problem.subject)
-    if state.level < ALERTS_LEVEL:  # the state has no problems, so the last slot decides
+    if state.level not in rules.ALERTS:  # the state has no problems, so the last slot decides
         async for job in iterate_cooperatively(list(state.jobs.values())):
             if (last := last_entry(state, job.uid)) is not None and last.outcome in _BAD_OUTCOMES:
                 unwell.failing.add(job.key)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import cycle
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.joins import NIGHTS_LEVEL
 from peercron.core.model.policies import Require
 from peercron.core.names import short_name
 from peercron.core.queries.joins import is_join, job_of, scheduled_jobs
@@ -27,7 +27,7 @@ def notes_on_join(
     leading = rarest(scheduled_jobs(graph, definition.key), graph.calendars)
     if definition.require is Require.ANY_SUCCEEDED:
         yield "after: these jobs belong to different flows; the job runs after each success, and nothing is paired"
-    elif state.level < NIGHTS_LEVEL:
+    elif state.level not in rules.JOINS_BY_SLOT:
         yield "after: the newest end of each job counts; runs are paired by night once all members run release 0.4.0"
     elif leading is None:
         yield "after: none of these jobs has a schedule, so the job runs when each of them has ended since its last run"

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from peercron.clock import Clock
+from peercron.core import rules
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import Command
 from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Contend
@@ -50,9 +51,6 @@ RESTART_WAIT_S, RESTART_POLL_S = 1.0, 0.02
 #: The node delays the report of an attempt's start by this time. If the attempt ends meanwhile, a single report covers
 #: both the start and the end.
 SHORT_S: Final = 0.25
-#: From this feature level on, `AttemptFinished` can also contain the attempt's start time, its result, and its CPU and
-#: memory usage.
-DETAILS_LEVEL: Final = 3
 #: Replaces SHORT_S while this node can take no more attempts. Until its start is reported, an attempt counts toward the
 #: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt.
 #: For repeatable HTTP or TCP calls, both the limit and this delay are CALLS_PER_UNSTARTED times as large.
@@ -174,7 +172,7 @@ class Reconciler:
         """
         command = AttemptStarted(run_id, token, started_ms)
         self._extensions.started((run_id, token))
-        if self._source.level < DETAILS_LEVEL:
+        if self._source.level not in rules.ATTEMPT_DETAILS:
             self._tasks.start(self._report_start(command))
             return
         timer = asyncio.get_running_loop().call_later(
@@ -206,7 +204,7 @@ class Reconciler:
             result.exit_code,
             result.reason,
             result.output_tail,
-            **_details(result) if self._source.level >= DETAILS_LEVEL else {},
+            **_details(result) if self._source.level in rules.ATTEMPT_DETAILS else {},
         )
         self._ends.append(command)
         self.unreported[result.run_id, result.token] = command

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 import msgpack
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.copy_on_write_table import Table, View
 from peercron.core.feature_level import default_of, late_fields
@@ -26,9 +27,8 @@ from peercron.formats.wire.codec import UnknownRow, decoder, encoder, from_plain
 from peercron.formats.wire.shared_definitions import SharedDefinitions
 from peercron.units import counted
 
-#: The newest format. Format 2 has `shared_definitions`, and is written from feature level SHARING_LEVEL on.
+#: The newest format. Format 2 has `shared_definitions`, and is written from `rules.SHARED_DEFINITIONS` on.
 FORMAT: Final = 2
-SHARING_LEVEL: Final = 5
 DIGEST_BYTES: Final = 16
 #: A block ends when it reaches BLOCK_ROWS rows or BLOCK_BYTES bytes. Small blocks let the event loop do other work in
 #: between.
@@ -61,7 +61,7 @@ def freeze(state: ClusterState) -> dict[str, Any]:
 
 def blocks(frozen: dict[str, Any]) -> Iterator[bytes]:
     """Return the frozen tables as bytes, block by block."""
-    yield _block(("peercron", FORMAT if frozen["level"] >= SHARING_LEVEL else 1))
+    yield _block(("peercron", FORMAT if frozen["level"] in rules.SHARED_DEFINITIONS else 1))
     for head, rows in _tables(frozen):
         yield from [_block(head)] if rows is None else _group(head, rows)
 
@@ -231,7 +231,7 @@ def _tables(frozen: dict[str, Any]) -> Iterator[tuple[tuple[Any, ...], Iterator[
             row = typing.get_args(of_rows)[1]
             for key, table in value.items():
                 yield (name, key), _rows(table, encoder(row))
-        elif name == "runs" and frozen["level"] >= SHARING_LEVEL:
+        elif name == "runs" and frozen["level"] in rules.SHARED_DEFINITIONS:
             yield (name,), _rows(value, SharedDefinitions().encode)
         else:
             yield (name,), _rows(value, encoder(of_rows))

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from peercron.consensus.configurations import objection
 from peercron.consensus.driver import Driver
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import with_missing_members
 from peercron.core.limits import ADDRESS_LENGTH_MAX
@@ -29,8 +30,6 @@ CHECK_S: Final = 0.1
 SERVE_S: Final = 1.0
 #: Roles that a member may ask for.
 ROLES: Final = (Role.VOTER, Role.WITNESS, Role.LEARNER)
-#: The lowest feature level that supports permanent learners. Members of older releases would promote them to voters.
-LEARNER_LEVEL: Final = 3
 
 Seats = tuple[Seat, ...]
 
@@ -112,7 +111,7 @@ class MembershipChanges:
         """Raise Refused if there is no such role, or not all members support it yet."""
         if role and role not in ROLES:
             raise Refused("invalid", f"role: must be one of {', '.join(ROLES)}")
-        if role == Role.LEARNER and self._state().level < LEARNER_LEVEL:
+        if role == Role.LEARNER and self._state().level not in rules.LEARNERS:
             reason = "learners need release 0.3.0 or newer on all members: upgrade them, or join as a voter"
             raise Refused("unsupported", with_missing_members(self._state(), reason))
 

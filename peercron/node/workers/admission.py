@@ -9,11 +9,12 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.workers.sessions import refusal_to_open
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands.workers import OpenWorkerSession
-from peercron.core.feature_level import SINCE, info_in_level, with_missing_members
+from peercron.core.feature_level import info_in_level, with_missing_members
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import Worker
@@ -89,7 +90,7 @@ def has_key(state: ClusterState, hello: Hello) -> bool:
 
 def objection_to_identity(state: ClusterState, hello: Hello, token: str, cluster: str, now_ms: int) -> Rejected | None:
     """Return why neither its key nor its token admits the worker, or None. `cluster`: the id of this cluster."""
-    if state.level < SINCE[OpenWorkerSession]:
+    if state.level not in rules.WORKERS:
         reason = with_missing_members(state, "some members are too old for workers; upgrade all members")
         return Rejected(codes.UNSUPPORTED, reason, retry=True)
     known, is_known = state.workers.get(hello.info.id), has_key(state, hello)

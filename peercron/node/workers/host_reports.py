@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.commands.workers import SetFaults
 from peercron.core.limits import REASON_LENGTH_MAX
-from peercron.core.model.workers import FAULTS_LEVEL, Fault, FaultKind
+from peercron.core.model.workers import Fault, FaultKind
 from peercron.formats.wire.worker_messages import ClusterTime, HostReport
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.connections import ServedWorker
@@ -36,5 +37,5 @@ class HostReports:
             if kind in causes
         )
         row = state.workers.get(worker.id)
-        if row is not None and row.faults != faults and state.level >= FAULTS_LEVEL:
+        if row is not None and row.faults != faults and state.level in rules.WORKER_FAULTS:
             self._proposals.propose(worker.id, SetFaults(worker.id, worker.session, faults), lambda _: None)

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.core.reconciler.assignments import attempt_rows
-from peercron.core.reconciler.attempt_specs import OUTPUT_LIMIT_LEVEL
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack
 from peercron.node.cooperative_iteration import TIME_SLICE_S
@@ -133,7 +133,7 @@ class Updates:
         rows, info = attempt_rows(state, run_id), state.workers[worker.id].info
         credential = self._credential_of(run_id, rows.attempt.token)
         spec = build_spec(state, rows, node=info.name, url=self._url, credential=credential, held=False)
-        if info.level < OUTPUT_LIMIT_LEVEL:
+        if info.level not in rules.OUTPUT_LIMIT:
             spec = replace(spec, output_bytes_max=0)
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
         upload = not is_one_of_many(state.runs[run_id])

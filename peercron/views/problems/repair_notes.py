@@ -1,7 +1,7 @@
 """The note of a repair: the successes that it repeats, and the pauses that would stop it.
 
 A step with require = any_succeeded runs for each success before it, so it runs again after a repair. Below
-REPAIRS_LEVEL, so does a step that runs in any case, such as a clean-up. The advice names such steps.
+`rules.REPAIRS`, so does a step that runs in any case, such as a clean-up. The advice names such steps.
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.flows.lifecycle import flow_to_repeat
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Require
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.jobs_of_flow import first_job
@@ -50,7 +50,7 @@ def with_note(state: ClusterState, repair: Repair) -> Repair:
     reached = list(_jobs_that_run(state, started, slots, steps))
     # A pause does not stop the job that a retry names.
     later = [job for job, _ in reached if job.key != repair.job]
-    is_admitted = state.level >= REPAIRS_LEVEL
+    is_admitted = state.level in rules.REPAIRS
     waiting = [job for job, _ in reached] if is_admitted and isinstance(repair, Backfill) else later
     paused = [short_name(job.key) for job in waiting if job.paused]
     resume = ["the cluster"] * bool(state.paused and waiting) + paused

@@ -8,6 +8,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.flows.lifecycle import flow_to_repeat
 from peercron.core.apply.flows.retry_and_cancel import steps_of_retry
 from peercron.core.apply.runs import overlap_obstacle
@@ -21,7 +22,6 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Mode, Overlap, Require
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
@@ -29,12 +29,7 @@ from peercron.core.placement.shard_actions import SHARED
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import find_night, has_schedule, job_of, outcomes_by_slot
-from peercron.core.queries.late_results import (
-    LATE_SUCCESS_LEVEL,
-    has_run_succeeded_late,
-    has_succeeded_late,
-    is_shard_done,
-)
+from peercron.core.queries.late_results import has_run_succeeded_late, has_succeeded_late, is_shard_done
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
@@ -158,7 +153,7 @@ def _may_be_partly_done(state: ClusterState, job: Job, run_id: str) -> bool:
     if job.definition.mode is not Mode.PARALLEL:
         return has_run_succeeded_late(state, run_id)
     if (run := find_run(state, run_id)) is not None:
-        has_done_shard = any(is_shard_done(shard, LATE_SUCCESS_LEVEL) for shard in run.ended)
+        has_done_shard = any(is_shard_done(shard, rules.NEWEST) for shard in run.ended)
         return run.state is not RunState.SUCCEEDED and (has_done_shard or has_succeeded_late(run.attempts))
     entry = find_entry(state, run_id)
     if entry is None or entry.outcome is RunState.SUCCEEDED:
@@ -179,7 +174,7 @@ def _last_tried(state: ClusterState, job: Job, run_id: str) -> str:
 
 def _is_in_the_way(state: ClusterState, job: Job) -> bool:
     """Return whether a live run would make the cluster skip a retry, or would be cancelled by it."""
-    replaces = job.definition.overlap is Overlap.REPLACE and state.level < REPAIRS_LEVEL
+    replaces = job.definition.overlap is Overlap.REPLACE and state.level not in rules.REPAIRS
     return (replaces and job.uid in state.live_runs) or bool(overlap_obstacle(state, job, is_retry=True))
 
 
@@ -253,7 +248,7 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
     if run is None or isinstance(shards, Refused) or not has_host_for_repeat(state, job, shards):
         return Look(run=run_id)
     repeats_success = any(
-        is_shard_done(each, LATE_SUCCESS_LEVEL) and not is_shard_done(each, state.level) for each in run.ended
+        is_shard_done(each, rules.NEWEST) and not is_shard_done(each, state.level) for each in run.ended
     )
     return Look(run=run_id) if repeats_success else RetryFailedParts(job.key, run_id, alone)
 

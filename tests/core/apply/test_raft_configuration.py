@@ -6,8 +6,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply import apply
-from peercron.core.apply.raft_configuration import NAMES_LEVEL, configure, remember_names
+from peercron.core.apply.raft_configuration import configure, remember_names
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands.members import ExpireSession, OpenSession
@@ -67,7 +68,7 @@ def test_the_number_of_remembered_removals_is_limited() -> None:
 
 
 def test_the_number_of_remembered_names_is_limited() -> None:
-    state = ClusterState(level=NAMES_LEVEL)
+    state = ClusterState(level=rules.first_level(rules.REMOVED_NAMES))
     for n in range(FORMER_NAMES_KEPT + 10):
         remember_names(state, {f"id{n}": f"n{n}"})
     assert len(state.former_names) == FORMER_NAMES_KEPT
@@ -79,7 +80,7 @@ def test_the_number_of_remembered_names_is_limited() -> None:
 
 
 def test_older_feature_levels_do_not_remember_names_of_removed_members() -> None:
-    state = ClusterState(level=NAMES_LEVEL - 1)
+    state = ClusterState(level=rules.first_level(rules.REMOVED_NAMES) - 1)
     configure(state, seats("a", "b"))
     configure(state, seats("a"))
     assert state.former_names == {}

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from peercron.core import rules
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
@@ -20,11 +21,7 @@ from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement import choose, eligible, ineligibility, may_run, members_to_wait_for, placeable
 from peercron.core.placement.edited_jobs import definition_for_placement
-from peercron.core.placement.eligibility import (
-    WAITING_SHARDS_LEVEL,
-    eligible_for_shards,
-    is_candidate,
-)
+from peercron.core.placement.eligibility import eligible_for_shards, is_candidate
 from peercron.core.reasons import code_of, words
 from tests.core.builders import NOW, cluster, definition, done, info, put
 
@@ -239,7 +236,7 @@ def test_a_node_with_as_many_attempts_of_the_job_as_allowed_gets_a_shard_that_wa
     job = put(state, mode=mode, losers=losers, concurrency=Concurrency(per_node=1))
     state.occupied = {f"{job.uid}\nid-a": 1}
     assert "".join(node.info.name for node in eligible_for_shards(state, job.definition)) == names
-    state.level = WAITING_SHARDS_LEVEL - 1
+    state.level = rules.first_level(rules.WAITING_SHARDS) - 1
     assert "".join(node.info.name for node in eligible_for_shards(state, job.definition)) == "b"
 
 

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from peercron.core import rules
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
@@ -22,7 +23,6 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.capacity import (
-    ROOM_LEVEL,
     awaited_members,
     count_all,
     has_room_for,
@@ -316,7 +316,7 @@ def test_a_node_has_room_until_it_is_full_or_has_many_unstarted_attempts(
     assert has_room_for(state, "1/1", "id-a") is (room > 0)
     assert not has_room_for(state, "1/2", "id-a"), "a run that waits in the queue of the node comes first"
     assert [awaited_members(state, run_id) for run_id in ("1/1", "1/2")] == [{"id-a"}, set()]
-    state.level = ROOM_LEVEL - 1
+    state.level = rules.first_level(rules.NODE_CAPACITY) - 1
     assert room_on(state, "id-a") == NODE_RUNS_MAX
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
@@ -22,7 +21,7 @@ from peercron.consensus.driver import Driver, PeerTransport
 from peercron.consensus.member_leases import SessionLease, SessionLeases
 from peercron.consensus.snapshot_store import SnapshotWriter
 from peercron.consensus.step_output import Output
-from peercron.core import apply
+from peercron.core import apply, rules
 from peercron.core.apply import attempts as attempt_module
 from peercron.core.apply import runs
 from peercron.core.apply.attempt_grants import grant
@@ -34,7 +33,6 @@ from peercron.core.commands.runs import AttemptFinished
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, Run
-from peercron.core.queries import capacity
 from peercron.core.queries.misfire_and_overlap import Admission
 from peercron.node import open_data_dir, state_machine
 from peercron.node.member_sessions import NodeSessions
@@ -257,7 +255,7 @@ MUTANTS: dict[str, Mutant] = {
     # rule: the command that starts an attempt also checks the overlap policy of the job
     "checks the overlap when it plans": Mutant(checks_when_planned, "k"),
     # rule: a node gets no more attempts than it can run at the same time
-    "places attempts on full nodes": Mutant(instead(capacity, "ROOM_LEVEL", math.inf), "j", seed=4, seconds=60.0),
+    "places attempts on full nodes": Mutant(instead(rules, "NODE_CAPACITY", frozenset()), "j", seed=4, seconds=60.0),
     # rule: if two nodes use copies of the same data directory, one of them stops, and no attempt runs on both
     "two copies of a node keep running": Mutant(
         instead(NodeSessions, "_is_of_copy", lambda *_: False), "y", seconds=60.0

@@ -13,6 +13,7 @@ from peercron.cli.jobs.crontab.read import CrontabFile
 from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes
 from peercron.cli.options import Options, confirm
 from peercron.cli.output import Row, print_line, print_message, print_rows, short_name
+from peercron.core import rules
 from peercron.errors import ConfigError, Problem
 from peercron.units import counted
 
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
     from peercron.formats.api.jobs import JobView
     from peercron.formats.api.jobs_toml import Change
 
-#: Feature level of the job key `background`. A cluster refuses the key until all its nodes have this level.
-KEEPS_BACKGROUND = 3
 #: A message names at most this many hosts.
 HOSTS_NAMED = 5
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
@@ -63,7 +62,7 @@ class Import:
         if created and adoption.other_hosts and not self.host_is_given:
             self._warn_of_other_hosts(adoption.other_hosts)
         node = self.options.connection().request("GET", "/v1/status").json
-        if node.get("level", 1) < KEEPS_BACKGROUND:
+        if node.get("level", 1) not in rules.KEEP_BACKGROUND:
             _warn_of_background(jobs)
             jobs = [{key: value for key, value in job.items() if key != "background"} for job in jobs]
         document = {"version": 1, "owner": self.owner, "jobs": jobs}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.notices import (
     drop_notice,
     forget_rejections,
@@ -23,7 +24,7 @@ from peercron.core.commands.alerts import (
     SetChannel,
 )
 from peercron.core.limits import CHANNELS_MAX, NOTICE_AGE_MS_MAX, REASON_LENGTH_MAX
-from peercron.core.model.alerts import OUTCOMES_LEVEL, Channel
+from peercron.core.model.alerts import Channel
 from peercron.core.model.resources import DeclaredChannel
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
@@ -113,7 +114,7 @@ def begin_message(state: ClusterState, command: BeginMessage) -> Verdict:
     channel = state.channels.get(command.name)
     if channel is None:
         return refuse(state.index, Refusal.NOT_FOUND, "no_channel", command.name)
-    if state.level >= OUTCOMES_LEVEL:
+    if state.level in rules.ALERT_OUTCOMES:
         revoke_all_clears(state, command.name)
     if not channel.sending:
         last = min(command.through, next(reversed(state.notices.get(command.name, {})), 0))

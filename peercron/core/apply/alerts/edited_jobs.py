@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.problems import close_problems, forget_problems
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SILENCES_MAX
 from peercron.core.model.alerts import OF_JOBS, NoticeKind, Problem, ProblemKind, Silence, problem_id
 from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
-from peercron.core.queries.job_keys import UIDS_LEVEL, as_deleted, is_of_deleted_job, last_key
+from peercron.core.queries.job_keys import as_deleted, is_of_deleted_job, last_key
 from peercron.core.queries.jobs_of_flow import has_left
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import flows_of
@@ -48,7 +49,7 @@ def forget_alerts(state: ClusterState, job: Job) -> None:
     """Drop the problems of a deleted job, the streak that has led to them, and the silence of its name."""
     forget_problems(state, job.key)
     state.streaks.pop(job.uid, None)
-    if state.level >= UIDS_LEVEL:
+    if state.level in rules.FOLLOW_UIDS:
         _take_silences(state, job)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.placement_history import Interruptions, Wellness
 from peercron.core.model.runs import AttemptState, Run
@@ -13,8 +14,6 @@ from peercron.core.queries.stalled_jobs import is_running_service
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.struct_rows import replace
 
-#: From this feature level on, the state has the interruptions of each node.
-INTERRUPTIONS_LEVEL: Final = 6
 #: Losses within this time are one interruption: a node that stalls may get a run back, and lose it again at once.
 SAME_INTERRUPTION_MS: Final = 5_000
 
@@ -22,7 +21,7 @@ SAME_INTERRUPTION_MS: Final = 5_000
 def note_next_attempt(state: ClusterState, run: Run) -> None:
     """Count an interruption if the run's next attempt follows a lost one. `run`: its row without the next attempt."""
     earlier = attempts_at_same_work(state, run, run.definition)
-    if not earlier or earlier[-1].state is not AttemptState.LOST or state.level < INTERRUPTIONS_LEVEL:
+    if not earlier or earlier[-1].state is not AttemptState.LOST or state.level not in rules.INTERRUPTIONS:
         return
     lost, now_ms = earlier[-1], state.now_ms
     node, code = find_node(state, lost.member), outcome_code(lost.state, lost.reason)

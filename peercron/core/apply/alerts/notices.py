@@ -5,17 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INCIDENT_ENDS_MAX
-from peercron.core.model.alerts import (
-    OUTCOMES_LEVEL,
-    ChannelKind,
-    Notice,
-    NoticeKind,
-    Problem,
-    ProblemKind,
-    problem_id,
-)
+from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, Problem, ProblemKind, problem_id
 from peercron.core.queries.alert_recipients import has_room, kinds_open
 from peercron.core.reasons import coded
 
@@ -49,7 +42,7 @@ def has_room_for(state: ClusterState, name: str, kind: NoticeKind) -> bool:
     """Return whether a channel takes a notice. The end of an incident at PagerDuty may exceed NOTICES_MAX."""
     if has_room(state, name):
         return True
-    if state.level < OUTCOMES_LEVEL or kind in (NoticeKind.OPENED, NoticeKind.REMINDER):
+    if state.level not in rules.ALERT_OUTCOMES or kind in (NoticeKind.OPENED, NoticeKind.REMINDER):
         return False
     return state.channels[name].kind is ChannelKind.PAGERDUTY and len(state.notices[name]) < INCIDENT_ENDS_MAX
 
@@ -131,7 +124,7 @@ def forget_told(state: ClusterState, channel: str, notice: Notice) -> None:
 def note_drop(state: ClusterState, name: str, count: int, reason: str) -> None:
     """Record that a channel has lost `count` notices. The count is 0 for a digest."""
     channel = replace(state.channels[name], dropped=state.channels[name].dropped + count)
-    has_reason = state.level >= OUTCOMES_LEVEL
+    has_reason = state.level in rules.ALERT_OUTCOMES
     state.channels[name] = replace(channel, dropped_ms=state.now_ms, drop_reason=str(reason)) if has_reason else channel
 
 

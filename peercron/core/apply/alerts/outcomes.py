@@ -6,17 +6,16 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.alerts.pings import note_end
-from peercron.core.apply.alerts.problems import ALERTS_LEVEL, FAILURES, close_problem, close_problems, open_problem
+from peercron.core.apply.alerts.problems import FAILURES, close_problem, close_problems, open_problem
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import FAILURE, OUTCOMES_LEVEL, SUCCESS, TOO_SLOW, Problem, ProblemKind, Streak
+from peercron.core.model.alerts import FAILURE, SUCCESS, TOO_SLOW, Problem, ProblemKind, Streak
 from peercron.core.model.flows import ALONE, End, Flow, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.expectations import duration_of_flow, expected_start_ms, late_flow, late_runs, long_runs
-from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import has_left
 from peercron.core.queries.packed_runs import id_of_packed
 from peercron.core.queries.rewinds import is_of_false_future
@@ -43,7 +42,7 @@ _OVER: Final = {
 
 def note_skipped_slot(state: ClusterState, job: Job, entry: LedgerEntry) -> None:
     """Count a slot that an earlier run or step has kept from its success. A pause starts the count again."""
-    if state.level < OUTCOMES_LEVEL or entry.manual:
+    if state.level not in rules.ALERT_OUTCOMES or entry.manual:
         return
     code = first_code(entry.reason)
     if code in _PAUSED or (code in _HELD_UP and is_running_service(state, job)):
@@ -75,10 +74,10 @@ def note_run(state: ClusterState, run: Run, entry: LedgerEntry) -> None:
     Also record which request the leader must make to the job's `ping` URL.
     """
     job = state.jobs.get(run.job_uid)
-    if job is None or state.level < ALERTS_LEVEL:
+    if job is None or state.level not in rules.ALERTS:
         return
     note_end(state, job, run.id, has_succeeded=run.state is RunState.SUCCEEDED, has_failed=run.state in FAILURES)
-    if state.level >= OUTCOMES_LEVEL:
+    if state.level in rules.ALERT_OUTCOMES:
         _note_run(state, job, run, entry)
     elif run.state in FAILURES:
         open_problem(state, ProblemKind.FAILED, job.key, run_id=run.id, reason=_reason_of(run))
@@ -204,7 +203,7 @@ def _close_after_success(state: ClusterState, job: Job, run: Run, *, is_newest: 
 
 def _close_for_former_step(state: ClusterState, job: Job, run: Run) -> None:
     """Close the problem of a flow that this job has left, after a repair of the job's slot outside that flow."""
-    if state.level < UIDS_LEVEL or not run.manual:
+    if state.level not in rules.FOLLOW_UIDS or not run.manual:
         return
     for problem in [each for each in state.problems.values() if (each.step, each.slot_ms) == (job.key, run.slot_ms)]:
         is_in_flow = run.flow.startswith(f"{state.job_uids[problem.subject]}/")
@@ -243,7 +242,7 @@ def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Ste
     """Open or close the problems of a job after a flow that began with it has ended, and has been stored."""
     steps = {key: step for key, step in steps.items() if _still_counts(state, job, key, step)}
     failed = [(key, step) for key, step in steps.items() if step.state in FAILURES]
-    if state.level < OUTCOMES_LEVEL:
+    if state.level not in rules.ALERT_OUTCOMES:
         if failed:
             open_problem(state, ProblemKind.FLOW, job.key, run_id=failed[0][1].run_id, reason=failed[0][1].reason)
         else:
@@ -286,7 +285,7 @@ def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Ste
 
 def _precedes(state: ClusterState, step: Step, problem: Problem) -> bool:
     """Return whether the step ended before the problem's failure. A retry can end its flow again much later."""
-    if state.level < REPAIRS_LEVEL:
+    if state.level not in rules.REPAIRS:
         return False
     uid, pair = step.run_id.partition("/")[0], [step.run_id, problem.run_id]
     ids = (id_of_packed(uid, packed) for packed in state.ledger.get(uid, ()))

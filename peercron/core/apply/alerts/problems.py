@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.notices import (
     add_notices,
     ending,
@@ -18,9 +19,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.alerts import SilenceAlerts
 from peercron.core.limits import INSTANT_MS_MAX, KEY_BYTES_MAX, REASON_LENGTH_MAX, RUNS_OF_LOST_NODE_KEPT, SILENCES_MAX
-from peercron.core.model.alerts import OF_JOBS, OF_NODES, OUTCOMES_LEVEL, NoticeKind, Problem, ProblemKind, Silence
+from peercron.core.model.alerts import OF_JOBS, OF_NODES, NoticeKind, Problem, ProblemKind, Silence
 from peercron.core.model.alerts import problem_id as problem_id
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.names import matches
 from peercron.core.portable_text import is_printable
@@ -28,8 +28,6 @@ from peercron.core.queries.alert_recipients import channels_to_remind, times_in_
 from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded, coded_again, shortened
 
-#: From this feature level on, the state stores problems, and the notices about them.
-ALERTS_LEVEL = 3
 #: Outcomes of runs that open a problem. CANCELLED is not included, because somebody wanted the run to end.
 FAILURES = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
 #: A problem is brief if it ends within this time and its kind is in _CAN_BE_BRIEF. The notices of a brief problem are
@@ -37,14 +35,12 @@ FAILURES = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})
 BRIEF_MS = 60_000
 #: Kinds of problems to which BRIEF_MS applies: MISSED, and all kinds that are not about a job.
 _CAN_BE_BRIEF = frozenset(ProblemKind) - (OF_JOBS - {ProblemKind.MISSED})
-#: From this feature level on, a second silence of a pattern does not shorten the first.
-LONGER_SILENCE_LEVEL = 5
 
 
 def note_missed_slot(state: ClusterState, job_uid: str, run_id: str, reason: str) -> None:
     """Open a MISSED problem for the job, because one of its slots got no run."""
     job, slot = state.jobs.get(job_uid), run_id.partition("/")[2]
-    if job is not None and state.level >= ALERTS_LEVEL:
+    if job is not None and state.level in rules.ALERTS:
         slot_ms = int(slot) if slot.isdecimal() else 0
         open_problem(state, ProblemKind.MISSED, job.key, run_id=run_id, reason=reason, slot_ms=slot_ms)
 
@@ -54,13 +50,13 @@ def note_node(state: ClusterState, name: str, *, lost: bool) -> None:
 
     For a lost node, call this before its attempts end, so that the problem can name their runs.
     """
-    if state.level < ALERTS_LEVEL:
+    if state.level not in rules.ALERTS:
         return
     if not lost:
         close_problem(state, ProblemKind.NODE_LOST, name)
         return
     problem = _counted(state, ProblemKind.NODE_LOST, name)
-    if state.level >= OUTCOMES_LEVEL:
+    if state.level in rules.ALERT_OUTCOMES:
         ids = [member_id for member_id, member in state.members.items() if member.info.name == name]
         held = [run_id for member_id in ids for run_id in state.live_attempts.get(member_id, ())]
         hit = tuple(dict.fromkeys([state.runs[run_id].parent or run_id for run_id in held]))
@@ -85,7 +81,7 @@ def silence_alerts(state: ClusterState, command: SilenceAlerts) -> Verdict:
         if len(silences) >= SILENCES_MAX:
             return refuse(state.index, Refusal.LIMIT, "too_many_silences", SILENCES_MAX)
         silences[pattern] = Silence(until_ms, command.why, set_now_ms(state))
-        if present is not None and present.until_ms > until_ms and state.level >= LONGER_SILENCE_LEVEL:
+        if present is not None and present.until_ms > until_ms and state.level in rules.LONGEST_SILENCE:
             silences[pattern] = present
         waiting = {name: waiting_notices(state, name) for name in state.channels}
         for name, problem in state.problems.items():
@@ -110,9 +106,9 @@ def open_problem(
     The problem of a flow stays that of its newest slot, because only that slot's step can end it.
     """
     problem = _counted(state, kind, subject)
-    if not (state.level >= REPAIRS_LEVEL and problem.step and 0 < slot_ms < problem.slot_ms):
+    if not (state.level in rules.REPAIRS and problem.step and 0 < slot_ms < problem.slot_ms):
         problem = replace(problem, run_id=run_id, reason=str(shortened(coded_again(reason), REASON_LENGTH_MAX)))
-        if state.level >= OUTCOMES_LEVEL:
+        if state.level in rules.ALERT_OUTCOMES:
             problem = replace(problem, slot_ms=max(problem.slot_ms, slot_ms), step=step)
     tell_what_is_due(state, problem)
 
@@ -157,7 +153,7 @@ def close_problems(state: ClusterState, problems: Sequence[Problem], why: str, *
         is_brief = problem.kind in _CAN_BE_BRIEF and state.now_ms - problem.since_ms < BRIEF_MS
         if not problem.told or (is_brief and withdraw(state, problem)):
             continue
-        if state.level < OUTCOMES_LEVEL:
+        if state.level not in rules.ALERT_OUTCOMES:
             add_notices(state, NoticeKind.RECOVERED, problem, problem.told)
         else:
             kind, reason = ending(state, problem, why, is_well=is_well)
@@ -183,7 +179,7 @@ def _forget(state: ClusterState, kinds: Iterable[ProblemKind], subject: str) -> 
 
 def end_replaced_problems(state: ClusterState, restored: ClusterState) -> None:
     """Add notices to `restored` that end the problems which `state` has told, and which the snapshot does not have."""
-    if state.level < OUTCOMES_LEVEL:
+    if state.level not in rules.ALERT_OUTCOMES:
         return
     told = [(problem, problem.told) for problem in state.problems.values()]
     for name, waiting in state.notices.items():  # the restore drops these notices

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import forget_skipped_slots
 from peercron.core.apply.alerts.problems import close_problem, open_problem, tell_what_is_due
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands.alerts import ReportProblems
-from peercron.core.model.alerts import OF_JOBS, OF_NODES, OUTCOMES_LEVEL, REPORTED, Problem, ProblemKind, ProblemReport
+from peercron.core.model.alerts import OF_JOBS, OF_NODES, REPORTED, Problem, ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
 from peercron.core.queries.expectations import broken_expectations
 from peercron.core.queries.runs import attempts_of
@@ -73,7 +74,7 @@ def _close(state: ClusterState, problem: Problem) -> None:
         is_online = worker is not None and worker.open
         close_problem(state, problem.kind, problem.subject, why="" if is_online else coded("over_gone"))
         return
-    if problem.kind not in OF_JOBS or state.level < OUTCOMES_LEVEL:
+    if problem.kind not in OF_JOBS or state.level not in rules.ALERT_OUTCOMES:
         close_problem(state, problem.kind, problem.subject)
         return
     job = state.jobs[state.job_uids[problem.subject]]

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 
+from peercron.core import rules
 from peercron.core.apply.flows.edited_jobs import update_keys_in_nights
 from peercron.core.apply.flows.lifecycle import adopt_live_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FOLLOWERS_MAX
 from peercron.core.model.dependencies import cycle
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.reasons import coded
 
 
@@ -69,7 +69,8 @@ def unfollow_upstreams(state: ClusterState, job: Job) -> None:
         _unfollow(state, job, upstream)
     for table in (state.joins, state.upstream_ends):
         table.pop(job.uid, None)
-    if state.level < UIDS_LEVEL or job.uid not in state.live_flows:  # else its steps need the results of their nights
+    # The steps of a live flow need the results of their nights.
+    if state.level not in rules.FOLLOW_UIDS or job.uid not in state.live_flows:
         state.nights.pop(job.uid, None)
     state.flow_graph = None
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection
 
+from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.alerts.edited_jobs import follow_former_steps
 from peercron.core.apply.flows.edited_jobs import update_keys, with_key_of_step
@@ -24,12 +25,11 @@ from peercron.core.model import params
 from peercron.core.model.dependencies import NOT_NEEDED, Heard, unmet_requirement
 from peercron.core.model.flows import ALONE, End, Flow, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import NIGHTS_LEVEL, UpstreamEnd
+from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.admission import done_by, passes_force_on
-from peercron.core.queries.job_keys import UIDS_LEVEL
 from peercron.core.queries.jobs_of_flow import awaited, first_job, is_reachable, is_step, remaining_steps, steps_behind
 from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled, job_of
 from peercron.core.queries.next_flow_steps import decide, new_ends, origin
@@ -47,7 +47,7 @@ def notify_followers(state: ClusterState) -> None:
     events, touched, left = Counter[str](), dict[str, None](), STEPS_TOLD_MAX
     rewired, state.rewired = frozenset(state.rewired), []
     if rewired:
-        for flow_id in state.flows if state.level >= UIDS_LEVEL else ():
+        for flow_id in state.flows if state.level in rules.FOLLOW_UIDS else ():
             update_keys(state, flow_id)
         follow_new_order(state, events)
         if any(job_of(state, key).revision_number > 1 for key in rewired):  # a new job takes no step out of a flow
@@ -113,7 +113,7 @@ def _belongs_to(state: ClusterState, flow: Flow, job: Job) -> bool:
 
     It stays one if the flow's first job is deleted or replaced, so that it gets the flow's slot, params and results.
     """
-    return is_step(state, flow.job_key, job.key) or (state.level >= UIDS_LEVEL and not is_join(state, job))
+    return is_step(state, flow.job_key, job.key) or (state.level in rules.FOLLOW_UIDS and not is_join(state, job))
 
 
 def _skip_cut_off_steps(state: ClusterState, events: Counter[str]) -> None:
@@ -140,7 +140,7 @@ def _upstream_steps(state: ClusterState, flow: Flow, job: Job) -> tuple[tuple[st
 
     If another job has replaced the flow's first job, the success of the old one stands for it.
     """
-    if state.level < UIDS_LEVEL or is_step(state, flow.job_key, job.key):
+    if state.level not in rules.FOLLOW_UIDS or is_step(state, flow.job_key, job.key):
         return awaited(state, flow.job_key, job.key), ""
     steps, successor = state.flow_steps[flow.id], first_job(state, job.key)
     is_done = flow.job_key in steps and steps[flow.job_key].state is RunState.SUCCEEDED
@@ -152,7 +152,7 @@ def _upstream_steps(state: ClusterState, flow: Flow, job: Job) -> tuple[tuple[st
 
 
 def _pairs_by_night(state: ClusterState, job: Job) -> bool:
-    return state.level >= NIGHTS_LEVEL and is_join(state, job)
+    return state.level in rules.JOINS_BY_SLOT and is_join(state, job)
 
 
 def _tell_joins(state: ClusterState, end: End, first: End, events: Counter[str]) -> None:
@@ -230,7 +230,9 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
         first, live = state.jobs.get(flow.job_uid), state.live_flows[flow.job_uid]
         newest = next((each for each in reversed(live) if each not in state.repair_flows), flow.id)
         is_replaced = first is not None and first.definition.flow.overlap is Overlap.REPLACE and newest != flow.id
-        return coded("replaced", newest) if is_replaced and state.level >= NIGHTS_LEVEL else coded("flow_cancelled")
+        return (
+            coded("replaced", newest) if is_replaced and state.level in rules.JOINS_BY_SLOT else coded("flow_cancelled")
+        )
     if job.paused or state.paused:
         return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
     together = params.merged(job.definition.params, params_of_step(state, flow, job))
@@ -243,7 +245,7 @@ def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most:
     Handles no more than `most` jobs, and returns how many it handled.
     """
     steps = list(steps_behind(state, end.job_key))[:most] if end.job_key in state.job_uids else []
-    cause = coded_again(origin(end.reason)) if state.level >= NIGHTS_LEVEL else end.reason
+    cause = coded_again(origin(end.reason)) if state.level in rules.JOINS_BY_SLOT else end.reason
     _tell_joins(state, end, end, events)
     for key in steps:
         job = state.jobs[state.job_uids[key]]
@@ -260,7 +262,7 @@ def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most:
 def _record_outcome(state: ClusterState, job: Job, end: End, events: Counter[str]) -> None:
     """Record the outcome of an upstream job. Run or skip the downstream `job` once it has the outcomes that it needs.
 
-    Called in two cases: the upstream run belongs to no flow of `job`, or `job` is a join below NIGHTS_LEVEL.
+    Called in two cases: the upstream run belongs to no flow of `job`, or `job` is a join below `rules.JOINS_BY_SLOT`.
     """
     if job.definition.require is Require.ANY_SUCCEEDED:
         if end.state is RunState.SUCCEEDED:
@@ -279,7 +281,7 @@ def _fire(state: ClusterState, job: Job, why_not: str, end: End, events: Counter
     run_id, needless = ledger.run_id_of_event(job.uid, state.index, events[job.uid]), why_not == NOT_NEEDED
     state.touch(job.uid)
     # The new run can begin a flow only if the upstream run has a flow, or if `job` is the first job of a flow.
-    has_flow = state.level >= ledger.FLOWS_LEVEL and (end.flow or first_job(state, job.key) == job.key)
+    has_flow = state.level in rules.FLOWS and (end.flow or first_job(state, job.key) == job.key)
     flow = None if has_flow else ""
     if job.paused or state.paused:
         why = ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED

@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import STEPS_TOLD_MAX
 from peercron.core.model.flows import End
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Night, UpstreamEnd
-from peercron.core.queries.job_keys import UIDS_LEVEL, current_key, is_of_deleted_job
+from peercron.core.queries.job_keys import current_key, is_of_deleted_job
 from peercron.core.queries.jobs_of_flow import remaining_steps
 from peercron.core.queries.packed_flows import KnownFlow, with_current_keys
 from peercron.core.struct_rows import replace as replace_row
@@ -37,7 +38,7 @@ def with_key_of_step(state: ClusterState, end: End) -> End:
 
 def note_steps_at_risk(state: ClusterState, leaving: Sequence[Job]) -> None:
     """Before these jobs are deleted, note the remaining steps of their live flows in `state.steps_at_risk`."""
-    if state.level < UIDS_LEVEL or not leaving:
+    if state.level not in rules.FOLLOW_UIDS or not leaving:
         return
     keys, left = {job.key for job in leaving}, STEPS_TOLD_MAX
     remaining_after: dict[tuple[str, ...], list[str]] = {}  # most flows of a backfill have the same steps
@@ -81,5 +82,5 @@ def update_keys_in_nights(state: ClusterState, join: Job) -> None:
     def current(end: UpstreamEnd) -> UpstreamEnd:
         return replace(end, job_key=current_key(state, end.run_id, end.job_key))
 
-    if state.level >= UIDS_LEVEL and (nights := state.nights.get(join.uid)):
+    if state.level in rules.FOLLOW_UIDS and (nights := state.nights.get(join.uid)):
         state.nights[join.uid] = tuple([replace(night, ends=tuple(map(current, night.ends))) for night in nights])

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 
+from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import begin_flow, mark_as_repair, reopen_step
@@ -30,7 +31,7 @@ from peercron.core.model.flows import End, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Night, UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
-from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
+from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.admission import done_by
@@ -265,7 +266,7 @@ def _update_night(
 
 def _repair_of_night(state: ClusterState, job: Job, new_ends: list[UpstreamEnd], *, is_repair: bool) -> Repair | None:
     """Return the repair of which the join's run is a part, or None. With any_failed, it runs for each failure."""
-    if state.level < REPAIRS_LEVEL or not (is_repair or any(end.is_repair for end in new_ends)):
+    if state.level not in rules.REPAIRS or not (is_repair or any(end.is_repair for end in new_ends)):
         return None
     return Repair(job.definition.require is Require.ANY_FAILED or any(end.is_forced for end in new_ends))
 

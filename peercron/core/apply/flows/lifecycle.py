@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_flow
 from peercron.core.apply.backfill_rows import note_slot, outcome_of_flow
 from peercron.core.apply.flows.results import has_room_for_result
-from peercron.core.apply.ledger import FLOWS_LEVEL
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FLOWS_KEPT_BYTES, FLOWS_KEPT_PER_JOB
 from peercron.core.model.flows import ALONE, End, Flow, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import NIGHTS_LEVEL
 from peercron.core.model.params import Params
 from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
-from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
+from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.admission import can_give_way, is_under_way, waits_for_resume
 from peercron.core.queries.jobs_of_flow import steps_behind
@@ -45,7 +44,9 @@ def begin_flow(state: ClusterState, job: Job, run_id: str, slot_ms: int, given: 
     """
     policy = job.definition.flow
     is_alone = job.key not in state.followers and policy == SIDE_BY_SIDE
-    if state.level < FLOWS_LEVEL or (is_alone and not (state.level >= NIGHTS_LEVEL and is_join(state, job))):
+    if state.level not in rules.FLOWS or (
+        is_alone and not (state.level in rules.JOINS_BY_SLOT and is_join(state, job))
+    ):
         return ""
     beside = at_once or int(policy.overlap in _WAITING)
     state.flows[run_id] = Flow(run_id, job.uid, job.key, slot_ms, state.now_ms, given, beside)
@@ -172,9 +173,9 @@ def flow_to_repeat(state: ClusterState, job: Job, run_id: str) -> str:
     """
     run = find_run(state, run_id)
     flow_id = run.flow if run is not None and run.flow != ALONE else flow_of_slot(state, job, run_id)
-    if not flow_id and run is None and state.level >= REPAIRS_LEVEL:
+    if not flow_id and run is None and state.level in rules.REPAIRS:
         flow_id = partial_flow_of_slot(state, job, run_id)
-    return flow_id if flow_id and state.level >= FLOWS_LEVEL and has_flow(state, flow_id) else ""
+    return flow_id if flow_id and state.level in rules.FLOWS and has_flow(state, flow_id) else ""
 
 
 def reopen_step(state: ClusterState, flow_id: str, job: Job) -> None:

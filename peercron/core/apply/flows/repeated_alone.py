@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_flow, open_unfinished
 from peercron.core.apply.flows.lifecycle import flow_to_repeat
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, End, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import NIGHTS_LEVEL, Night, UpstreamEnd
+from peercron.core.model.joins import Night, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.joins import end_of_step, outcomes_by_slot
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
@@ -20,7 +21,7 @@ from peercron.core.reasons import parts_of
 
 def count_for_flow(state: ClusterState, end: End) -> None:
     """If the run has succeeded and repeats an unsuccessful step, let it replace the outcome of that step."""
-    if state.level < NIGHTS_LEVEL or end.state is not RunState.SUCCEEDED:
+    if state.level not in rules.JOINS_BY_SLOT or end.state is not RunState.SUCCEEDED:
         return
     job = state.jobs.get(end.run_id.partition("/")[0])
     known = find_flow(state, flow_to_repeat(state, job, _repeated_run(state, end.run_id))) if job is not None else None

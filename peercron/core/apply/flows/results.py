@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import RESULT_DROPPED
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.reasons import coded, joined
-
-#: From this feature level on, the reason of a run tells about every result that was dropped.
-DROPPED_RESULTS_LEVEL = 4
 
 
 def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result: str) -> bool:
@@ -22,7 +20,7 @@ def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result:
 def reason_of_success(state: ClusterState, run: Run, reason: str) -> str:
     """Return the reason of a run that has succeeded. If its result is dropped, add why."""
     last = next((attempt for attempt in reversed(run.tries) if attempt.state is AttemptState.SUCCEEDED), None)
-    if state.level < DROPPED_RESULTS_LEVEL or run.flow not in state.flows or last is None:
+    if state.level not in rules.DROPPED_RESULTS or run.flow not in state.flows or last is None:
         return reason
     if not has_room_for_result(state, run.flow, run.job_key, last.result):
         dropped: str = coded("flow_results_full", RESULTS_PER_FLOW_BYTES_MAX)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import start_step
@@ -13,7 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.expressions.patterns import Matcher
-from peercron.core.model.repairs import REPAIRS_LEVEL, Repair
+from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.admission import origin_of
@@ -22,9 +23,6 @@ from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.run_params import flaw_of_step, params_of_step
 from peercron.core.reasons import coded, coded_again
-
-#: From this feature level on, a retry is refused if it would run a job without its queue item.
-ITEM_RETRY_LEVEL = 4
 
 
 @applies(RetryFlow)
@@ -40,7 +38,7 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
     flow = reopen_flow(state, command.flow_id)
     assert flow is not None, "`steps_of_retry` refuses an unknown flow"
     repair = None
-    if state.level >= REPAIRS_LEVEL:
+    if state.level in rules.REPAIRS:
         start = state.flow_steps[flow.id].get(command.start)
         origin = origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
         repair = Repair(start is not None and start.state is RunState.SUCCEEDED, origin)
@@ -81,7 +79,7 @@ def steps_of_retry(state: ClusterState, command: RetryFlow) -> list[str] | Refus
     if not again:
         return refuse(state.index, Refusal.CONFLICT, "flow_retry_nothing", command.flow_id)
     first = state.jobs.get(known.flow.job_uid)
-    if first is not None and first.key in again and state.level >= ITEM_RETRY_LEVEL:
+    if first is not None and first.key in again and state.level in rules.RETRY_NEEDS_ITEM:
         is_by_hand = known.flow.id.partition("/")[2].startswith("m")
         if queue := queue_of_ended_run(first.definition, manual=is_by_hand):
             return refuse(state.index, Refusal.CONFLICT, "flow_retry_item", short_name(first.key), short_name(queue))

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_unfinished
 from peercron.core.apply.alerts.problems import close_problem
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import End
-from peercron.core.model.joins import NIGHTS_LEVEL
 from peercron.core.model.runs import RunState
 from peercron.core.queries.joins import job_of
 from peercron.core.queries.streaks import problem_of
@@ -22,7 +22,7 @@ def note_end(state: ClusterState, end: End) -> None:
     The problem belongs to the job that begins the flow. A slot that had no leader has the problem MISSED instead.
     If a retry has made a failed step needless, that step cannot succeed any more, so its problem ends here.
     """
-    if state.level < NIGHTS_LEVEL or end.state not in (RunState.SKIPPED, RunState.CANCELLED):
+    if state.level not in rules.JOINS_BY_SLOT or end.state not in (RunState.SKIPPED, RunState.CANCELLED):
         return
     failed = problem_of(state, ProblemKind.FAILED, end.job_key)
     if failed is not None and failed.slot_ms == end.slot_ms and end.reason == NOT_NEEDED:

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final
 
+from peercron.core import rules
 from peercron.core.apply.alerts.faulty_workers import note_faults
 from peercron.core.apply.health_results import drop_results_about
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.workers import Worker
 from peercron.core.queries.workers import add_to_index, match_again, remove_from_index, worker_named
-
-#: From this feature level on, a worker gets back the name that a member has taken from it.
-NAME_RETURN_LEVEL: Final = 5
 
 
 def store(state: ClusterState, worker: Worker) -> None:
@@ -44,7 +41,7 @@ def rename_worker(state: ClusterState, name: str, why: str) -> None:
 
 def return_name(state: ClusterState, name: str) -> None:
     """Give a name that a member has given up back to the worker from which it was taken."""
-    if state.level < NAME_RETURN_LEVEL or worker_named(state, name) is not None:
+    if state.level not in rules.WORKER_NAME_RETURN or worker_named(state, name) is not None:
         return
     if worker := next((each for each in state.workers.values() if has_lost_name(each, name)), None):
         store(state, replace(worker, info=replace(worker.info, name=name)))

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core import rules
 from peercron.core.apply.alerts.lost_workers import note_return, note_session_end, stop_missing
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.disconnected_attempts import adopt, lose_or_disconnect
 from peercron.core.apply.health_results import drop_passing_results_of_member, drop_results_of_session
 from peercron.core.apply.placement_history import note_ended, note_opened
-from peercron.core.apply.workers.rows import NAME_RETURN_LEVEL, forget_if_gone, has_lost_name, rename_worker, store
+from peercron.core.apply.workers.rows import forget_if_gone, has_lost_name, rename_worker, store
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.workers import OpenWorkerSession, RemoveOfflineWorkers, RemoveWorker, SetFaults
@@ -225,7 +226,7 @@ def _no_place(state: ClusterState, command: OpenWorkerSession, group: str) -> Re
         # A conflict ends the worker for good. But if it had the name first, the member is the one to be corrected.
         known = state.workers.get(command.info.id)
         had_name = known is not None and (known.info.name == name or has_lost_name(known, name))
-        waits = had_name and state.level >= NAME_RETURN_LEVEL
+        waits = had_name and state.level in rules.WORKER_NAME_RETURN
         return refuse(state.index, Refusal.NOT_READY if waits else Refusal.CONFLICT, "name_of_member", name)
     other = worker_named(state, name)
     if other is not None and other.info.id != command.info.id and not other.removed:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from itertools import islice
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ATTACHED_PROCESSES_MAX, SHARDS_MAX, WORKERS_COMPARED
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
-from peercron.core.model.one_off_jobs import ONCE_PER_NODE_LEVEL, is_one_off
+from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.policies import Losers, Mode, RetryOn
 from peercron.core.model.runs import AttemptState, Run, Shard
 from peercron.core.model.workers import Worker
@@ -23,10 +24,6 @@ from peercron.core.queries.member_names_and_sessions import name_to_store
 from peercron.core.queries.workers import nodes_for, worker_index
 from peercron.core.reasons import coded
 
-#: From this feature level on, a shard that was lost with its member can run again.
-TAKEOVER_LEVEL = 3
-#: From this feature level on, a run records the nodes that it has left out.
-ABSENT_LEVEL = 4
 #: The reason of a run names at most this many of them.
 ABSENT_NAMED_MAX = 5
 
@@ -66,7 +63,7 @@ def _chosen(state: ClusterState, definition: Definition, run: Run, candidates: S
         by_name = {member.info.name: member for member in candidates}
         return [by_name[name] for name in definition.order if name in by_name]
     if not definition.count:
-        is_once = state.level >= ONCE_PER_NODE_LEVEL and is_one_off(definition)
+        is_once = state.level in rules.ONCE_PER_NODE and is_one_off(definition)
         return list(candidates) if is_once else _per_process(candidates)
     return _per_process(_by_load(state, definition, run, candidates))[: definition.count]
 
@@ -85,7 +82,12 @@ def absent_nodes(state: ClusterState, definition: Definition, present: Sequence[
     one node does all its work.
     """
     one_does_all = definition.mode is Mode.CONTEND and definition.losers is Losers.SKIP
-    if state.level < ABSENT_LEVEL or one_does_all or definition.shards or 0 < definition.count <= len(present):
+    if (
+        state.level not in rules.ABSENT_NODES
+        or one_does_all
+        or definition.shards
+        or 0 < definition.count <= len(present)
+    ):
         return ()
     named = definition.order or definition.nodes
     absent: dict[str, str] = dict.fromkeys(named, coded("node_name_unknown"))
@@ -140,7 +142,7 @@ def substitute(state: ClusterState, definition: Definition, shard: Run, taken: C
         not definition.count
         or definition.order
         or returns
-        or state.level < TAKEOVER_LEVEL
+        or state.level not in rules.SHARD_TAKEOVER
         or (state.stage is not None and state.stage.ending)
     ):
         return ""

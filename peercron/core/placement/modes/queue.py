@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import islice
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, TAKEN_PER_JOB_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Concurrency
-from peercron.core.model.repairs import REPAIRS_LEVEL
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import eligible, ineligibility
 from peercron.core.placement.modes.single import hash_weight, least_loaded, live_attempts_on
@@ -36,7 +36,7 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
         return 0
     busy = [run for run_id in live if not waits_in_queue(run := state.runs[run_id])]
-    if state.level >= REPAIRS_LEVEL:
+    if state.level in rules.REPAIRS:
         begun = [run for run in busy if is_under_way(run) or run.id in state.unplaced]
         busy = [run for run in begun if not waits_for_flow(state, run)]
     waiting = sum(run.live_attempt is None for run in busy)

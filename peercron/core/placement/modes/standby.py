@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
@@ -22,10 +23,6 @@ from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded, joined
 
-#: From this feature level on, a retry with `on = "same_node"` runs on the node of the failed attempt, even if the job
-#: could fail back to a preferred node.
-RETRY_LEVEL = 3
-
 
 def first_healthy(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> Choice:
     order = in_order(state, job.definition, candidates)
@@ -37,7 +34,7 @@ def first_healthy(state: ClusterState, job: Job, run: Run, candidates: Sequence[
     wanted = preferred_members(run, order)
     if incumbent not in wanted:
         return Choice(wanted[0], coded("standby_retry", incumbent.info.name))
-    return _stay_or_fail_back(state, job, wanted if state.level >= RETRY_LEVEL else order, incumbent)
+    return _stay_or_fail_back(state, job, wanted if state.level in rules.RETRY_BEFORE_FAIL_BACK else order, incumbent)
 
 
 def in_order(state: ClusterState, definition: Definition, candidates: Sequence[Member]) -> list[Member]:

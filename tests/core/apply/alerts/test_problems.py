@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from peercron.core import rules
 from peercron.core.apply.alerts import problems
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.apply.snapshot_restore import adopt
@@ -327,7 +328,7 @@ def test_a_channel_that_is_added_later_is_notified_of_the_open_problem() -> None
 
 def test_failures_before_the_upgrade_of_the_cluster_cause_no_notice() -> None:
     state = with_channel()
-    state.level = problems.ALERTS_LEVEL - 1
+    state.level = rules.first_level(rules.ALERTS) - 1
     end_run(state, FAILED)
     done(state, OpenSession(info("a", level=LEVEL), 2))
     report(state, ProblemKind.FAILED, "default/backup")

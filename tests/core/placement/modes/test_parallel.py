@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import DeleteJob, PutJob
@@ -19,7 +20,7 @@ from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement import NO_NODE
-from peercron.core.placement.modes.parallel import TAKEOVER_LEVEL, shard_reason, substitute
+from peercron.core.placement.modes.parallel import shard_reason, substitute
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.planner.planner import Planner
 from peercron.core.reasons import words
@@ -522,7 +523,7 @@ def test_a_free_and_healthy_node_takes_over_a_shard_of_a_job_with_a_count(change
         state.stage = Stage("r", 1, 1, 1, 0, NOW, ending)
         assert substitute(state, made, lost, {"id-a", "id-b"}) == ("" if ending else other)
     assert substitute(state, made, lost, {"id-a", "id-b", "id-c", "id-d"}) == ""
-    state.stage, state.level = None, TAKEOVER_LEVEL - 1
+    state.stage, state.level = None, rules.first_level(rules.SHARD_TAKEOVER) - 1
     assert substitute(state, made, lost, {"id-a", "id-b"}) == "", "members of older releases move no shard"
 
 

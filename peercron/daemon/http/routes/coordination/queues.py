@@ -13,6 +13,7 @@ from urllib.parse import unquote
 import msgspec
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.message_queues import (
     AckItems,
@@ -29,8 +30,6 @@ from peercron.core.commands.message_queues import (
 )
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.message_queues import Item, Queue, oldest_ms
-from peercron.core.preconditions import QUEUE_DELETION_LEVEL
-from peercron.core.queries.calls import CALL_IDS_LEVEL
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit, was_committed_before
@@ -129,7 +128,7 @@ async def put_queue(request: web.Request, body: api.QueueBody) -> Reply[api.Queu
 async def delete_queue(request: web.Request, _: NoQuery) -> api.QueueDeleted:
     """Delete an empty queue and its settings. With If-Match, the queue must still have that revision."""
     key, revision = path_key(request), revision_to_delete(request)
-    if revision is not None and node_of(request).state.level < QUEUE_DELETION_LEVEL:
+    if revision is not None and node_of(request).state.level not in rules.QUEUE_DELETION_REVISION:
         present = _find_queue(await fresh_state(request), key).revision
         if present != revision:
             raise Refused("conflict", words(coded("queue_revision", key, present)))
@@ -149,7 +148,7 @@ async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPu
     payload, is_binary = _payload(body)
     is_call, level = "Peercron-Call" in request.headers, node_of(request).state.level
     at_ms, callee = _at_ms(request), unquote(_header(request, "Peercron-Callee", api.CALLEE))
-    if is_call and level < CALL_IDS_LEVEL:  # a node of a new cluster may not have seen its level yet
+    if is_call and level not in rules.CALL_IDS:  # a node of a new cluster may not have seen its level yet
         level = (await fresh_state(request)).level
     command = PutItem(
         *_namespace_and_name(request),
@@ -159,10 +158,10 @@ async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPu
         priority=body.priority,
         group=body.group or "",
         delay_ms=millis(body.delay),
-        marks_duplicate=level >= CALL_IDS_LEVEL,
-        has_lasting_id=is_call and level >= CALL_IDS_LEVEL,
+        marks_duplicate=level in rules.CALL_IDS,
+        has_lasting_id=is_call and level in rules.CALL_IDS,
     )
-    if level >= CALL_IDS_LEVEL:
+    if level in rules.CALL_IDS:
         command = replace(command, at_ms=at_ms, callee=callee, has_one_run="Peercron-One-Run" in request.headers)
     done = await commit(request, command)
     id_ = int(done.value or 0)

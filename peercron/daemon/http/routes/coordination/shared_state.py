@@ -7,7 +7,7 @@ from itertools import chain, takewhile
 import msgspec
 from aiohttp import web
 
-from peercron.core.apply.shared_state_history import LEVEL
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
@@ -71,7 +71,7 @@ async def list_keys(request: web.Request, query: api.KeysQuery) -> web.StreamRes
             page["next"] = more["next"]
         return page
 
-    if query.index is not None and node_of(request).state.level >= LEVEL:
+    if query.index is not None and node_of(request).state.level in rules.KEY_CHANGES:
         return await next_changes(request, query.index, listing)
     return await blocking_response(request, listing)
 

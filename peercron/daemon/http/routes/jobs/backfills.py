@@ -6,13 +6,14 @@ from dataclasses import replace
 
 from aiohttp import web
 
-from peercron.core.apply.backfill import JUDGED_LEVEL, slots_to_run
+from peercron.core import rules
+from peercron.core.apply.backfill import slots_to_run
 from peercron.core.apply.ledger import run_id_of_request
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
-from peercron.core.model.repairs import REPAIRS_LEVEL, BackfillRow
+from peercron.core.model.repairs import BackfillRow
 from peercron.core.queries.admission import holds_backfills
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded, words
@@ -56,7 +57,7 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
         command = Backfill(job.key, slots, body.force, body.at_once)
     else:
         chosen, old_successes = await unsuccessful_slots(node_of(request), job, slots)
-        old_successes = old_successes if state.level >= REPAIRS_LEVEL else ()
+        old_successes = old_successes if state.level in rules.REPAIRS else ()
         command = Backfill(job.key, chosen, at_once=body.at_once, old_successes=old_successes)
         command = _judged(state, job, command, judged_index)
     same_day = await successes_of_same_day(node_of(request), job, slots if is_retry else chosen)
@@ -77,7 +78,7 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
 
 
 def _with_notes(view: api.Backfilled, state: ClusterState, job: Job, same_day: list[SameDay]) -> api.Backfilled:
-    if holds_backfills(state, job) and view["slots"] and state.level >= REPAIRS_LEVEL:
+    if holds_backfills(state, job) and view["slots"] and state.level in rules.REPAIRS:
         view["paused"] = True
     for slot_ms, succeeded_ms, run_id in same_day:
         if (slot := json_rows.instant(slot_ms)) in view["slots"]:
@@ -92,7 +93,7 @@ def _with_notes(view: api.Backfilled, state: ClusterState, job: Job, same_day: l
 
 def _judged(state: ClusterState, job: Job, command: Backfill, index: int) -> Backfill:
     """Return the command in a form that also runs a slot whose first step has succeeded."""
-    if state.level >= JUDGED_LEVEL:
+    if state.level in rules.BACKFILL_JUDGED_AT:
         return replace(command, judged_index=index)
     return replace(command, force=slots_to_run(state, job, command.slots, force=False) != command.slots)
 

@@ -6,8 +6,8 @@ from typing import Final
 
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.feature_level import RELEASES, with_missing_members
-from peercron.core.queries.calls import CALL_RESULTS_LEVEL
 from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.endpoints import serves
@@ -31,8 +31,8 @@ async def get_call(request: web.Request, _: api.CallQuery) -> api.CallView:
     node, clock = node_of(request), request.app[CLOCK]
     until_s = clock.monotonic() + query_duration_ms(request, "wait", 0, max_ms=WAIT_MS_MAX) / 1_000
     state, queue, id_ = await fresh_state(request), path_key(request), int(request.match_info["id"])
-    if state.level < CALL_RESULTS_LEVEL:
-        release = RELEASES[CALL_RESULTS_LEVEL]
+    if state.level not in rules.CALL_RESULTS:
+        release = RELEASES[rules.first_level(rules.CALL_RESULTS)]
         detail = f"results of calls are not kept until all members run peercron {release}"
         raise Refused("unsupported", with_missing_members(state, detail))
     if not 0 < id_ <= state.last_place:

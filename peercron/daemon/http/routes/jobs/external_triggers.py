@@ -10,11 +10,10 @@ from typing import Any, Final, NamedTuple
 
 from aiohttp import web
 
-from peercron.core.apply.idempotency import RESEND_LEVEL
+from peercron.core import rules
 from peercron.core.apply.ledger import run_id_of_event
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.external_triggers import CallHook, EmitEvent, StagePayload
-from peercron.core.feature_level import SINCE
 from peercron.core.limits import PAYLOAD_BYTES_MAX, PAYLOAD_PART_BYTES_MAX
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.params import flaw
@@ -59,8 +58,6 @@ from peercron.system.host.references import Unresolved
 PING: Final = "ping"
 #: A form may be three times as long as the payload in it, because of its escapes.
 FORM_BYTES_MAX: Final = 3 * PAYLOAD_BYTES_MAX + 1_024
-#: Lowest feature level at which runs have payloads.
-PAYLOAD_LEVEL: Final = SINCE[StagePayload]
 
 
 class HookCall(NamedTuple):
@@ -100,7 +97,7 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     event = read_event(request.headers, call.fields)
     if event.name == PING and "X-GitHub-Event" in request.headers:
         return api.Pong(event=PING)
-    if node_of(request).state.level < PAYLOAD_LEVEL:
+    if node_of(request).state.level not in rules.PAYLOADS:
         done = await commit(request, CallHook(key, all_params(call.fields)))
     else:
         params, left_out = params_of_call(
@@ -118,7 +115,9 @@ def _refuse_if_skipped(state: ClusterState, run_id: str, index: int) -> None:
     reason = skip_reason(state, run_id)
     if reason is None:
         return
-    advice = "send the call again later" + ("" if state.level >= RESEND_LEVEL else ", with another Idempotency-Key")
+    advice = "send the call again later" + (
+        "" if state.level in rules.WEBHOOK_RESEND else ", with another Idempotency-Key"
+    )
     if "overlap" in first_code(reason):
         advice += ', or let calls wait with overlap = "queue_all"'
     raise Refused("not_ready", f"run {run_id} was skipped: {words(reason)}; {advice}", index)

@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import DeleteJob, FailBack, MoveJob, PauseJob, PutJob, ResumeJob
@@ -58,9 +59,6 @@ from peercron.node.cooperative_iteration import filter_cooperatively, list_coope
 from peercron.views import json_rows
 from peercron.views.explain import explain
 from peercron.views.job_pagination import is_uid, place_after, uids_in_order
-
-#: Lowest feature level at which the state records who paused a job.
-PAUSED_BY_LEVEL = 3
 
 
 def job_key(request: web.Request) -> str:
@@ -300,7 +298,7 @@ async def pause_job(request: web.Request, body: api.PauseBody) -> api.JobView:
     With `duration` or `until`, the pause ends by itself. `why` is a note that is shown with the job.
     """
     for_ms, until_ms = end_of_pause(body.duration, body.until)
-    by = caller_of(request) if node_of(request).state.level >= PAUSED_BY_LEVEL else ""
+    by = caller_of(request) if node_of(request).state.level in rules.PAUSED_BY else ""
     return await _change_job(request, PauseJob(job_key(request), for_ms, body.why or "", by, until_ms))
 
 

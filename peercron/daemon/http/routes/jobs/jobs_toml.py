@@ -9,12 +9,13 @@ from typing import Any
 
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.apply.job_moves import due_moves
 from peercron.core.apply.jobs import checks_of_file, find, refusal_of_put
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.jobs import ApplyJobs, PutJob, StageJobs
-from peercron.core.commands.older_levels import ZONES_LEVEL, definition_for_level
-from peercron.core.feature_level import SINCE, objection, with_missing_members
+from peercron.core.commands.jobs import ApplyJobs, PutJob
+from peercron.core.commands.older_levels import definition_for_level
+from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.limits import NAME_LENGTH_MAX, PRUNED_OWNERS_MAX
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Job
@@ -81,7 +82,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
     # level, other rules apply, so `checks_of_file` must check the definitions again.
     current = (state.jobs[job.uid] for job in owned if job.uid in state.jobs)
-    checks = checks_of_file(state, command, current, checked=state.level >= SINCE[StageJobs])
+    checks = checks_of_file(state, command, current, checked=state.level in rules.STAGED_JOB_FILES)
     async for refused in iterate_cooperatively(checks):
         if refused is not None:
             raise Refused(refused.code.value, words(refused.detail))
@@ -179,7 +180,7 @@ async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
         raise ConfigError(
             [Problem("owner", "required with prune, which deletes the jobs of this owner that are not in the file")]
         )
-    if (level := node_of(request).state.level) < ZONES_LEVEL:
+    if (level := node_of(request).state.level) not in rules.TRIGGER_ZONES:
         specs = await list_cooperatively(_for_level(spec, level) for spec in document.specs)
         return replace(document, specs=tuple(specs))
     return document

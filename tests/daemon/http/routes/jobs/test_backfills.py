@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from peercron.cli.errors import FAILED, NOT_FOUND
+from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.commands.runs import Backfill, PlaceRun, RetryFlow, RunJob
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.queries import slot_outcomes
-from peercron.daemon.http.routes.jobs import backfills
 from peercron.errors import Refused
 from peercron.node.history.trimming import trim_by_age, trim_by_size
 from tests.cli.conftest import Shell, shell
@@ -147,7 +147,7 @@ async def push_out_of_ledger(site: Site) -> None:
 async def test_a_slot_whose_last_step_failed_runs_again(
     site: Site, level: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backfills, "JUDGED_LEVEL", 4 if level == 4 else 99)
+    monkeypatch.setattr(rules, "BACKFILL_JUDGED_AT", rules.from_level(4 if level == 4 else 99))
     await chain(site)
     await fill(site)
     await end_runs(site, failing="load")

@@ -1,0 +1,204 @@
+"""The rules that came with each feature level. Below its level, a cluster does what the older release did.
+
+A rule is the set of the levels at which it is on, so asking for it needs no call:
+
+>>> from peercron.core import rules
+>>> 4 in rules.REPAIRS, 5 in rules.REPAIRS
+(False, True)
+
+Code writes `state.level in rules.REPAIRS`, and compares no level with a number. The level of a released rule never
+changes. Commands, rows and fields declare their own levels; see `stored_format`.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final
+
+Rule = frozenset[int]
+
+#: The highest level that a release can ever have. Every rule is on at it, so it serves checks without a cluster.
+NEWEST: Final = 255
+
+
+@cache
+def from_level(level: int) -> Rule:
+    """Return a rule that is on from this level on."""
+    return frozenset(range(level, NEWEST + 1))
+
+
+def first_level(rule: Rule) -> int:
+    """Return the level that introduced the rule."""
+    return min(rule)
+
+
+# Level 2
+
+#: Each founder of a new cluster has joined or has a placeholder.
+FOUNDED: Final = from_level(2)
+#: The state keeps the results of requests that have an idempotency key.
+IDEMPOTENCY_KEYS: Final = from_level(2)
+#: The state keeps the last changes of keys, so that clients can watch them.
+KEY_CHANGES: Final = from_level(2)
+#: A run that has lost several attempts pauses before its next attempt.
+PAUSE_AFTER_LOSSES: Final = from_level(2)
+#: The state keeps the health history of the members.
+PLACEMENT_HISTORY: Final = from_level(2)
+#: An attempt records why its node was chosen.
+PLACEMENT_REASONS: Final = from_level(2)
+#: The state keeps access tokens.
+TOKENS: Final = from_level(2)
+
+# Level 3
+
+#: The state keeps problems, and the notices about them.
+ALERTS: Final = from_level(3)
+#: The report of an attempt's end has its start time, its result, and its use of CPU and memory.
+ATTEMPT_DETAILS: Final = from_level(3)
+#: A proposal names its caller.
+AUDIT: Final = from_level(3)
+#: A run that no node can take leaves the queue of its lock when its turn comes.
+BLOCKED_RUNS_LEAVE_LOCKS: Final = from_level(3)
+#: In mode slice, a slot that a pause of the cluster skips gets the reason "cluster_paused", not "job_paused".
+CLUSTER_PAUSE_IN_SLICES: Final = from_level(3)
+#: Grants, waiters and leases are told apart even if one command has made them, so that they share an id.
+DISTINCT_IDS: Final = from_level(3)
+#: Runs belong to flows.
+FLOWS: Final = from_level(3)
+#: Each member keeps a history file.
+HISTORY_FILE: Final = from_level(3)
+#: A job can keep its background processes.
+KEEP_BACKGROUND: Final = from_level(3)
+#: A member can stay a learner, instead of being promoted to a voter.
+LEARNERS: Final = from_level(3)
+#: A member gets no more attempts than it has room for.
+NODE_CAPACITY: Final = from_level(3)
+#: The state records who has paused a job.
+PAUSED_BY: Final = from_level(3)
+#: The shared ledger entry of many old slots names the pause in which they were due, not the present one.
+PAUSE_WHEN_DUE: Final = from_level(3)
+#: Runs have payloads.
+PAYLOADS: Final = from_level(3)
+#: A run that waits for its lock or for room on a node keeps its turn in its pool.
+POOL_TURNS: Final = from_level(3)
+#: The state keeps reasons as codes instead of sentences.
+REASON_CODES: Final = from_level(3)
+#: The state keeps the names of removed members, and stored reasons use them.
+REMOVED_NAMES: Final = from_level(3)
+#: A restore marks the snapshot's live attempts as lost, but not the retries that this starts.
+RESTORE_LOSES_ONCE: Final = from_level(3)
+#: A retry with `on = "same_node"` stays on its node, even if the job could fail back to a preferred one.
+RETRY_BEFORE_FAIL_BACK: Final = from_level(3)
+#: An item that was returned to its queue gets a new run if its old run is still running.
+RETURNED_ITEMS: Final = from_level(3)
+#: A run whose job changes to a mode with shards leaves the queues of pools and locks, which its shards then join.
+SHARDS_QUEUE_INSTEAD: Final = from_level(3)
+#: A shard that was lost with its member can run again.
+SHARD_TAKEOVER: Final = from_level(3)
+#: A large job file is uploaded in parts.
+STAGED_JOB_FILES: Final = from_level(3)
+#: Names of jobs may have letters of any language.
+UNICODE_JOB_NAMES: Final = from_level(3)
+#: The first attempts that were lost before their start do not count as losses.
+UNSTARTED_LOSSES: Final = from_level(3)
+#: A member that has reached the job's limit per node gets a shard too, which waits.
+WAITING_SHARDS: Final = from_level(3)
+
+# Level 4
+
+#: A run records the nodes that it has left out.
+ABSENT_NODES: Final = from_level(4)
+#: The state keeps streaks, and tells an all-clear from other ends of a problem.
+ALERT_OUTCOMES: Final = from_level(4)
+#: A member reports the processes of its application.
+ATTACHED_PROCESSES: Final = from_level(4)
+#: A backfill says when its slots were judged.
+BACKFILL_JUDGED_AT: Final = from_level(4)
+#: The state keeps the results of calls.
+CALL_RESULTS: Final = from_level(4)
+#: A run can have more than SHARDS_SHOWN_MAX shards.
+COUNTED_SHARDS: Final = from_level(4)
+#: The reason of a run tells about every result that was dropped.
+DROPPED_RESULTS: Final = from_level(4)
+#: The queue item of a failed run waits before its next delivery.
+ITEM_PAUSES: Final = from_level(4)
+#: A join pairs the ends of its upstream jobs by slot.
+JOINS_BY_SLOT: Final = from_level(4)
+#: An attempt can outlive its session.
+LOST_AFTER: Final = from_level(4)
+#: A command can require that its object exists, with any revision.
+PRECONDITIONS: Final = from_level(4)
+#: A restore ends the live runs in several commands.
+RESTORE_ENDS_IN_BATCHES: Final = from_level(4)
+#: A retry is refused if it would run a job without its queue item.
+RETRY_NEEDS_ITEM: Final = from_level(4)
+#: The state keeps the revisions of jobs, and an older job begins with number 1.
+REVISIONS: Final = from_level(4)
+#: A member that is about to stop marks its session.
+STOPPING_SESSIONS: Final = from_level(4)
+#: The leader marks the session of a member that has stopped answering.
+SUSPECT_SESSIONS: Final = from_level(4)
+#: A webhook call that has started no run does not use up its idempotency key.
+WEBHOOK_RESEND: Final = from_level(4)
+#: Workers can join the cluster.
+WORKERS: Final = from_level(4)
+
+# Level 5
+
+#: One PlaceRun can place several shards.
+BATCHED_PLACEMENTS: Final = from_level(5)
+#: A call names its function, and a job keeps the earlier names of its function.
+CALLEES: Final = from_level(5)
+#: Calls have ids that no earlier cluster had, and a put says whether it was a duplicate.
+CALL_IDS: Final = from_level(5)
+#: An edit of a schedule or a calendar keeps every slot.
+EDITS_KEEP_SLOTS: Final = from_level(5)
+#: Flows, joins, problems and silences follow a job's uid, and not its name.
+FOLLOW_UIDS: Final = from_level(5)
+#: The wait for an application's process does not count towards the misfire window.
+HELD_SLOTS: Final = from_level(5)
+#: A job file can declare calendars, pools, channels and the status of a job.
+JOB_FILE_RESOURCES: Final = from_level(5)
+#: A retry of the failed shards leaves out those that have succeeded late.
+LATE_SUCCESS: Final = from_level(5)
+#: A second silence of a pattern does not shorten the first.
+LONGEST_SILENCE: Final = from_level(5)
+#: A member takes the whole copy of an output, not only its short form.
+LONG_OUTPUT_COPIES: Final = from_level(5)
+#: A recovery and a restore allow for attempts that the old cluster has left running.
+OLD_CLUSTER: Final = from_level(5)
+#: A run records the workers that it has left out because they are too old for its job.
+OLD_WORKERS: Final = from_level(5)
+#: The node of an application runs a one-off job once, and not once for each process.
+ONCE_PER_NODE: Final = from_level(5)
+#: A worker gets the limit of an attempt's output with its assignment.
+OUTPUT_LIMIT: Final = from_level(5)
+#: A run whose job was edited keeps the hosts and the parameters that belong to its task.
+OWN_HOSTS: Final = from_level(5)
+#: A slot that a user has put into the past is not blamed on a missing leader.
+PAST_SLOTS: Final = from_level(5)
+#: Text is judged by the fixed tables of `portable_text`, and not by the running version of Python.
+PORTABLE_TEXT: Final = from_level(5)
+#: DeleteQueue carries the expected revision, so the node need not compare it first.
+QUEUE_DELETION_REVISION: Final = from_level(5)
+#: Runs are marked as repairs, and backfills are recorded.
+REPAIRS: Final = from_level(5)
+#: A snapshot stores a definition once for all runs that share it.
+SHARED_DEFINITIONS: Final = from_level(5)
+#: The triggers `every` and `at` keep their time zone.
+TRIGGER_ZONES: Final = from_level(5)
+#: The state keeps the faults of workers.
+WORKER_FAULTS: Final = from_level(5)
+#: A worker gets back the name that a member has taken from it.
+WORKER_NAME_RETURN: Final = from_level(5)
+
+# Level 6
+
+#: The state keeps the interruptions of each node.
+INTERRUPTIONS: Final = from_level(6)
+#: A late founder does not inherit the failure of its placeholder.
+LATE_FOUNDER_HEALTH: Final = from_level(6)
+#: A young attempt has a `lost_after` too, and the lease of a member can grow.
+PATIENCE: Final = from_level(6)
+#: The state records what a rewind needs: when deadlines were set, and long gaps.
+REWINDS: Final = from_level(6)
