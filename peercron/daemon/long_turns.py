@@ -1,8 +1,10 @@
-"""Logs each long turn of the event loop with its cause.
+"""Logs each long turn of the event loop, and at the log level debug also its cause.
 
-A timer of the loop notes the time. If the timer is overdue, a thread looks at the stack of the loop's thread. When the
-timer fires at last, it logs what the thread has seen most often. This costs nothing for each callback, and needs no
+A timer of the loop notes the time, and logs if it has fired late. This costs nothing for each callback, and needs no
 hook in the event loop, so it also works with uvloop.
+
+At the level debug, a thread looks at the stack of the loop's thread while the timer is overdue. The line then says what
+the thread has seen most often. This is off by default, because reading the frames of a running thread can crash Python.
 
 Waking up is most of what an idle node costs. So the node calls `beat` when it is awake anyway, and the timer fires only
 if those calls stop.
@@ -49,6 +51,7 @@ class Position(NamedTuple):
 
 
 IDLE: Final = Position("none", "")
+UNKNOWN: Final = Position("unknown", "")
 
 
 class Times(NamedTuple):
@@ -77,6 +80,7 @@ class LongTurnLog:
         self._names, self._clock = names, clock or SystemClock()
         self._loop, self._loop_thread = asyncio.get_running_loop(), threading.get_ident()
         self._stopped = threading.Event()
+        self._is_sampling = False
         self._timer: asyncio.Handle | None = None
         #: From when a beat postpones the timer. Before the first tick and after `stop`, none does.
         self._postpones_s = math.inf
@@ -118,12 +122,15 @@ class LongTurnLog:
             self._schedstat = None
 
     def _begin(self) -> None:
-        self._base = frozenset(frame.f_code for frame in stack_of(self._loop_thread)) - {stack_of.__code__}
         self._last = self._times()
         self._alive_s = self._last.elapsed_s
         self._timer = self._loop.call_later(TICK_S, self._tick)
+        if not log.isEnabledFor(logging.DEBUG):
+            return
+        self._base = frozenset(frame.f_code for frame in stack_of(self._loop_thread)) - {stack_of.__code__}
         with suppress(RuntimeError):  # the system allows no more threads; turns are then logged without a cause
             threading.Thread(target=self._watch, name="long-turns", daemon=True).start()
+            self._is_sampling = True
 
     def _times(self) -> Times:
         queued_ns = 0
@@ -144,7 +151,7 @@ class LongTurnLog:
             turn = Times(took_s, min(took_s, now.cpu_s - before.cpu_s), now.queued_s - before.queued_s)
             self._turns += 1
             if self._longest is None or turn > self._longest[0]:
-                self._longest = turn, _most_seen(dict(seen))
+                self._longest = turn, _most_seen(dict(seen)) if self._is_sampling else UNKNOWN
         if self._longest is not None and now.elapsed_s - self._logged_s >= LOG_EVERY_S:
             turn, position = self._longest
             times = {"took_ms": round(turn.elapsed_s * 1_000), "cpu_ms": round(turn.cpu_s * 1_000), "spent": turn.spent}

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+import threading
 import time
 
 import pytest
@@ -54,6 +56,8 @@ def logged(caplog):
     ("names", "cause"), [({handler.__code__: "GET /v1/report"}, "GET /v1/report"), ({}, f"{__name__}.handler")]
 )
 def test_a_long_turn_is_logged_with_its_route_or_task(caplog, new_loop, names, cause):
+    caplog.set_level(logging.DEBUG, long_turns.__name__)
+
     async def main():
         clock = ManualClock()
         watch = LongTurnLog(names, clock)
@@ -68,6 +72,20 @@ def test_a_long_turn_is_logged_with_its_route_or_task(caplog, new_loop, names, c
     (line,) = logged(caplog)
     assert (line["cause"], line["took_ms"], line["spent"], line["turns"]) == (cause, 100_000, "waiting", 1)
     assert line["at"].startswith(f"{__name__}.block:")
+
+
+async def test_without_the_log_level_debug_no_thread_looks_at_the_stack(caplog):
+    caplog.set_level(logging.INFO, long_turns.__name__)
+    clock, before = ManualClock(), set(threading.enumerate())
+    watch = LongTurnLog({}, clock)
+    watch.start()
+    await next_tick(watch)
+    clock.advance(2)
+    await next_tick(watch)
+    started = set(threading.enumerate()) - before
+    watch.stop()
+    assert not started
+    assert [(line["took_ms"], line["cause"], line["at"]) for line in logged(caplog)] == [(2_000, "unknown", "")]
 
 
 async def test_short_turns_are_not_logged_and_frequent_long_ones_share_a_line(caplog):

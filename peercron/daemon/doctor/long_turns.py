@@ -13,7 +13,10 @@ from peercron.views.doctor.finding import Finding, note, warning
 WARNING_MS: Final = 1_000
 #: The field `spent` of a long turn -> what the node did, and the advice.
 _MEANINGS: Final = {
-    "computing": ("it computed", "send heavy requests to another node, and report the line `long_turn` of the log"),
+    "computing": (
+        "it computed",
+        "send heavy requests to another node, and report the line `long_turn` of a log with --log-level debug",
+    ),
     "waiting_for_cpu": ("it waited for a processor", "check what else runs on the host, and the node's CPU limit"),
     "waiting": ("it waited", "check the disk of --data-dir, and whether the host swaps or was paused"),
 }
