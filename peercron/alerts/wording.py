@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Final
 
-from peercron.core.model.alerts import COUNTED, OF_GROUPS, OF_JOBS, OF_NODES, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import COUNTED, OF_JOBS, Notice, NoticeKind, ProblemKind
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.names import short_name
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import zone_named
@@ -18,49 +19,9 @@ from peercron.views.json_rows import instant
 OVER: Final = frozenset({NoticeKind.RECOVERED, NoticeKind.GONE, NoticeKind.ENDED})
 
 
-class _Words(NamedTuple):
-    #: Follows the name of the subject while the problem is open.
-    opened: str
-    #: Follows "alert about".
-    noun: str
-    #: Follows the name of the subject in the all-clear.
-    recovered: str = "is well again"
-
-
-_WORDS: Final = {
-    ProblemKind.FAILED: _Words("failed", "a failure"),
-    ProblemKind.MISSED: _Words("missed a slot", "a missed slot"),
-    ProblemKind.FLOW: _Words("has a flow that failed", "a failed flow"),
-    ProblemKind.UNFINISHED: _Words("has a flow that stopped early", "an unfinished flow"),
-    ProblemKind.FLOW_LATE: _Words("has a flow that takes too long", "a long flow"),
-    ProblemKind.LATE: _Words("has a run that does not start", "a late start"),
-    ProblemKind.LONG: _Words("has a run that takes too long", "a long run"),
-    ProblemKind.NO_SUCCESS: _Words("has not succeeded in time", "an overdue success"),
-    ProblemKind.STALLED: _Words("is stalled", "slots without a success"),
-    ProblemKind.FLAPPING: _Words("is flapping", "flapping"),
-    ProblemKind.NODE_LOST: _Words("is lost", "its loss"),
-    ProblemKind.WORKERS_LOST: _Words("has lost workers", "lost workers", "has its workers back"),
-    ProblemKind.WORKERS_FAULTY: _Words("has faulty workers", "faulty workers", "has no faulty worker any more"),
-    ProblemKind.REPEATS: _Words("keeps causing repeated runs", "repeated runs", "causes no repeated runs any more"),
-    ProblemKind.CLOCK: _Words("has a clock that differs from the others", "its clock"),
-    ProblemKind.DISK: _Words("has a disk problem", "its disk"),
-    ProblemKind.CERTIFICATE: _Words("has a problem with its TLS certificate", "its TLS certificate"),
-    ProblemKind.DEAD_LETTERS: _Words("has dead letters", "dead letters"),
-    # The cluster gets no all-clear, because its nodes and jobs can still have problems.
-    ProblemKind.NO_SPARE: _Words("stops if one more voter is lost", "no spare voter", "has a voter to spare again"),
-    ProblemKind.NO_LEADER: _Words("has no leader", "no leader", "has a leader again"),
-    ProblemKind.NOT_PLANNING: _Words("plans no slots", "no planning", "plans slots again"),
-    ProblemKind.TIME_AHEAD: _Words("plans no slots: its time is ahead", "its time", "has the time of its clocks again"),
-}
-
-
 def thing_of(kind: ProblemKind) -> str:
     """Return the sort of subject that has problems of this kind."""
-    if kind is ProblemKind.DEAD_LETTERS:
-        return "queue"
-    if kind in OF_GROUPS:
-        return "group"
-    return "job" if kind in OF_JOBS else "node" if kind in OF_NODES else "cluster"
+    return KINDS[kind].subject
 
 
 def title_of(notice: Notice) -> str:
@@ -96,12 +57,12 @@ def deciding(notices: Sequence[Notice]) -> list[Notice]:
 
 def event_of(notice: Notice) -> str:
     """Return the words that follow the name of the subject. Similar notices of different subjects share them."""
-    said = _WORDS[notice.problem.kind]
+    said = KINDS[notice.problem.kind]
     if notice.kind is NoticeKind.GONE:
         return "was deleted" if notice.problem.kind in OF_JOBS else "was removed or renamed"
     if notice.kind is NoticeKind.ENDED:
         return f"alert about {said.noun} closed"
-    return said.recovered if notice.kind is NoticeKind.RECOVERED else said.opened
+    return said.recovered if notice.kind is NoticeKind.RECOVERED else said.words
 
 
 def _event_in_detail(notice: Notice) -> str:

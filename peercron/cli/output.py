@@ -21,6 +21,7 @@ from peercron.cli.options import Options
 from peercron.cli.terminal.lines import wrap
 from peercron.cli.terminal.tables import Column as Column
 from peercron.cli.terminal.tables import Layout, Line, lay_out
+from peercron.core.model.problem_kinds import KINDS
 from peercron.system.text.control_characters import printable
 
 Row = Mapping[str, Any]
@@ -284,10 +285,8 @@ _BAD = (
     "halted",
     "degraded",
     "no leader",
-    "plans no slots",
     "not planning",
-    "time ahead",
-    "repeats",
+    *(kind.words for kind in KINDS.values() if kind.gravity != "warning"),
 )
 _DIM = ("paused", "skipped", "cancelled", "unknown", "–")
 _CLICK_STYLES: Final[Mapping[str, Mapping[str, Any]]] = {

@@ -17,7 +17,7 @@ from peercron.views.history import nodes_in_words
 from peercron.views.json_rows import instant
 from peercron.views.long_runs import LONG_MS_MIN, Usual, started_ms
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.problem import Problem, error_of
+from peercron.views.problems.problem import Problem, error_of, wording_of
 from peercron.views.problems.repairs import Look, Repair, repair_view
 
 if TYPE_CHECKING:
@@ -43,6 +43,8 @@ class ReportLine:
     is_wrong: bool = True
     run_id: str = ""
     count: int = 1
+    #: Empty: the line is not about a problem.
+    kind: str = ""
 
     @property
     def view(self) -> ReportTrouble:
@@ -59,6 +61,8 @@ class ReportLine:
         }
         if self.repair is not None:
             view["repair"] = repair_view(self.repair)
+        if self.kind:
+            view["wording"] = wording_of(self.kind)
         return view
 
 
@@ -77,6 +81,7 @@ def problem_line(state: ClusterState, problem: Problem, since_ms: int) -> Report
         is_wrong=problem.is_open,
         run_id=problem.run_id,
         count=problem.times,
+        kind=problem.kind,
     )
 
 

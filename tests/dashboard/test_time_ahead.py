@@ -26,7 +26,7 @@ async def test_a_time_ahead_is_told_and_rewound(tmp_path) -> None:
         async with browser(tmp_path / "browser") as page:
             await open_on(page, cluster.nodes[0], "#/")
             wait_for(lambda: "peercron rewind" in sent.read_text(), "the alert", 90)
-            await page.says(".problem", "is ahead of its clocks")
+            await page.says(".problem", "its time is ahead")
             await page.click(".problem button", "Rewind")
             await page.says(DIALOG, "ran early: ")
             await page.click("dialog button", "Rewind")

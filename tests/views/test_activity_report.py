@@ -24,6 +24,7 @@ def test_the_line_of_failed_slots_has_the_error_line_the_nodes_and_the_repair() 
     (line,) = report_lines(state, troubles=troubles_of(state))
     command = f"peercron run retry {run_id}"
     assert line.view == {
+        "wording": {"of": "job", "words": "failed", "gravity": "failure"},
         "what": "failed",
         "name": "default/job",
         "at": "1970-01-01T00:16:41.000Z",

@@ -15,8 +15,11 @@ if TYPE_CHECKING:
     from peercron.client import Connection
     from peercron.formats.api.cluster import Status
     from peercron.formats.api.problems import ProblemGroup, Problems
+    from peercron.formats.api.repairs import Wording
 
 VERDICTS: Final = {"attention": "needs attention", "no_leader": "no leader", "not_planning": "plans no slots"}
+#: A narrow terminal may cut the words of a problem to this width.
+WORDS_WIDTH_MIN: Final = 30
 #: The notes with which a node ends the reason of a problem.
 _NOTES: Final = re.compile(r"(; a later slot succeeded)?(; runs again now)?\Z")
 
@@ -35,7 +38,7 @@ Fetched: TypeAlias = "Problems | Unavailable | None"
 class ProblemRow(TypedDict):
     """One problem of one job, node, queue or group."""
 
-    kind: str
+    words: str
     subject: str
     why: str
     command: str
@@ -43,8 +46,8 @@ class ProblemRow(TypedDict):
 
 
 COLUMNS: Final[tuple[Column[ProblemRow], ...]] = (
-    Column("PROBLEM", lambda row: row["kind"].replace("_", " ")),
-    Column("OF", lambda row: short_name(row["subject"])),
+    Column("NAME", lambda row: short_name(row["subject"])),
+    Column("PROBLEM", lambda row: row["words"], min_width=WORDS_WIDTH_MIN),
     Column("WHY", lambda row: row["why"], below=True),
     Column("TO REPAIR IT", lambda row: row["command"] or "–", below=True),
 )
@@ -77,6 +80,11 @@ def verdict_text(cluster: Status, problems: Fetched) -> str:
     return VERDICTS["attention"] if problems is not None and problems["problems"] else "healthy"
 
 
+def kind_text(kind: str, wording: Wording | None) -> str:
+    """Return the words that follow the name of a problem's subject. A node of an older release sends only the kind."""
+    return kind.replace("_", " ") if wording is None else wording["words"]
+
+
 def why_text(reason: str, error_line: str) -> str:
     """Return a reason with the error line, before the notes that follow the reason."""
     first = _NOTES.sub("", reason)
@@ -89,11 +97,12 @@ def problem_rows(problems: Fetched) -> list[ProblemRow]:
 
 
 def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
-    kind = "failed" if "flow" in group else group["kind"]  # the subject is the step that has failed
+    kind = group["kind"]
+    words = "failed" if "flow" in group else kind_text(kind, group.get("wording"))  # the subject is the failed step
 
     def row(subject: str, reason: str, command: str) -> ProblemRow:
         why = why_text(reason, group["last_line"])
-        return ProblemRow(kind=kind, subject=subject, why=why, command=command, recovered="recovered" in group)
+        return ProblemRow(words=words, subject=subject, why=why, command=command, recovered="recovered" in group)
 
     others = group["jobs"][1:] if kind != "disconnected" else ()
     return [

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.task_kinds import Reference
 from peercron.core.stored_format import since, values_since
 
@@ -24,6 +25,8 @@ TOO_SLOW: Final = "s"
     stalled=4, flapping=4, unfinished=4, workers_lost=4, not_planning=5, workers_faulty=5, repeats=6, time_ahead=6
 )
 class ProblemKind(StrEnum):
+    """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
+
     FAILED = "failed"  # A run failed, timed out or was lost, and has no retry left.
     MISSED = "missed"  # A slot was missed: it got no run.
     FLOW = "flow"  # A step of a flow failed.
@@ -59,23 +62,11 @@ class ProblemKind(StrEnum):
 OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, ProblemKind.TIME_AHEAD})
 #: Problems whose subject is a job. Notices of them go to the channels in the job's `notify`. Notices of all other
 #: problems go to the channels of the cluster.
-OF_JOBS: Final = frozenset(
-    {
-        *(ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW),
-        *(ProblemKind.FLOW_LATE, ProblemKind.LATE, ProblemKind.LONG, ProblemKind.NO_SUCCESS),
-        *(ProblemKind.STALLED, ProblemKind.FLAPPING, ProblemKind.UNFINISHED),
-    }
-)
+OF_JOBS: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "job")
 #: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST and REPEATS.
-OF_NODES: Final = (
-    ProblemKind.NODE_LOST,
-    ProblemKind.CLOCK,
-    ProblemKind.DISK,
-    ProblemKind.CERTIFICATE,
-    ProblemKind.REPEATS,
-)
+OF_NODES: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "node")
 #: Problems whose subject is a group of workers. Their `count` is the number of the workers that have them now.
-OF_GROUPS: Final = (ProblemKind.WORKERS_LOST, ProblemKind.WORKERS_FAULTY)
+OF_GROUPS: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "group")
 #: Problems that open only when a node reports them.
 REPORTED: Final = frozenset(ProblemKind) - {
     *(ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.NODE_LOST, *OUTAGES),

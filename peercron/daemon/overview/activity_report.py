@@ -8,7 +8,8 @@ from heapq import nsmallest
 from operator import attrgetter
 from typing import Any, Final
 
-from peercron.core.model.alerts import OUTAGES, ProblemKind
+from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import Run, RunState
 from peercron.daemon.overview.problem_list import problems_of
 from peercron.daemon.overview.repeated_runs import repeats_since, repeats_view
@@ -75,15 +76,15 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
 
 
 async def _named(problems: Iterable[Problem]) -> list[Problem]:
-    """Return the problems that get a line. Outages come first, then those of the period's slots."""
+    """Return the problems that get a line. Critical ones come first, then those of the period's slots."""
     of_slots, others = list[Problem](), dict[str, list[Problem]]()
     async for part in iterate_cooperatively(in_parts(problems)):
         for problem in part:
             if not _is_slow_run(problem):
                 (of_slots if problem.row is not None else others.setdefault(problem.kind, [])).append(problem)
         others = {kind: nsmallest(PROBLEMS_NAMED, each, key=attrgetter("since_ms")) for kind, each in others.items()}
-    outages = [problem for kind in sorted(OUTAGES) for problem in others.pop(kind, [])]
-    return [*outages, *of_slots, *(problem for each in others.values() for problem in each)]
+    critical = [each for kind in KINDS.values() if kind.gravity == "critical" for each in others.pop(kind.name, [])]
+    return [*critical, *of_slots, *(problem for each in others.values() for problem in each)]
 
 
 def _is_slow_run(problem: Problem) -> bool:

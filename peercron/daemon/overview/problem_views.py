@@ -11,6 +11,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
+from peercron.core.model.problem_kinds import RANKS
 from peercron.core.model.runs import RunState
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.queries.disconnected_attempts import disconnected_on
@@ -37,7 +38,7 @@ from peercron.node.history.queries import count_outcomes
 from peercron.node.port import NodePort
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
-from peercron.views.problems.problem import AWAY, DISCONNECTED, Problem, Standing, error_of
+from peercron.views.problems.problem import AWAY, DISCONNECTED, Problem, Standing, error_of, wording_of
 from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
 from peercron.views.problems.repairs import repair_view
 from peercron.views.recent_slots import recent_slots
@@ -48,11 +49,6 @@ JOBS_OF_ONE_MAX: Final = 1_000
 ENDED_NAMED: Final = 20
 SLOTS_SHOWN: Final = 12
 NODES_NAMED: Final = 3
-#: These kinds come first, in this order. All others follow.
-_URGENT: Final = (
-    *("time_ahead", "not_planning", "node_lost", DISCONNECTED, "no_spare", "workers_lost", "workers_faulty", "repeats"),
-    *("flow", "failed", "missed", "unfinished", "long", "late", "waiting"),
-)
 _FAILURES: Final = (ProblemKind.FAILED, ProblemKind.FLOW)
 
 
@@ -126,8 +122,7 @@ async def _first_causes(groups: Groups, query: api.ProblemsQuery) -> list[Cause]
     }
 
     def place(cause: Cause) -> tuple[bool, bool, int, int, str]:
-        urgency = _URGENT.index(cause.kind) if cause.kind in _URGENT else len(_URGENT)
-        return bool(cause.silenced_until_ms), cause.is_recovered, urgency, -since_ms[cause], cause.text
+        return bool(cause.silenced_until_ms), cause.is_recovered, RANKS[cause.kind], -since_ms[cause], cause.text
 
     first: list[Cause] = []
     async for part in iterate_cooperatively(in_parts(groups.by_cause)):
@@ -156,6 +151,7 @@ async def _group_view(
     view: api.ProblemGroup = {
         "id": cause.id,
         "kind": cause.kind,
+        "wording": wording_of(cause.kind),
         "subject": first.subject,
         "since": instant(min(map(attrgetter("since_ms"), group))),
         "last": instant(max(map(attrgetter("last_ms"), group))),

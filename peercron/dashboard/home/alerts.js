@@ -57,13 +57,13 @@ function openAlerts(alerts) {
 }
 
 /** @param {Api.Alert} alert */
-function described({ problem, subject, reason, last_line }) {
+function described({ problem, wording, subject, reason, last_line }) {
   const texts = [
-    h("p", {}, sentence(problem, subject)),
+    h("p", {}, sentence(problem, subject, wording)),
     reason && h("p", { class: "small muted" }, reason),
     last_line && h("code", { class: "bad tone" }, last_line),
   ];
-  return h("div", { class: "row alert" }, stateIcon(stateOf(problem)), h("div", { class: "grow" }, texts));
+  return h("div", { class: "row alert" }, stateIcon(stateOf(wording)), h("div", { class: "grow" }, texts));
 }
 
 /** @param {Api.Alert} alert */

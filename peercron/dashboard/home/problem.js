@@ -23,13 +23,13 @@ const ENDINGS = { timed_out: "timed out", lost: "was lost" };
 
 /** @param {Group} problem @param {AllJobs} allJobs */
 export function problemBlock(problem, allJobs) {
-  const { id, kind, last_line, silenced_until } = problem;
+  const { id, wording, last_line, silenced_until } = problem;
   const note = problem.repair?.note && `repair: ${problem.repair.note}`;
   const silenced = silenced_until && ["silenced until ", time(silenced_until)];
   return h(
     "article",
     { class: "problem", key: id, "data-row": true },
-    stateIcon(problem.recovered ? "warning" : stateOf(kind)),
+    stateIcon(problem.recovered ? "warning" : stateOf(wording)),
     h(
       "div",
       {},
@@ -46,8 +46,8 @@ export function problemBlock(problem, allJobs) {
 const listsJobs = ({ kind, job_count }) => job_count > 1 || kind === "disconnected";
 
 /** @param {Group} problem */
-function title({ kind, subject, flow, jobs, job_count, recovered }) {
-  if (kind === "disconnected") return sentence(kind, subject);
+function title({ kind, wording, subject, flow, jobs, job_count, recovered }) {
+  if (kind === "disconnected") return sentence(kind, subject, wording);
   if (recovered) {
     const name = job_count > 1 ? h("b", {}, counted(job_count, "job")) : nameLink(subject);
     return [name, ` ${job_count > 1 ? "have" : "has"} left work undone`];
@@ -58,7 +58,8 @@ function title({ kind, subject, flow, jobs, job_count, recovered }) {
     const place = h("b", {}, job_count > 1 ? counted(job_count, "step") : step);
     return [h("b", {}, "Flow"), " ", nameLink(flow.job, href("flow", flow.id)), " stopped at ", place];
   }
-  if (job_count <= 1) return sentence(kind, subject, kind === "failed" ? ENDINGS[jobs[0]?.outcome] : undefined);
+  const ending = kind === "failed" ? ENDINGS[jobs[0]?.outcome] : undefined;
+  if (job_count <= 1) return sentence(kind, subject, wording, ending);
   return [h("b", {}, counted(job_count, "job")), kind === "missed" ? " missed slots" : " fail with the same error"];
 }
 

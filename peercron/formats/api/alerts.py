@@ -6,7 +6,7 @@ from peercron.core.model.alerts import ChannelKind, ProblemKind
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, Instant, JsonObject, ValueOf, must_be, parsed_by
-from peercron.formats.api.repairs import RepairView
+from peercron.formats.api.repairs import RepairView, Wording
 
 
 class Alert(TypedDict):
@@ -23,6 +23,7 @@ class Alert(TypedDict):
     """
 
     problem: ValueOf[ProblemKind]
+    wording: NotRequired[Wording]
     subject: str
     since: Instant
     last: Instant
@@ -45,6 +46,7 @@ class ProblemWithoutAlert(TypedDict):
     """
 
     problem: str
+    wording: NotRequired[Wording]
     subject: str
     since: Instant
     last: Instant

@@ -5,13 +5,14 @@ from typing import Annotated, Any, Final, NotRequired, TypedDict
 import msgspec
 from msgspec import Meta
 
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Endpoint, Reads
 from peercron.formats.api.field_types import Count, Instant, Key, Query, ValueOf, parsed_by
 from peercron.formats.api.jobs import JOB
 from peercron.formats.api.parameters import OF_JOB, After, Limit, OnlyJob, QueryInstant, instant_ms
-from peercron.formats.api.repairs import RepairView
+from peercron.formats.api.repairs import RepairView, Wording
 from peercron.formats.api.runs import States
 from peercron.units import parse_duration_ms
 
@@ -128,11 +129,7 @@ class HistoryCopy(TypedDict):
     applied_ms: int
 
 
-_TROUBLES: Final = (
-    "failed", "missed", "waiting", "running", "lost", "away", "history", "stopped", "repeated", "repeats", "time_ahead",
-    "stalled", "flapping", "unfinished", "workers_lost", "workers_faulty", "disconnected", "not_planning",
-    "flow", "flow_late", "late", "long", "no_success", "no_spare", "dead_letters", "clock", "disk", "certificate",
-)  # fmt: skip
+_TROUBLES: Final = (KINDS.keys() - {"node_lost", "no_leader"}) | {"lost", "running", "history", "repeated"}
 
 
 class ReportTrouble(TypedDict):
@@ -154,6 +151,7 @@ class ReportTrouble(TypedDict):
     """
 
     what: Annotated[str, Meta(extra_json_schema={"enum": sorted(_TROUBLES)})]
+    wording: NotRequired[Wording]
     name: str
     at: Instant
     count: Count

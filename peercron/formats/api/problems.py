@@ -10,7 +10,7 @@ from peercron.formats.api.field_types import Count, Instant, Key, Query
 from peercron.formats.api.history import SINCE, MissingTime, RepeatedRuns, Since
 from peercron.formats.api.overview import ComingSlot, RecentSlot, polled
 from peercron.formats.api.parameters import QueryDuration
-from peercron.formats.api.repairs import RepairView, Verdict
+from peercron.formats.api.repairs import RepairView, Verdict, Wording
 
 #: Maximum number of steps in the period of the activity.
 STEPS_MAX: Final = 400
@@ -97,6 +97,7 @@ class ProblemGroup(TypedDict):
 
     id: str
     kind: str
+    wording: NotRequired[Wording]
     subject: str
     since: Instant
     last: Instant

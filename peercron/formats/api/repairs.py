@@ -1,7 +1,8 @@
-"""Repairs: what ends a problem, as data. A terminal prints the command, and a page draws a button."""
+"""The words and the repair of a problem, as data. A terminal prints the command, and a page draws a button."""
 
 from typing import Literal, NotRequired, TypedDict
 
+from peercron.core.model.problem_kinds import Gravity, Subject
 from peercron.formats.api.field_types import Count, Instant, Key
 
 #: How a cluster is doing. "attention": only jobs and queues have problems; "degraded": a member or a worker has one.
@@ -18,6 +19,19 @@ RepairKind = Literal[
     "rewind",
     "look",
 ]
+
+
+class Wording(TypedDict):
+    """The words for a kind of problem, as alerts have them. They can change, so programs use the kind.
+
+    of: what the subject is
+    words: follow the name of the subject, such as "missed a slot"
+    gravity: "critical": the cluster cannot be relied on; "failure": work or a node is lost
+    """
+
+    of: Subject
+    words: str
+    gravity: Gravity
 
 
 class RepairView(TypedDict):

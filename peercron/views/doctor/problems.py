@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import OUTAGES, ProblemKind
+from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.runs import find_entry
@@ -13,34 +14,10 @@ from peercron.core.queries.stalled_jobs import is_by_calendar
 from peercron.units import span
 from peercron.views.doctor.finding import Finding, Severity
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.problem import DISCONNECTED, WAITING, Problem, error_of
+from peercron.views.problems.problem import Problem, error_of
 from peercron.views.problems.repairs import ConfirmDown, Repair, repair_view
 from peercron.views.repair_texts import repair_text
 
-#: Kind of problem -> its `Finding.check`, and the word before its subject in `Finding.where`.
-CHECKS: Final[dict[str, tuple[str, str]]] = {
-    ProblemKind.FAILED: ("job_fails", "job"),
-    ProblemKind.MISSED: ("slots_missed", "job"),
-    ProblemKind.FLOW: ("flow_failed", "job"),
-    ProblemKind.FLOW_LATE: ("flow_late", "job"),
-    ProblemKind.LATE: ("run_late", "job"),
-    ProblemKind.LONG: ("run_long", "job"),
-    ProblemKind.NO_SUCCESS: ("job_without_success", "job"),
-    ProblemKind.STALLED: ("job_stalled", "job"),
-    ProblemKind.FLAPPING: ("job_flapping", "job"),
-    ProblemKind.UNFINISHED: ("flow_unfinished", "job"),
-    WAITING: ("run_waits", "job"),
-    ProblemKind.DEAD_LETTERS: ("dead_letters", "queue"),
-    ProblemKind.WORKERS_LOST: ("workers_lost", "group"),
-    ProblemKind.WORKERS_FAULTY: ("workers_faulty", "group"),
-    ProblemKind.NODE_LOST: ("member_unreachable", "node"),
-    DISCONNECTED: ("attempts_disconnected", "node"),
-    ProblemKind.REPEATS: ("runs_repeated", "node"),
-    ProblemKind.TIME_AHEAD: ("time_ahead", "cluster"),
-    ProblemKind.CLOCK: ("clock_off", "node"),
-    ProblemKind.DISK: ("disk_full", "node"),
-    ProblemKind.CERTIFICATE: ("certificate_expires", "node"),
-}
 #: The check of all problems whose job has succeeded since. They are notes.
 UNDONE: Final = "slots_undone"
 #: Only the node on a host can examine these.
@@ -53,21 +30,23 @@ def check_of(problem: Problem, here: str) -> str:
 
     The doctor examines its own host, the quorum and calendars by itself, and finds those problems sooner.
     """
-    if not problem.is_shown or problem.kind not in CHECKS or (problem.kind in _OF_HOSTS and problem.subject == here):
+    check = KINDS[problem.kind].check
+    if not problem.is_shown or not check or (problem.kind in _OF_HOSTS and problem.subject == here):
         return ""
     if problem.alert is not None and is_by_calendar(problem.alert.reason):
         return ""
-    return CHECKS[problem.kind][0] if problem.is_open else UNDONE
+    return check if problem.is_open else UNDONE
 
 
 def finding_of(state: ClusterState, problem: Problem, since_ms: int, now_ms: int) -> Finding:
     """Return the finding of a problem that has a check. `since_ms`: the start of the list's period."""
-    check, thing = CHECKS[problem.kind]
+    kind = KINDS[problem.kind]
     repair = advice_for(state, problem, since_ms).repair
-    severity = Severity.CRITICAL if problem.kind in OUTAGES else Severity.WARNING
+    severity = Severity.CRITICAL if kind.gravity == "critical" else Severity.WARNING
     return Finding(
-        *((severity, check) if problem.is_open else (Severity.NOTE, UNDONE)),
-        where=f"{thing} {problem.subject}",
+        severity=severity if problem.is_open else Severity.NOTE,
+        check=kind.check if problem.is_open else UNDONE,
+        where=f"{kind.subject} {problem.subject}",
         what=problem.with_notes(_what(state, problem, now_ms)),
         advice=_advice(problem, repair),
         last_line=error_of(state, problem).text,

@@ -8,16 +8,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.model.alerts import OF_JOBS, ProblemKind
 from peercron.core.model.alerts import Problem as Alert
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.queries.runs import find_run
 from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, FAILURES, error_line, error_line_of
 from peercron.views.problems.repairs import Repair
 
 if TYPE_CHECKING:
-    from peercron.formats.api.repairs import Verdict
+    from peercron.formats.api.repairs import Verdict, Wording
 
 # The kinds that send no alert. All others are the values of `ProblemKind`.
 #: No online node may run a job.
@@ -31,7 +32,7 @@ AWAY: Final = "away"
 #: Two of the notes of a problem.
 LATER_SUCCESS: Final = "a later slot succeeded"
 RUNS_AGAIN: Final = "runs again now"
-_OF_JOBS: Final = frozenset({*OF_JOBS, WAITING, STOPPED})
+_OF_JOBS: Final = frozenset(kind.name for kind in KINDS.values() if kind.subject == "job")
 _WITH_ERROR: Final = frozenset({ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.FLAPPING})
 
 
@@ -89,6 +90,12 @@ class Problem(NamedTuple):
 
     def with_notes(self, text: str) -> str:
         return "; ".join(filter(None, [text, *self.notes]))
+
+
+def wording_of(kind: str) -> Wording:
+    """Return the words of a kind as JSON."""
+    declared = KINDS[kind]
+    return {"of": declared.subject, "words": declared.words, "gravity": declared.gravity}
 
 
 def error_of(state: ClusterState, problem: Problem, chars_max: int = ERROR_LINE_LENGTH_MAX) -> ErrorLine:

@@ -32,7 +32,7 @@ def test_open_problems_are_listed_with_silences(shell: Shell) -> None:
     assert "silent until" in shell.ok("alert", "silence", "back*", "--for", "2h", "--why", "new disks")
     listed = shell("alert", "list")
     assert listed.exit_code == DEGRADED
-    assert listed.stdout.splitlines()[1].split()[:2] == ["failed", "backup"]
+    assert listed.stdout.splitlines()[1].split()[:2] == ["backup", "failed"]
     assert listed.stdout.splitlines()[-2].endswith(": back*: new disks")
     assert listed.stdout.splitlines()[-1] == "alerts about the cluster go to nobody"
     assert shell.ok("alert", "silence", "back*", "--for", "0s") == "no longer silent: back*\n"

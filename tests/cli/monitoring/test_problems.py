@@ -67,6 +67,10 @@ def agreed_problems(cluster: TroubledCluster) -> set[tuple[str, str]]:
     ):
         message = message_of(cluster.state, "c", "ops", {1: Notice(NoticeKind.OPENED, alert, alert.last_ms)})
         assert f": {repair_text(row.get('repair'))}\n" in f"{message.text}\n"
+        assert f"{row['wording']['of']} {short_name(row['subject'])} {row['wording']['words']}" in message.title
+    said = [
+        (short_name(each["subject"]), each["wording"]["words"]) for each in answer["problems"] if "flow" not in each
+    ]
 
     navigation = get(cluster, "/v1/overview/navigation")
     assert (navigation["verdict"], navigation["problems"]) == (answer["verdict"], answer["total"])
@@ -75,6 +79,8 @@ def agreed_problems(cluster: TroubledCluster) -> set[tuple[str, str]]:
     for view in ("top --once", "status", "doctor", "alert list"):
         text = cluster.run(f"peercron {view}").stdout
         assert [each for each in (*errors, *(command for _, command in expected)) if each not in text] == [], text
+        if view != "doctor":
+            assert [each for each in said if " ".join(each) not in " ".join(text.split())] == [], text
         if view in ("top --once", "status"):
             assert f"  {WORDS[answer['verdict']]}  " in text.splitlines()[0]
     return expected
@@ -399,7 +405,10 @@ def test_all_views_name_a_worker_that_keeps_causing_repeated_runs(cluster: Troub
     assert agreed_problems(cluster) == {("w2", f"peercron run show {run_id}"), ("peercron", "peercron rewind")}
     for view in ("status", "report --since 2027-01-15"):
         text = cluster.shell(*view.split(), PEERCRON_TOKEN=TOKEN, TERM="xterm", FORCE_COLOR="1", NO_COLOR="").stdout
-        first, second = (text.index(click.style(kind, fg="red", reset=False)) for kind in ("time ahead", "repeats"))
+        first, second = (
+            text.index(click.style(kind, fg="red", reset=False))
+            for kind in ("plans no slots: its time is ahead", "keeps causing repeated runs")
+        )
         assert first < second
 
 

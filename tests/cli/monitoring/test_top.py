@@ -370,7 +370,7 @@ def test_problems_fit_the_screen_and_the_selected_job_has_its_error_line_and_its
     problems = fetch_problems(Connection((shell.url,), 10))
     without, lines = (drawn(draw_to_fit(latest, "", *size, each), width) for each in (None, problems))
     assert len(lines) <= max(height, len(without))
-    assert height < 40 or "failed a: exit code 1: fatal: no a" in lines
+    assert height < 40 or "a failed: exit code 1: fatal: no a" in lines
     jobs = job_list(shell)
     jobs.selected = "default/f"
     lines = drawn(draw_jobs(latest, jobs, "", *size, problems), width)
@@ -392,7 +392,7 @@ def test_the_list_of_jobs_says_why_the_cluster_is_degraded(shell: Shell, size: t
     problems = fetch_problems(Connection((shell.url,), 10))
     lines = drawn(draw_jobs(latest, job_list(shell), "", *size, problems), width)
     assert len(lines) <= height
-    assert lines[1].startswith("workers lost web: 1 of 2 workers is lost")
+    assert lines[1].startswith("web has lost workers: 1 of 2 workers is lost")
     assert height < 24 or lines[2] == "  → peercron worker list --group web --state lost"
     assert sum("job-3" in line for line in lines) == 1
 

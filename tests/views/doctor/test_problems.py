@@ -8,9 +8,9 @@ from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.alerts import Problem, ProblemKind, problem_id
 from peercron.core.model.policies import Misfire
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState
 from peercron.views.doctor.finding import Severity
-from peercron.views.doctor.problems import CHECKS
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, only_run, put
 from tests.views.listed_problems import findings, run_slots, troubles_of
 
@@ -23,7 +23,11 @@ def alerted(kind: ProblemKind, subject: str = "default/job", **more):
 
 
 def test_each_kind_of_alert_has_a_check_unless_the_doctor_finds_it_by_itself() -> None:
-    assert set(ProblemKind) - CHECKS.keys() == {ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, ProblemKind.NO_SPARE}
+    assert {kind for kind in ProblemKind if not KINDS[kind].check} == {
+        ProblemKind.NO_LEADER,
+        ProblemKind.NOT_PLANNING,
+        ProblemKind.NO_SPARE,
+    }
 
 
 def test_a_job_that_fails_is_reported_with_its_error_line_until_it_succeeds() -> None:

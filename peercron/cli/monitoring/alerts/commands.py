@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 import click
 
 from peercron.cli.errors import DEGRADED, OK
-from peercron.cli.monitoring.problems import why_text
+from peercron.cli.monitoring.problems import WORDS_WIDTH_MIN, kind_text, why_text
 from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import (
     Column,
@@ -41,8 +41,8 @@ def list_alerts() -> int:
     others = [row for row in answer.get("without_alert", ()) if options.for_people or not row["recovered"]]
     rows = sorted([*answer["alerts"], *map(_as_alert, others)], key=lambda row: row["since"])
     columns: tuple[Column[Alert], ...] = (
-        Column("PROBLEM", lambda row: row["problem"].replace("_", " ")),
-        Column("OF", lambda row: short_name(row["subject"])),
+        Column("NAME", lambda row: short_name(row["subject"])),
+        Column("PROBLEM", lambda row: kind_text(row["problem"], row.get("wording")), min_width=WORDS_WIDTH_MIN),
         Column("SINCE", lambda row: format_instant(row["since"], options), priority=1),
         Column("TIMES", lambda row: str(row["count"]), priority=3),
         Column(

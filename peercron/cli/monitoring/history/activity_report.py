@@ -11,6 +11,7 @@ from peercron.cli import instant_options
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.instant_options import instant_text, since_option
 from peercron.cli.monitoring.history.ended_runs import print_missing
+from peercron.cli.monitoring.problems import WORDS_WIDTH_MIN, kind_text
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table, short_name
 from peercron.cli.terminal.job_output import plain_reason
@@ -66,8 +67,8 @@ def report(since: str | None) -> int:
 
 def _columns(now: datetime) -> tuple[Column[ReportTrouble], ...]:
     return (
-        Column("WHAT", lambda row: row["what"].replace("_", " ")),
         Column("NAME", lambda row: short_name(row["name"])),
+        Column("WHAT", lambda row: kind_text(row["what"], row.get("wording")), min_width=WORDS_WIDTH_MIN),
         Column("AT", lambda row: local_text(row["at"], now), priority=1),
         Column("WHY", lambda row: plain_reason(_why(row)), below=True),
         Column("TO REPAIR IT", lambda row: repair_text(row.get("repair")) or row["command"] or "–", below=True),

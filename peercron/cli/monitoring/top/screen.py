@@ -252,7 +252,7 @@ def _unavailable(problems: problem_list.Unavailable, width: int) -> list[Text]:
 
 
 def _problem_lines(row: problem_list.ProblemRow, width: int) -> list[Text]:
-    head = f"{row['kind'].replace('_', ' ')} {short_name(row['subject'])}: "
+    head = f"{short_name(row['subject'])} {row['words']}: "
     why = _line(Text.assemble((printable(head), "yellow" if row["recovered"] else "bold red"), printable(row["why"])))
     return [why if width else Text.assemble(why), *_repair_lines(row, width)]
 

@@ -44,7 +44,7 @@ def test_a_report_names_each_problem_with_the_command_that_repairs_it(shell: She
 
     result = shell("report", *SINCE)
     assert result.exit_code == 5
-    lines = {line.split()[1]: line for line in result.stdout.splitlines()[2:]}
+    lines = {line.split()[0]: line for line in result.stdout.splitlines()[2:]}
     assert "exit code 1: the end (on n1)" in lines["extract"]
     assert lines["extract"].endswith(f"peercron flow retry {failed}")
     assert "the cluster had no leader" in lines["backup"]

@@ -31,7 +31,7 @@ from peercron.formats.jobspec.resources import ChannelEntry, read_channel
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.problem import Problem, error_of
+from peercron.views.problems.problem import Problem, error_of, wording_of
 from peercron.views.problems.repairs import repair_view
 
 
@@ -150,6 +150,7 @@ def _alert_view(
     waiting = [name for name in alert.told if (name, alert.kind, alert.subject) in untold]
     view: api.Alert = {
         "problem": alert.kind.value,
+        "wording": wording_of(alert.kind),
         "subject": alert.subject,
         "since": instant(alert.since_ms),
         "last": instant(alert.last_ms),
@@ -170,6 +171,7 @@ def _alert_view(
 def _problem_view(state: ClusterState, problem: Problem, since_ms: int) -> api.ProblemWithoutAlert:
     view: api.ProblemWithoutAlert = {
         "problem": problem.kind,
+        "wording": wording_of(problem.kind),
         "subject": problem.subject,
         "since": instant(problem.since_ms),
         "last": instant(problem.last_ms),
