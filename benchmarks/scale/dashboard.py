@@ -12,7 +12,6 @@ import argparse
 import asyncio
 import statistics
 from contextlib import suppress
-from pathlib import Path
 
 from benchmarks.support.cluster import temporary_folder
 from benchmarks.support.report import markdown_table
@@ -102,13 +101,13 @@ def _spread(values: list[float]) -> str:
     return f"{statistics.median(values):.0f} ({max(values):.0f})"
 
 
-async def measure(scene: Scene, folder: Path, idle_s: float) -> None:
+async def measure(scene: Scene, idle_s: float) -> None:
     node = scene.cluster.nodes[0]
     relay = Relay(node.host, node.http_port)
     server = await asyncio.start_server(relay.serve, "127.0.0.1", 0)
     relayed = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     rows = [["view", "first rows, ms: median (longest)", "KB a minute while nothing changes"]]
-    async with browser(folder) as page:
+    async with browser() as page:
         await page.resize(1280, 800)
         await sign_in(page, scene.zone)
         for address, selector in VIEWS.items():
@@ -139,7 +138,7 @@ def main() -> None:
         add_jobs(scene, options.jobs)
         online = scene.request("GET", "/v1/status")["workers"]["counts"]["online"]
         print(f"{scene.request('GET', '/v1/overview/navigation')['jobs']} jobs, {online} workers online\n")
-        asyncio.run(measure(scene, folder / "browser", options.idle_seconds))
+        asyncio.run(measure(scene, options.idle_seconds))
 
 
 if __name__ == "__main__":

@@ -5,28 +5,20 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import os
-import shutil
-import signal
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
+from urllib.parse import urljoin
 
 import aiohttp
 
-CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+from tests.dashboard.chromium import devtools_url
+
 START_S = 60.0
 WAIT_S = 30.0
 POLL_S = 0.05
 TABS_MAX = 200
-#: The browser must not update itself, report anything, or contact any host but the page's node.
-FLAGS = (
-    *("--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-dev-shm-usage"),
-    *("--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-extensions"),
-    *("--no-proxy-server", "--remote-debugging-port=0", "--remote-debugging-address=127.0.0.1"),
-)
 
 KEY_CODES = {"Backspace": 8, "Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "PageUp": 33, "PageDown": 34, "End": 35}
 KEY_CODES |= {"Home": 36, "ArrowLeft": 37, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
@@ -242,56 +234,25 @@ class Page:
 
 
 @asynccontextmanager
-async def browser(folder: Path) -> AsyncIterator[Page]:
-    """Start a browser with an empty profile in the folder, yield its first page, and stop the browser."""
-    assert CHROMIUM is not None
-    process = await asyncio.create_subprocess_exec(
-        *(CHROMIUM, *FLAGS, f"--user-data-dir={folder}", "about:blank"),
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.DEVNULL,
-        stderr=asyncio.subprocess.DEVNULL,
-        start_new_session=True,
-    )
-    try:
-        port = await _until(lambda: _port(folder))
-        async with aiohttp.ClientSession() as session:
-            url = await _page_at(session, port)
-            async with session.ws_connect(url, max_msg_size=0) as socket:
-                page = Page(socket)
-                listening = asyncio.create_task(page.listen())
-                for domain in ("Page", "Runtime", "Log", "Network"):
-                    await page.tell(f"{domain}.enable")
-                yield page
-                listening.cancel()
-    finally:
-        _end(process)
-        await process.wait()
+async def browser() -> AsyncIterator[Page]:
+    """Yield a page in a new browser context, which shares no storage, cache or connection with earlier ones."""
+    url = devtools_url()
+    async with _connected(url) as whole:
+        context = await whole.tell("Target.createBrowserContext", disposeOnDetach=True)
+        target = await whole.tell("Target.createTarget", url="about:blank", **context)
+        async with _connected(urljoin(url, f"/devtools/page/{target['targetId']}")) as page:
+            for domain in ("Page", "Runtime", "Log", "Network"):
+                await page.tell(f"{domain}.enable")
+            yield page
+        await whole.tell("Target.disposeBrowserContext", **context)
 
 
-def _end(process: asyncio.subprocess.Process) -> None:
-    """Kill the browser and all its processes, which are in one group."""
-    with suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
-
-
-def _port(folder: Path) -> int | None:
-    path = folder / "DevToolsActivePort"
-    return int(path.read_text().split()[0]) if path.exists() and path.read_text().strip() else None
-
-
-async def _page_at(session: aiohttp.ClientSession, port: int) -> str:
-    while True:
-        async with session.get(f"http://127.0.0.1:{port}/json/list") as answer:
-            pages = [each for each in await answer.json() if each["type"] == "page"]
-        if pages:
-            return str(pages[0]["webSocketDebuggerUrl"])
-        await asyncio.sleep(POLL_S)
-
-
-async def _until(found: Callable[[], Any]) -> Any:
-    until_s = asyncio.get_running_loop().time() + START_S
-    while not (answer := found()):
-        if asyncio.get_running_loop().time() > until_s:
-            raise AssertionError("the browser does not start")
-        await asyncio.sleep(POLL_S)
-    return answer
+@asynccontextmanager
+async def _connected(url: str) -> AsyncIterator[Page]:
+    async with aiohttp.ClientSession() as session, session.ws_connect(url, max_msg_size=0) as socket:
+        page = Page(socket)
+        listening = asyncio.create_task(page.listen())
+        try:
+            yield page
+        finally:
+            listening.cancel()

@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from tests.dashboard.browser import CHROMIUM, Page
+from tests.dashboard.browser import Page
+from tests.dashboard.chromium import CHROMIUM
 from tests.e2e.processes import Node
 
 IN_A_BROWSER = [

@@ -66,8 +66,8 @@ async def proxy(cluster):
 
 
 @pytest.fixture
-async def page(proxy, tmp_path):
-    async with browser(tmp_path / "browser") as page:
+async def page(proxy):
+    async with browser() as page:
         await page.resize(1280, 800)
         yield page
 

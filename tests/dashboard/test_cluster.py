@@ -49,7 +49,7 @@ async def choose_in_menu(page, menu, item):
 @pytest.mark.parametrize("by_keyboard", [False, True], ids=["mouse", "keyboard"])
 async def test_an_operator_reads_and_changes_a_cluster_with_a_rolling_run(tmp_path, by_keyboard):
     with scene_in(tmp_path, members=3) as scene:
-        async with browser(tmp_path / "browser") as page:
+        async with browser() as page:
             page.by_keyboard = by_keyboard
             await page.resize(1280, 800)
             await scene.open(page, "#/cluster")
@@ -184,7 +184,7 @@ async def test_a_cluster_without_workers_says_how_to_add_some_and_shows_members_
         lost = cluster.others(cluster.leader())[0]
         lost.kill()
         node = cluster.alive_nodes[0]
-        async with browser(tmp_path / "browser") as page:
+        async with browser() as page:
             await page.open(f"http://{node.host}:{node.http_port}/#/cluster")
             await page.says(".hosts", "Unreachable")
             await page.click(".empty button", "Add hosts…")

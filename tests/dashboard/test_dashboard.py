@@ -28,8 +28,8 @@ def cluster(tmp_path):
 
 
 @pytest.fixture
-async def page(tmp_path):
-    async with browser(tmp_path / "browser") as page:
+async def page():
+    async with browser() as page:
         yield page
         assert page.wrong == []
 

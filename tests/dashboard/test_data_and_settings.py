@@ -18,8 +18,8 @@ def cluster(tmp_path):
 
 
 @pytest.fixture
-async def page(cluster, tmp_path):
-    async with browser(tmp_path / "browser") as page:
+async def page(cluster):
+    async with browser() as page:
         await open_on(page, cluster.nodes[0], "#/locks")
         yield page
         assert page.wrong == []

@@ -24,8 +24,8 @@ def scene(tmp_path_factory):
 
 
 @pytest.fixture
-async def page(scene, tmp_path):
-    async with browser(tmp_path) as page:
+async def page(scene):
+    async with browser() as page:
         await page.resize(1280, 800)
         await scene.open(page)
         await page.says("#view h1", "need attention")

@@ -26,8 +26,8 @@ def scene(tmp_path_factory):
 
 
 @pytest.fixture
-async def page(scene, tmp_path):
-    async with browser(tmp_path) as page:
+async def page(scene):
+    async with browser() as page:
         await scene.open(page, ADDRESS)
         await page.says(".revisions", "current")
         yield page
@@ -93,8 +93,8 @@ async def test_a_restore_does_not_undo_a_change_that_was_made_meanwhile(scene, p
     page.wrong[:] = [error for error in page.wrong if "412" not in error]
 
 
-async def test_a_reader_compares_two_revisions_and_cannot_restore(scene, tmp_path) -> None:
-    async with browser(tmp_path) as page:
+async def test_a_reader_compares_two_revisions_and_cannot_restore(scene) -> None:
+    async with browser() as page:
         await sign_in(page, scene.zone, TOKENS["viewer"][0])
         await page.open(f"{scene.url}/{ADDRESS}?tab=revisions&to=5")
         await page.says(".compare", "Timeout 10 min → 15 min")

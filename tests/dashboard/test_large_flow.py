@@ -37,9 +37,9 @@ def cluster(tmp_path_factory):
 
 
 @pytest.fixture
-async def page(cluster, tmp_path):
+async def page(cluster):
     [flow] = cluster.request("GET", "/v1/flows")["flows"]
-    async with browser(tmp_path / "browser") as page:
+    async with browser() as page:
         await open_on(page, cluster.nodes[0], f"#/flow/{quote(flow['id'], safe='')}")
         await page.says("aside h2", "part-25")
         yield page

@@ -22,7 +22,7 @@ async def test_work_in_the_dashboard_survives_a_new_leader(tmp_path: Path) -> No
         leader = cluster.leader()
         near, far = cluster.others(leader)
         cluster.add_job({"name": "talker", "shell": shell, "webhook": True, "nodes": [far.name]})
-        async with browser(tmp_path / "browser") as page:
+        async with browser() as page:
             await open_on(page, near, "#/jobs?q=job-")
             await pauses_all_jobs(page, cluster, leader)
             lead_again(cluster, leader)

@@ -25,8 +25,8 @@ def cluster(tmp_path_factory):
 
 
 @pytest.fixture
-async def page(cluster, tmp_path):
-    async with browser(tmp_path / "browser") as page:
+async def page(cluster):
+    async with browser() as page:
         await open_on(page, cluster.nodes[0], "#/theme")
         await page.look(MEDDLING)
         yield page

@@ -16,8 +16,8 @@ def admin(site: Site) -> str:  # noqa: F811
     return site.ok("token create ops --scope admin --secret-file old")
 
 
-async def test_a_token_with_a_pin_signs_in_and_a_worker_needs_no_cacert(site: Site, admin: str, tmp_path):  # noqa: F811
-    async with browser(tmp_path / "browser") as page:
+async def test_a_token_with_a_pin_signs_in_and_a_worker_needs_no_cacert(site: Site, admin: str):  # noqa: F811
+    async with browser() as page:
         await page.tell("Security.setIgnoreCertificateErrors", ignore=True)
         await page.open(f"https://{site.address}/#/cluster")
         await page.fill("#sign-in input", admin)

@@ -25,9 +25,9 @@ def fleet(tmp_path):
 
 
 @pytest.fixture
-async def page(fleet, tmp_path):
+async def page(fleet):
     token = fleet.request("POST", "/v1/tokens", {"name": "ops", "scopes": ["admin"]})["token"]
-    async with browser(tmp_path / "browser") as opened:
+    async with browser() as opened:
         await sign_in(opened, "Europe/Berlin", token)
         await open_on(opened, fleet.cluster.nodes[0])
         yield opened

@@ -26,8 +26,8 @@ def cluster(tmp_path_factory):
 
 
 @pytest.fixture
-async def page(tmp_path):
-    async with browser(tmp_path / "browser") as opened:
+async def page():
+    async with browser() as opened:
         await opened.resize(1280, 800)
         yield opened
         assert opened.wrong == []

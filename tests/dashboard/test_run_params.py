@@ -23,8 +23,8 @@ def cluster(tmp_path):
         yield cluster
 
 
-async def test_the_form_and_the_editor_follow_the_declarations(cluster, tmp_path):
-    async with browser(tmp_path / "browser") as page:
+async def test_the_form_and_the_editor_follow_the_declarations(cluster):
+    async with browser() as page:
         await open_on(page, cluster.nodes[0])
         await go(page, "#/job/report", "report")
         await page.click(".head button", "Run now")

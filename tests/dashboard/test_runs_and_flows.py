@@ -18,8 +18,8 @@ BARS = """[...document.querySelectorAll('[aria-label="Runs by node"] a')].map((b
 
 
 @pytest.fixture
-async def page(tmp_path):
-    async with browser(tmp_path / "browser") as page:
+async def page():
+    async with browser() as page:
         yield page
         assert page.wrong == []
 

@@ -11,7 +11,7 @@ async def test_an_empty_line_is_as_high_as_the_others(tmp_path):
     with cluster_in(tmp_path, size=1) as cluster:
         for last in ("make", "make all"):
             cluster.request("PUT", "/v1/jobs/build", {"name": "build", "script": f"cd /srv\n\n{last}\n\ndate\n"})
-        async with browser(tmp_path / "browser") as page:
+        async with browser() as page:
             await open_on(page, cluster.nodes[0])
             await page.look("location.hash = '#/job/build?tab=revisions'")
             await page.says(".diff", "make all")

@@ -23,7 +23,7 @@ async def test_a_time_ahead_is_told_and_rewound(tmp_path) -> None:
         wait_for(lambda: cluster.ledger("pulse"), "a run")
         for node in cluster.nodes:
             set_clock(node, tmp_path, 0)
-        async with browser(tmp_path / "browser") as page:
+        async with browser() as page:
             await open_on(page, cluster.nodes[0], "#/")
             wait_for(lambda: "peercron rewind" in sent.read_text(), "the alert", 90)
             await page.says(".problem", "its time is ahead")

@@ -62,7 +62,7 @@ def views(scene):
 async def test_no_text_is_cut_or_overlaps_and_axe_finds_nothing_serious(tmp_path):
     found = []
     with scene_in(tmp_path) as scene:
-        async with browser(tmp_path / "browser") as page:
+        async with browser() as page:
             await scene.open(page)
             await page.says("#view", "need attention")
             for name, (address, text) in views(scene).items():
@@ -85,7 +85,7 @@ async def test_no_text_is_cut_or_overlaps_and_axe_finds_nothing_serious(tmp_path
 @BY_MOUSE_AND_KEYBOARD
 async def test_the_work_of_a_morning(tmp_path, by_keyboard):
     with scene_in(tmp_path) as scene:
-        async with browser(tmp_path / "browser") as page:
+        async with browser() as page:
             page.by_keyboard = by_keyboard
             await page.resize(1280, 800)
             await scene.open(page)

@@ -17,7 +17,8 @@ import trustme
 
 from peercron import SyncClient
 from peercron.formats.api.credentials import digest_of, fresh_token
-from tests.dashboard.browser import CHROMIUM, browser
+from tests.dashboard.browser import browser
+from tests.dashboard.chromium import CHROMIUM
 from tests.e2e.http_client import HttpClient
 from tests.e2e.processes import START_S, cluster_in, wait_for
 from tests.e2e.proxy_servers import NGINX, TINYPROXY, nginx, tinyproxy
@@ -84,7 +85,7 @@ async def test_the_dashboard_reads_and_writes_behind_nginx(tmp_path: Path) -> No
     with cluster_in(tmp_path, size=1) as cluster:
         servers, urls = set_ups(cluster.nodes[0].http_port)
         with nginx(tmp_path, servers):
-            async with browser(tmp_path / "browser") as page:
+            async with browser() as page:
                 for n, url in enumerate(urls):
                     cluster.add_job({"name": f"job-{n}", "shell": "true", "schedule": "0 3 * * *"})
                     await page.open(f"{url}/#/job/default%2Fjob-{n}")
