@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import gc
 import json
 import os
+import runpy
 import select
 import signal
 import socket
@@ -77,7 +79,7 @@ class ForkedNode:
 
 
 def fork_node(args: Sequence[str], output: int, namespace: str = "") -> ForkedNode:
-    """Run `peercron` with this process's environment. File descriptor `output` gets its stdout and stderr."""
+    """Run `python -m ARGS` with this process's environment. File descriptor `output` gets its stdout and stderr."""
     request = {"args": args, "environment": dict(os.environ), "folder": os.getcwd(), "namespace": namespace}
     results, theirs = os.pipe()
     try:
@@ -103,8 +105,8 @@ def _launcher() -> socket.socket:
     return ours
 
 
-def _serve(requests: socket.socket) -> str:
-    """Fork a node for each request. Returns only in the forked node, with the name of its network namespace."""
+def _serve(requests: socket.socket) -> tuple[str, str]:
+    """Fork a node for each request. Returns only in the forked node, with its module and its network namespace."""
     while True:
         content, files, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 2)
         with contextlib.suppress(ChildProcessError):
@@ -128,8 +130,9 @@ def _serve(requests: socket.socket) -> str:
     os.environ.clear()
     os.environ.update(request["environment"])
     os.chdir(request["folder"])
-    sys.argv = ["peercron", *request["args"]]
-    return str(request["namespace"])
+    module, *arguments = request["args"]
+    sys.argv = ["peercron", *arguments]
+    return module, request["namespace"]
 
 
 def _report(node: int, results: int) -> None:
@@ -141,15 +144,29 @@ def _report(node: int, results: int) -> None:
     os._exit(0)
 
 
-def main() -> None:
-    # Import the modules of a node before the first fork. Otherwise each fork would import them again.
+def _prepare() -> None:
+    """Do once what each fork would do again: import the modules of a node, and fill the caches of patterns and types."""
+    gc.disable()
+    from aiohttp import web
+
+    import peercron.cli.cluster.run_node
     import peercron.daemon.run
     import peercron.daemon.run_worker  # noqa: F401
-    from peercron.cli import main as run_peercron
+    from peercron.daemon.http.app import ROUTES
+    from peercron.formats.wire.snapshot_parts_reader import Staging
 
-    namespace = _serve(socket.socket(fileno=int(sys.argv[1])))
+    for route in ROUTES:
+        web.UrlDispatcher().add_resource(route.endpoint.path)
+    Staging()
+    gc.freeze()  # a collection in a fork would copy each page that it looks at
+    gc.enable()
+
+
+def main() -> None:
+    _prepare()
+    module, namespace = _serve(socket.socket(fileno=int(sys.argv[1])))
     with in_namespace(namespace) if namespace else contextlib.nullcontext():
-        run_peercron()
+        runpy.run_module(module, run_name="__main__")
 
 
 if __name__ == "__main__":

@@ -29,6 +29,8 @@ REQUEST_S = 8.0
 POLL_S = 0.05
 
 PEERCRON = [sys.executable, "-m", "peercron"]
+#: These programs of a node need not change anything before its modules are imported.
+FORKED_MODULES = ("peercron", "tests.e2e.wrong_clock")
 LOOPBACK = "127.0.0.1"
 #: Ports of each node that has its own network namespace.
 PEER_PORT, HTTP_PORT = 7400, 8400
@@ -95,8 +97,8 @@ class Node:
     def spawn(self) -> None:
         assert not self.alive, f"{self.name} is already running"
         with self.log.open("ab") as log:
-            if self.forked and self.command[: len(PEERCRON)] == PEERCRON:
-                self.process = fork_node(self.command[len(PEERCRON) :], log.fileno(), self.namespace)
+            if self.forked and self.command[:2] == [sys.executable, "-m"] and self.command[2] in FORKED_MODULES:
+                self.process = fork_node(self.command[2:], log.fileno(), self.namespace)
                 return
             command = [*namespace_command(self.namespace), *self.command] if self.namespace else self.command
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)

@@ -6,23 +6,19 @@
 
 from __future__ import annotations
 
-import os
+import sys
 from importlib import import_module
 from pathlib import Path
 
 from peercron.clock import SystemClock
 from tests.e2e.processes import Node
 
-#: Environment variable with the path of the file that contains the clock's error in milliseconds.
-VARIABLE = "WRONG_BY_FILE"
-
 
 def use_settable_clock(node: Node, folder: Path) -> None:
     """Change the command of a node so that `set_clock` can set its clock. Call this before the node starts."""
     set_clock(node, folder, 0)
     at = node.command.index("peercron")
-    node.command[at] = "tests.e2e.wrong_clock"
-    node.command = ["env", f"{VARIABLE}={_file(node, folder)}", *node.command]
+    node.command[at : at + 1] = "tests.e2e.wrong_clock", str(_file(node, folder))
 
 
 def set_clock(node: Node, folder: Path, wrong_by_ms: int) -> None:
@@ -36,7 +32,8 @@ def _file(node: Node, folder: Path) -> Path:
 
 
 def main() -> None:
-    path, system_wall_ms = Path(os.environ[VARIABLE]), SystemClock.wall_ms
+    """Run the node. The first argument is the file with the error of its clock in milliseconds."""
+    path, system_wall_ms = Path(sys.argv.pop(1)), SystemClock.wall_ms
 
     def wall_ms(clock: SystemClock) -> int:
         return system_wall_ms(clock) + int(path.read_text(encoding="ascii"))
