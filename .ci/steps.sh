@@ -1,87 +1,152 @@
 # shellcheck shell=bash
-# The steps that .ci/run and .ci/release share. Source this file in the root of the repository.
+# Runs and sums up the steps of the scripts in .ci. Source this file in the root of the repository.
 #
 # A step that fails does not end the script, so that one run shows all failures. `finish` gives the verdict.
+# $scratch/unfinished has a file for each step that has not passed. It lists the failed tests, or is empty if the whole
+# step must run again.
 
-script=$(basename "$0")
-root=$PWD
+# shellcheck source=.ci/environment.sh
+source .ci/environment.sh
+
 failed_steps=()
+step_times=()
 #: More failures than this are no accident, so they are not repeated.
 REPEATS_MAX=10
-#: The exit code of pytest if it has selected no test.
-NO_TESTS=5
+#: Exit codes of pytest.
+TESTS_FAILED=1 UNKNOWN_TEST=4 NO_TESTS=5
+#: Not empty: a step runs only the tests that failed when it last ran.
+only_failed=""
 
-fail() {
-  echo ".ci/$script: $*" >&2
-  exit 2
+# Prints the processor time of the whole machine. That of this shell's children would lack each detached node.
+processor_seconds() {
+  awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { printf "%d", ($2 + $3 + $4 + $7 + $8) / ticks }' /proc/stat
 }
 
-# The tests see the README's command as it stands there. Only the path of its environment is replaced.
-readme_command=$(sed -n '/^# run the tests$/{n;p;q}' README.md)
-[[ $readme_command == *.venv/bin/python\ -m\ pytest* ]] ||
-  fail "README.md has no test command below the line '# run the tests'"
-mapfile -t pythons < <(sed -n 's/^  "Programming Language :: Python :: \(3\.[0-9]*\)",$/\1/p' pyproject.toml)
-((${#pythons[@]})) || fail "the classifiers in pyproject.toml name no version of Python"
-command -v micromamba >/dev/null || fail "micromamba must be in PATH, to install other versions of Python"
-
-scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
-chmod 755 "$scratch" # some tests run as another user
-mkdir -m 1777 "$scratch/tmp" "$scratch/results"
-export TMPDIR=$scratch/tmp PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_CONSTRAINT=$root/.ci/constraints.txt
-# The tools write their caches there too, so that the repository does not change. The tests start hundreds of Python
-# processes. With cached bytecode, they need not compile peercron again each time.
-unset PYTHONDONTWRITEBYTECODE
-export PYTHONPYCACHEPREFIX=$scratch/pycache HYPOTHESIS_STORAGE_DIRECTORY=$scratch/hypothesis
-export MYPY_CACHE_DIR=$scratch/mypy RUFF_CACHE_DIR=$scratch/ruff
-
-# shellcheck disable=SC2120 # only .ci/release has an argument
-install_programs() {
-  .ci/install-programs "$scratch/programs" "$@"
-  export PATH=$scratch/programs/bin:$PATH
-}
-
-# install_python VERSION: installs that Python of conda-forge into $scratch/python-VERSION, unless it is there.
-install_python() {
-  [[ -d $scratch/python-$1 ]] ||
-    timeout 600 micromamba create --quiet --yes --prefix "$scratch/python-$1" --override-channels \
-      --channel conda-forge "python=$1" pip </dev/null >&2
+# timed NAME COMMAND…: runs a command, and prints its time.
+timed() {
+  local began=$SECONDS used status=0
+  used=$(processor_seconds)
+  printf '\n=== %s\n' "$1"
+  "${@:2}" </dev/null 9<&- || status=$?
+  step_times+=("$1: exit code $status after $((SECONDS - began)) s, $(($(processor_seconds) - used)) s of processor time")
+  echo "=== ${step_times[-1]}"
+  return "$status"
 }
 
 # step NAME COMMAND…: runs a command. If it runs pytest, the outcomes are kept for `finish`.
 step() {
-  local name=$1 began=$SECONDS status=0
-  shift
-  printf '\n=== %s\n' "$name"
-  PYTEST_ADDOPTS="-o cache_dir=$TMPDIR/pytest-$name --results=$scratch/results/$name.jsonl" "$@" </dev/null || status=$?
-  ((status == 0)) || failed_steps+=("$name")
-  echo "=== $name: exit code $status after $((SECONDS - began)) s"
+  local results=$scratch/results/$1.jsonl unfinished=$scratch/unfinished/$script-$1
+  [[ $only_failed ]] || : >"$unfinished"
+  if PYTEST_ADDOPTS="-o cache_dir=$TMPDIR/pytest-$1 --results=$results" timed "$@"; then
+    rm -f "$unfinished"
+  else
+    failed_steps+=("$1")
+  fi
 }
 
-# pytest_with_one_repeat PYTHON ARGUMENTS…: runs tests with real processes, those with the marker `alone` one by one at
-# the end. Those that fail run once more, one by one.
-pytest_with_one_repeat() {
-  local pytest=("$1" -m pytest -q "${@:2}") status=0 alone=0 files
-  "${pytest[@]}" -m "not alone" || status=$?
-  mapfile -t files < <(grep -rlE --include='test_*.py' '^(@|pytestmark = .*)pytest\.mark\.alone' tests)
-  ((${#files[@]} == 0)) || "${pytest[@]}" -n 0 -m alone "${files[@]}" || alone=$?
+is_unfinished() {
+  [[ -e $scratch/unfinished/$script-$1 ]]
+}
+
+# keep_failures PYTHON COMMAND…: runs a command that runs pytest, and notes the failed tests. With `only_failed`, it
+# runs the noted tests instead, unless one of them is gone.
+keep_failures() {
+  local status=0
+  if [[ $only_failed && -s $unfinished ]]; then
+    run_failed_tests "$1" || status=$?
+    ((status == UNKNOWN_TEST || status == NO_TESTS)) || return "$status"
+    status=0
+    : >"$unfinished" && : >"$results"
+  fi
+  "${@:2}" || status=$?
+  ((status != TESTS_FAILED)) || [[ ! -s $results ]] || "$1" -m tests.gate.failed_tests "$results" >"$unfinished"
+  return "$status"
+}
+
+# run_failed_tests PYTHON: runs the noted tests one by one, and notes those that still fail.
+run_failed_tests() {
+  local status=0
+  "$1" -m pytest -q -n 0 "@$unfinished" || status=$?
+  ((status <= TESTS_FAILED)) || return "$status"
+  "$1" -m tests.gate.failed_tests "$results" >"$unfinished" && ((status == 0)) && [[ ! -s $unfinished ]]
+}
+
+# with_one_repeat PYTHON COMMAND…: like `keep_failures`, but a few failed tests run once more.
+with_one_repeat() {
+  local status=0
+  keep_failures "$@" || status=$?
+  ((status == TESTS_FAILED)) && [[ -s $unfinished ]] && (($(wc -l <"$unfinished") <= REPEATS_MAX)) || return "$status"
+  run_failed_tests "$1"
+}
+
+# list_files PYTHON ARGUMENTS…: collects the tests, unless that is done, and lists the files of each tier.
+list_files() {
+  [[ -d $scratch/files ]] && return
+  PYTEST_ADDOPTS="" "$1" -m pytest -qq --collect-only --tier all "--list-files=$scratch/files" "${@:2}" \
+    >"$scratch/collection.log" || (($? == NO_TESTS)) && return
+  grep -v '^tests/.*: [0-9]*$' "$scratch/collection.log"
+  remove "$scratch/files"
+  return 2
+}
+
+# run_tier PYTHON TIER ARGUMENTS…: runs the listed files of a tier, and then its tests with the marker `alone` one by one.
+run_tier() {
+  local pytest=("$1" -m pytest -q --tier "${@:2}") files=$scratch/files/$2 status=0 alone=0
+  list_files "$1" || return
+  [[ ! -s $files ]] || "${pytest[@]}" -m "not alone" "@$files" || status=$?
+  [[ ! -s $files-alone ]] || "${pytest[@]}" -n 0 -m alone "@$files-alone" || alone=$?
+  ((status != NO_TESTS)) || status=0
   ((alone == NO_TESTS || alone <= status)) || status=$alone
-  ((status == 1)) || return "$status"
-  (($(grep -c '"outcome": "failed"' "${PYTEST_ADDOPTS##*--results=}") <= REPEATS_MAX)) || return 1
-  "${pytest[@]}" -n 0 --last-failed --last-failed-no-failures none
+  return "$status"
 }
 
-# copy_checkout FOLDER: copies the files that Git does not ignore.
-copy_checkout() {
-  mkdir "$1"
-  git -C "$root" ls-files -z --cached --others --exclude-standard |
-    tar -C "$root" --null --ignore-failed-read --files-from - -c | tar -C "$1" -x
+# tier_with_one_repeat PYTHON TIER ARGUMENTS…
+tier_with_one_repeat() {
+  with_one_repeat "$1" run_tier "$@"
 }
 
-# finish PYTHON: prints the counts, and each test that was skipped, repeated or not reached. Ends the script.
+# finish PYTHON run|release|part: prints the report of tests/gate/report.py, and ends the script.
 finish() {
   printf '\n=== .ci/%s took %d min %d s\n' "$script" $((SECONDS / 60)) $((SECONDS % 60))
-  ((${#failed_steps[@]} == 0)) || echo "these steps failed: ${failed_steps[*]}"
-  "$1" -m tests.gate.report "$script" "$scratch/results" && ((${#failed_steps[@]} == 0))
-  exit
+  printf '  %s\n' "${step_times[@]}"
+  [[ ${CI-} ]] || echo "the environment is kept in $scratch"
+  local status=0
+  "$1" -m tests.gate.report "$2" "$scratch/results" || status=1
+  ((${#failed_steps[@]} == 0)) || { echo "these steps failed: ${failed_steps[*]}" && status=1; }
+  exit "$status"
+}
+
+# run_steps ARGUMENTS…: runs those of `steps` that the command line names. The script has the functions `install` and
+# `step_NAME`, and the variable `reporter`. If the first step fails, the others do not begin.
+# shellcheck disable=SC2154
+run_steps() {
+  local name chosen=() scope=part
+  if [[ ${1-} == --failed ]]; then only_failed=yes && shift; fi
+  for name; do
+    [[ " ${steps[*]} " == *" $name "* && $name != *" "* ]] ||
+      fail "there is no step '$name'; use .ci/$script [--failed] [STEP…] with these steps: ${steps[*]}"
+  done
+  [[ ! $only_failed || -d $scratch/unfinished ]] || fail "no earlier run is kept in $scratch; run .ci/$script first"
+  for name in "${steps[@]}"; do
+    if [[ $# == 0 || " $* " == *" $name "* ]] && { [[ ! $only_failed ]] || is_unfinished "$name"; }; then
+      chosen+=("$name")
+    fi
+  done
+  ((${#chosen[@]})) || { echo "no step has failed or is unfinished, so nothing has run" && exit; }
+  if [[ $# == 0 && ! $only_failed ]]; then
+    scope=run
+    open_environment fresh
+  else
+    open_environment kept
+  fi
+  for name in "${chosen[@]}"; do [[ $only_failed ]] || : >"$scratch/unfinished/$script-$name"; done
+  timed install install || fail "the installation failed; mend the error above, and run .ci/$script --failed"
+  for name in "${chosen[@]}"; do
+    step "$name" "step_$name"
+    if [[ ${failed_steps[0]-} == "${steps[0]}" ]]; then
+      ((${#chosen[@]} == 1)) || echo "these steps have not run: ${chosen[*]:1}"
+      finish "$reporter" part
+    fi
+  done
+  finish "$reporter" "$scope"
 }

@@ -1,9 +1,9 @@
 """Sums up the steps of `.ci/run` or `.ci/release`, and fails if a test has failed or a test function has not run.
 
-    python -m tests.gate.report run|release FOLDER
+    python -m tests.gate.report run|release|part FOLDER
 
 FOLDER has one file STEP.jsonl from `pytest --results` for each step. `.ci/run` must reach every test function but those
-that docs/testing.md lists, and `.ci/release` must reach the listed ones.
+that docs/testing.md lists, and `.ci/release` must reach the listed ones. A `part` of the gate may leave out any.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from tests.gate.results import Result, read_results
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = "docs/testing.md"
+#: The report lists this many of the costliest tests.
+COSTLIEST_MAX = 30
 _LISTED = re.compile(r"^\| `(tests/[\w/]+\.py::\w+)` \|", re.MULTILINE)
 
 #: Step -> its results, oldest first.
@@ -51,6 +53,8 @@ def listed_functions(root: Path) -> set[str]:
 
 def faults_of_selection(script: str, steps: Steps, root: Path) -> list[str]:
     """Return a sentence for each function that the script has not reached, or that the page lists wrongly."""
+    if script == "part":
+        return []
     declared, listed = declared_functions(root), listed_functions(root)
     counted = [each for results in steps.values() for each in results if script == "run" or each.outcome != "skipped"]
     seen = {result.test.partition("[")[0] for result in counted}
@@ -77,6 +81,20 @@ def _counts(results: Iterable[Result]) -> str:
     return f"{count['passed']} passed, {count['failed']} failed, {count['skipped']} skipped"
 
 
+def _costliest(steps: Steps) -> list[str]:
+    """Return a line for each of the functions whose cases together have used the most processor time."""
+    cases: dict[str, list[Result]] = {}
+    for step, results in steps.items():
+        for result in results:
+            cases.setdefault(f"{step}: {result.test.partition('[')[0]}", []).append(result)
+    costs = [
+        (sum(each.cpu_s for each in results), sum(each.seconds for each in results), len(results), name)
+        for name, results in cases.items()
+    ]
+    costliest = sorted(costs, reverse=True)[:COSTLIEST_MAX]
+    return [f"{cpu_s:5.1f} s {seconds:6.1f} s {count:4}  {name}" for cpu_s, seconds, count, name in costliest]
+
+
 def report(script: str, steps: Steps, root: Path = ROOT) -> tuple[str, bool]:
     """Return the text of the report, and whether all is well."""
     last = {step: last_results(results) for step, results in steps.items()}
@@ -90,6 +108,7 @@ def report(script: str, steps: Steps, root: Path = ROOT) -> tuple[str, bool]:
         if each.outcome == "failed"
     }
     sections = {
+        "the costliest tests (processor time, duration, cases)": _costliest(steps),
         "steps": [f"{step}: {_counts(results)}" for step, results in last.items()],
         "skipped": [
             f"{step}: {each.test}: {each.reason}{' (passed in another step)' * (each.test in passed)}"

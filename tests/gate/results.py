@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Generator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import pytest
+
+from tests.gate.processor_time import used_s
 
 #: The reason of a failure has at most this many characters.
 REASON_CHARS_MAX = 3_000
@@ -22,6 +25,8 @@ class Result:
     #: Why the test was skipped, or where and why it has failed.
     reason: str = ""
     seconds: float = 0.0
+    #: The processor time of the test and of the processes that it has started.
+    cpu_s: float = 0.0
 
 
 def read_results(path: Path) -> list[Result]:
@@ -37,8 +42,29 @@ def pytest_configure(config: pytest.Config) -> None:
     # Some tests run pytest themselves. That run must not get the options of this one.
     os.environ.pop("PYTEST_ADDOPTS", None)
     path = config.getoption("results")
+    if path:
+        config.pluginmanager.register(Meter())
     if path and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Recorder(path))
+
+
+class Meter:
+    """Adds the processor time of a test to the report of its tear-down."""
+
+    def __init__(self) -> None:
+        self._before_s = 0.0
+
+    def pytest_collection_finish(self) -> None:
+        self._before_s = used_s()
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        report = yield
+        if report.when == "teardown":
+            now_s = used_s()
+            report.cpu_s = round(max(now_s - self._before_s, 0), 2)
+            self._before_s = now_s
+        return report
 
 
 class Recorder:
@@ -61,7 +87,7 @@ class Recorder:
         reports = self._reports.pop(report.nodeid)
         worst = max(reports, key=lambda each: (each.failed, each.skipped))
         seconds = round(sum(each.duration for each in reports), 2)
-        self._write(Result(report.nodeid, worst.outcome, _reason(worst), seconds))
+        self._write(Result(report.nodeid, worst.outcome, _reason(worst), seconds, getattr(report, "cpu_s", 0.0)))
 
     def _write(self, result: Result) -> None:
         with self._path.open("a", encoding="utf-8") as file:

@@ -11,7 +11,7 @@ CONFIGURATION = """
 [tool.pytest.ini_options]
 testpaths = ["tests"]
 pythonpath = ["."]
-addopts = ["--strict-markers", "-p", "no:asyncio", "-p", "tests.gate.tiers", "-p", "tests.gate.results"]
+addopts = "--strict-markers --disable-plugin-autoload -p xdist -p tests.gate.tiers -p tests.gate.results"
 """
 
 

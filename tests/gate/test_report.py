@@ -70,3 +70,16 @@ def test_a_skip_in_the_repeat_does_not_hide_a_failure(tmp_path):
 def test_a_release_fails_if_a_listed_function_is_skipped(tmp_path):
     steps = {"step": [Result(TWO, "skipped", "no helm")]}
     assert not report("release", steps, write_project(tmp_path, MODULE | LISTS_TWO))[1]
+
+
+def test_a_part_of_the_gate_need_not_reach_all_functions(tmp_path):
+    assert report("part", {"root": [Result(ONE, "passed")]}, write_project(tmp_path, MODULE))[1]
+
+
+def test_the_30_costliest_functions_are_listed_with_the_sum_of_their_cases(tmp_path):
+    single = [Result(f"{ONE}_{n}", "passed", seconds=100 - n, cpu_s=n) for n in range(40)]
+    cases = [Result(f"{TWO}[{n}]", "passed", seconds=2, cpu_s=1) for n in range(50)]
+    text, _ = report("part", {"root": single + cases}, tmp_path)
+    first, *others = text.partition("\nsteps:")[0].splitlines()[1:]
+    assert first.split() == ["50.0", "s", "100.0", "s", "50", "root:", TWO]
+    assert [line.split()[-1] for line in others] == [f"{ONE}_{n}" for n in range(39, 10, -1)]

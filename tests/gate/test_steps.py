@@ -1,12 +1,14 @@
 """The steps in .ci/steps.sh, on a sample project. These tests install nothing."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
 
 import pytest
 
+from tests.gate.processor_time import used_s
 from tests.gate.sample_project import CONFIGURATION, write_project
 from tests.style.docs_pages import code_blocks
 from tests.style.project_tools import ROOT
@@ -14,31 +16,50 @@ from tests.style.project_tools import ROOT
 pytestmark = pytest.mark.processes
 
 FAILS = """
+import os
 from pathlib import Path
 
 @pytest.mark.parametrize("n", range({tests}))
 def test_it(n):
-    with Path(f"calls-{{n}}").open("a") as calls:
+    with Path(os.environ["CALLS"], f"calls-{{n}}").open("a") as calls:
         calls.write("x")
         assert calls.tell() > {times}
 """
 
 
-def script(folder, commands, files):
+GATE = """
+steps=(lint nodes last) reporter=$PYTHON
+install() { once venv echo installing; }
+step_lint() { [[ ! -e untidy ]]; }
+step_nodes() { tier_with_one_repeat "$PYTHON" default; }
+step_last() { true; }
+run_steps "$@"
+"""
+
+
+def script(folder, commands, files, **variables):
     """Run the commands as the script `run` of a sample project."""
-    head = "set -euo pipefail\nsource .ci/steps.sh\nunset PYTHONPYCACHEPREFIX\n"
     classifiers = '[project]\nclassifiers = [\n  "Programming Language :: Python :: 3.11",\n]\n'
-    own = {".ci/run": head + commands, "pyproject.toml": classifiers + CONFIGURATION}
+    shutil.copytree(ROOT / ".ci", folder / "project/.ci")
+    own = {
+        ".ci/run": f"set -euo pipefail\nsource .ci/steps.sh\n{commands}",
+        "pyproject.toml": classifiers + CONFIGURATION,
+    }
     project = write_project(folder / "project", own | files)
-    shutil.copy(ROOT / ".ci/steps.sh", project / ".ci")
     shutil.copy(ROOT / "README.md", project)
+    subprocess.run(["git", "init", "-q"], cwd=project, check=True)
     (folder / "tmp").mkdir()
-    environment = os.environ | {"TMPDIR": str(folder / "tmp"), "PYTHON": sys.executable}
-    done = subprocess.run(
-        ["bash", ".ci/run"], cwd=project, env=environment, capture_output=True, text=True, check=False
-    )
-    assert list((folder / "tmp").iterdir()) == [], "the script must delete its files"
-    return done
+    return again(folder, **variables)
+
+
+def again(folder, *arguments, **variables):
+    own = {"TMPDIR": str(folder / "tmp"), "PYTHON": sys.executable, "CALLS": str(folder), "CI": ""}
+    command, environment = ["bash", ".ci/run", *arguments], os.environ | own | variables
+    return subprocess.run(command, cwd=folder / "project", env=environment, capture_output=True, text=True, check=False)
+
+
+def steps_of(done):
+    return re.findall(r"^=== (\w+): exit code \d+ after \d+ s, \d+ s of processor time$", done.stdout, re.MULTILINE)[1:]
 
 
 @pytest.mark.parametrize(
@@ -51,9 +72,8 @@ def script(folder, commands, files):
     ],
 )
 def test_a_few_failed_tests_are_repeated_once(tmp_path, tests, times, calls, status, told):
-    commands = 'step nodes pytest_with_one_repeat "$PYTHON"\nfinish "$PYTHON"'
-    done = script(tmp_path, commands, {"tests/test_a.py": FAILS.format(tests=tests, times=times)})
-    assert (done.returncode, (tmp_path / "project/calls-0").read_text()) == (status, "x" * calls), done.stdout
+    done = script(tmp_path, GATE, {"tests/test_a.py": FAILS.format(tests=tests, times=times)})
+    assert (done.returncode, (tmp_path / "calls-0").read_text()) == (status, "x" * calls), done.stdout
     assert told in done.stdout
 
 
@@ -71,13 +91,13 @@ def test_alone(worker_id):
     ("passes", "status", "told"), [(True, 0, "2 passed, 0 failed"), (False, 1, "1 passed, 1 failed")]
 )
 def test_a_test_that_needs_the_processors_runs_without_others(tmp_path, passes, status, told):
-    commands = 'step nodes pytest_with_one_repeat "$PYTHON" -n 1\nfinish "$PYTHON"'
+    commands = GATE.replace("default", "default -n 1")
     done = script(tmp_path, commands, {"tests/test_a.py": ALONE.format(passes=passes)})
     assert (done.returncode, told in done.stdout, "mend them" in done.stdout) == (status, True, False), done.stdout
 
 
 def test_a_step_that_fails_outside_of_a_test_fails_the_script_after_the_other_steps(tmp_path):
-    done = script(tmp_path, 'step first false\nstep second true\nfinish "$PYTHON"', {})
+    done = script(tmp_path, 'open_environment fresh\nstep first false\nstep second true\nfinish "$PYTHON" run', {})
     assert done.returncode == 1
     assert "=== second: exit code 0" in done.stdout
     assert "these steps failed: first\n" in done.stdout
@@ -86,3 +106,57 @@ def test_a_step_that_fails_outside_of_a_test_fails_the_script_after_the_other_st
 def test_the_test_command_is_that_of_the_readme(tmp_path):
     told = script(tmp_path, 'echo "$readme_command"', {}).stdout
     assert f"# run the tests\n{told}" in [block.text for block in code_blocks("README.md", "sh")]
+
+
+def test_only_what_has_failed_runs_again_in_the_kept_environment(tmp_path):
+    tests = {"tests/test_a.py": FAILS.format(tests=1, times=0), "tests/test_b.py": "def test_b(): assert False"}
+    done = script(tmp_path, GATE, tests | {"untidy": ""})
+    assert (done.returncode, steps_of(done), "installing" in done.stdout) == (1, ["lint"], True)
+    (tmp_path / "project/untidy").unlink()
+    done = again(tmp_path, "--failed")
+    assert (done.returncode, steps_of(done), "installing" in done.stdout) == (1, ["lint", "nodes", "last"], False)
+    (tmp_path / "project/tests/test_b.py").write_text("def test_b(): pass")
+    done = again(tmp_path, "--failed")
+    assert (done.returncode, steps_of(done), (tmp_path / "calls-0").read_text()) == (0, ["nodes"], "x")
+    assert "1 passed, 0 failed" in done.stdout
+    assert "nothing has run" in again(tmp_path, "--failed").stdout
+
+
+@pytest.mark.parametrize("broken", ["def test_old(): assert False", "raise ImportError"])
+def test_the_whole_step_runs_again_if_its_failed_tests_are_unknown(tmp_path, broken):
+    assert script(tmp_path, GATE, {"tests/test_a.py": "def test_a(): pass", "tests/test_b.py": broken}).returncode == 1
+    (tmp_path / "project/tests/test_b.py").write_text("def test_new(): pass")
+    done = again(tmp_path, "--failed")
+    assert (done.returncode, "2 passed, 0 failed" in done.stdout) == (0, True), done.stdout
+
+
+def test_single_steps_install_again_only_after_a_change_of_the_dependencies(tmp_path):
+    script(tmp_path, GATE, {"untidy": "", "tests/test_a.py": "def test_a(): pass"})
+    done = again(tmp_path, "last")
+    assert (done.returncode, steps_of(done), "installing" in done.stdout) == (0, ["last"], False)
+    (tmp_path / "project/.ci/constraints.txt").write_text("")
+    assert "installing" in again(tmp_path, "last").stdout
+    assert "installing" in again(tmp_path).stdout, "the whole gate has a fresh environment"
+    done = again(tmp_path, "lost")
+    assert (done.returncode, "lint nodes last" in done.stderr) == (2, True)
+
+
+def test_two_scripts_do_not_share_the_environment(tmp_path):
+    done = script(tmp_path, "open_environment fresh\n(open_environment fresh)", {})
+    assert (done.returncode, "another script is using" in done.stderr) == (2, True)
+
+
+def test_in_ci_nothing_is_kept(tmp_path):
+    assert script(tmp_path, "open_environment fresh", {}, CI="true").returncode == 0
+    assert list((tmp_path / "tmp").iterdir()) == []
+    assert again(tmp_path).returncode == 0
+    assert len(list((tmp_path / "tmp").iterdir())) == 1
+
+
+def test_the_processor_time_of_a_test_includes_its_living_grandchildren():
+    busy = "import sys, time\nwhile time.process_time() < 0.3: pass\nprint(flush=True); sys.stdin.read()"
+    command = ["sh", "-c", '"$@"; true', "sh", sys.executable, "-S", "-c", busy]
+    before_s = used_s()
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        assert used_s() - before_s > 0.25

@@ -6,6 +6,7 @@ import functools
 import os
 import subprocess
 from collections.abc import Generator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -34,6 +35,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     group.addoption("--exhaustive", action="store_true", help="also run the further seeds and the full sizes")
     group.addoption("--only-exhaustive", action="store_true", help="run nothing but those")
+    group.addoption("--list-files", type=Path, metavar="FOLDER", help="list the files of each tier in this folder")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -42,6 +44,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"{EXHAUSTIVE}: too long for the gate, such as a further seed")
     config.addinivalue_line("markers", "alone: needs the processors for itself; the gate runs no other test beside it")
     config.pluginmanager.register(ProcessGuard())
+    if folder := config.getoption("list_files"):
+        config.pluginmanager.register(FileLister(folder))
 
 
 def marked_tier(item: pytest.Item) -> str:
@@ -75,6 +79,27 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _function_of(item: pytest.Item) -> str:
     return item.nodeid.partition("[")[0]
+
+
+class FileLister:
+    """Writes the files TIER and TIER-alone for `pytest @FILE`, so that a step need not collect all tests again."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._files: dict[str, dict[str, None]] = {tier + ending: {} for tier in TIERS for ending in ("", "-alone")}
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if report.skipped:  # another Python may find tests of any tier in this module
+            for files in self._files.values():
+                files[report.nodeid] = None
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        for item in session.items:
+            ending = "-alone" if item.get_closest_marker("alone") else ""
+            self._files[tier_of(item) + ending][item.nodeid.partition("::")[0]] = None
+        self._folder.mkdir(parents=True, exist_ok=True)
+        for name, files in self._files.items():
+            (self._folder / name).write_text("".join(f"{file}\n" for file in files), encoding="utf-8")
 
 
 class ProcessGuard:

@@ -1,0 +1,29 @@
+"""`.ci/check` finds the tests of what a change touches."""
+
+import pytest
+
+from tests.gate import touched_tests
+
+
+@pytest.mark.parametrize(
+    ("changed", "expected"),
+    [
+        ([], []),
+        (["LICENSE", "tests/cli/test_deleted.py", "peercron/deleted/a.py"], []),
+        (["peercron/execution/guardian/deleted.py"], ["tests/execution"]),
+        (["peercron/dashboard/index.html", "tests/dashboard/test_home.py"], ["tests/dashboard"]),
+        (["peercron/units.py", "tests/e2e/test_locks.py"], ["tests/e2e/test_locks.py", "tests/test_units.py"]),
+        (["tests/gate/touched_tests.py"], ["tests/gate/test_touched_tests.py"]),
+        (["tests/upgrade/conftest.py", "tests/dashboard/layout.js"], ["tests/dashboard", "tests/upgrade"]),
+        ([".ci/run"], ["tests/gate", "tests/style/test_scripts.py"]),
+    ],
+)
+def test_a_file_leads_to_its_tests(changed, expected):
+    assert touched_tests.paths_for(changed) == expected
+
+
+def test_each_package_has_tests_and_each_further_path_exists():
+    root = touched_tests.ROOT
+    paths = [f"tests/{path.parent.name}" for path in root.glob("peercron/*/__init__.py")]
+    paths += [path for folder, tests in touched_tests.FURTHER.items() for path in (folder, *tests)]
+    assert [path for path in paths if not (root / path).exists()] == []
