@@ -145,7 +145,7 @@ def _report(node: int, results: int) -> None:
 
 
 def _prepare() -> None:
-    """Do once what each fork would do again: import the modules of a node, and fill the caches of patterns and types."""
+    """Do once what each fork would do again: import the modules of a node, and compile patterns and types."""
     gc.disable()
     from aiohttp import web
 
