@@ -138,7 +138,7 @@ REMOVALS_AT_A_TIME = 8
 CONTAINER_KILL_LEAD_S = 0.3
 #: After the order to kill, a runner may wait for a creation and then for a removal. Later, its shepherd kills it.
 RUNNER_END_S_MAX = 2 * REMOVAL_S_MAX + 2 * EXIT_SETTLE_S
-#: The shepherd then removes the container itself. Later than this, the guardian takes the shepherd to hang.
+#: The shepherd then removes the container itself. After this time, the guardian treats the shepherd as hung.
 CONTAINER_END_S_MAX = RUNNER_END_S_MAX + REMOVAL_S_MAX + EXIT_SETTLE_S
 
 #: Pause before KILL is sent again, if processes are still alive. It doubles from the minimum to the maximum.

@@ -9,6 +9,7 @@ from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import find
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import advance, cancel, cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -55,7 +56,8 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
         row = BackfillRow(backfill_id, job.uid, state.now_ms, wanted, outcomes, command.force)
         state.backfills[backfill_id] = replace(row, old_successes=command.old_successes)
     for nth, slot_ms in enumerate(wanted):
-        enqueue(state, job, f"{backfill_id}-{nth}", slot_ms, manual=True, at_once=command.at_once, repair=repair)
+        request = RunRequest(f"{backfill_id}-{nth}", slot_ms, manual=True, flows_at_once=command.at_once, repair=repair)
+        enqueue(state, job, request)
     state.touch(job.uid)
     return Done(state.index, len(wanted))
 

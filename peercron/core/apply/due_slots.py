@@ -12,6 +12,7 @@ from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.alerts.problems import note_missed_slot
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import admit
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
@@ -121,7 +122,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     if due and is_of_trigger and (why := _already_past(state, job, due[0])):
         # The cluster has missed nothing. So nobody gets an alert, and no flow begins.
         run_id = ledger.run_id_of_slot(job.uid, due[0])
-        ledger.record_slot(state, job.uid, run_id, due[0], RunState.SKIPPED, why, flow=None)
+        ledger.record_slot(state, job.uid, run_id, due[0], RunState.SKIPPED, why, notifies=False)
         due = due[1:]
     gap = Gap(cursor.gap_walked, cursor.gap_fired, command.later)
     judged_ms = command.held_since_ms or state.now_ms
@@ -149,7 +150,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     if len(chosen) < len(command.slots) and command.backlog is None and state.level in rules.REWINDS:
         cursor = replace_row(cursor, long_gap=_long_gap(cursor.long_gap, command, chosen))
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
-    return sum(admit(state, job, ledger.run_id_of_slot(job.uid, slot_ms), slot_ms) for slot_ms in chosen)
+    return sum(admit(state, job, RunRequest(ledger.run_id_of_slot(job.uid, slot_ms), slot_ms)) for slot_ms in chosen)
 
 
 def _long_gap(known: Span | None, command: Fire, chosen: list[int]) -> Span | None:

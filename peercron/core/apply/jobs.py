@@ -35,6 +35,7 @@ from peercron.core.apply.modes.slice_mode import arrange
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
 from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_resources
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import (
     admit,
     advance,
@@ -304,10 +305,12 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     run_id = ledger.run_id_of_request(job.uid, state.index)
     is_repair = command.again and state.level in rules.REPAIRS
     repair = retry_of(state, command.again) if is_repair else None
-    flow = ALONE if command.alone else _rejoin_flow(state, job, command.again) if command.again else None
-    admit(
-        state, job, run_id, slot_ms, manual=True, params=given, cause=cause, flow=flow, earlier=earlier, repair=repair
-    )
+    request = RunRequest(run_id, slot_ms, manual=True, params=given, cause=cause, earlier=earlier, repair=repair)
+    if command.alone:
+        request = replace(request, flow=ALONE)
+    elif command.again:
+        request = _rejoin_flow(state, job, request, command.again)
+    admit(state, job, request)
     if payload is not None:
         keep_payload(state, run_id, payload)
     if earlier and all(is_done for _, is_done in earlier) and run_id in state.runs:
@@ -323,20 +326,15 @@ def _end_without_work(state: ClusterState, run: Run) -> None:
     advance(state, run.job_uid)  # a run that has begun ends here, because it has no live shard
 
 
-def _rejoin_flow(state: ClusterState, job: Job, run_id: str) -> str | None:
-    """Reopen the flow of the run to repeat, and return the flow's id.
-
-    Returns None if the run had no flow, or if the flow is no longer stored.
-
-    Returns "" and leaves the flow unchanged if the overlap policy will skip the new run.
-    """
-    flow_id = flow_to_repeat(state, job, run_id)
+def _rejoin_flow(state: ClusterState, job: Job, request: RunRequest, repeated_id: str) -> RunRequest:
+    """Reopen the flow of the run to repeat, if that flow is still stored. Returns the request for a run in it."""
+    flow_id = flow_to_repeat(state, job, repeated_id)
     if not flow_id:
-        return None
-    if overlap_obstacle(state, job, is_retry=True):
-        return ""
+        return request
+    if overlap_obstacle(state, job, is_retry=True):  # the new run will be skipped, so the flow stays as it is
+        return replace(request, may_begin_flow=False)
     reopen_step(state, flow_id, job)
-    return flow_id
+    return replace(request, flow=flow_id)
 
 
 def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, params.Params] | Refused:

@@ -59,15 +59,13 @@ def record_slot(
     reason: str,
     *,
     manual: bool = False,
-    flow: str | None = "",
+    flow: str = "",
+    notifies: bool = True,
 ) -> None:
     """Record a slot that got no run: skipped or missed, with the reason.
 
-    `flow`: id of the slot's flow. If the slot has no flow, pass one of these values:
-
-    - "": the downstream jobs are notified of the outcome, unless `manual` is set.
-    - None: this function does not notify the downstream jobs.
-    - `model.flows.ALONE`: the downstream jobs ignore the outcome, because a user wanted to run the job without them.
+    `flow`: id of the slot's flow, if it has one. With `model.flows.ALONE`, the downstream jobs ignore the outcome.
+    `notifies`: whether the downstream jobs learn the outcome of a slot that has no flow and is not `manual`.
     """
     kept = stored(state.level, reason)
     entry = LedgerEntry(run_id, slot_ms, manual, outcome, kept, 0, "", 0, state.now_ms)
@@ -77,11 +75,11 @@ def record_slot(
     _record(state, job_uid, entry)
     key = job.key if job is not None else state.deleted_jobs.get(job_uid, job_uid)
     if state.unwritten is not None:
-        state.unwritten.append(row_of_entry(state, job_uid, key, entry, flow or ""))
+        state.unwritten.append(row_of_entry(state, job_uid, key, entry, flow))
     state.record_event("run", outcome.value, key, run=run_id, reason=reason)
     if outcome is RunState.MISSED:
         note_missed_slot(state, job_uid, run_id, kept)
-    if state.level in rules.FLOWS and (flow or (flow == "" and key in state.followers and not manual)):
+    if state.level in rules.FLOWS and (flow or (notifies and key in state.followers and not manual)):
         state.ended.append(End(key, run_id, slot_ms, outcome, flow, has_run=False, reason=kept))
 
 

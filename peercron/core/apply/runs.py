@@ -36,6 +36,7 @@ from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_deliveries import settle_item_of_run
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.workers.room_queues import first_waiting, wait_for_workers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
@@ -44,7 +45,7 @@ from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, POSTED_RUNS_MAX, RECENT_
 from peercron.core.model.flows import ALONE, Flow
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
-from peercron.core.model.params import Params, merged
+from peercron.core.model.params import merged
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
@@ -94,53 +95,36 @@ from peercron.core.struct_rows import replace
 CONTENDERS_GONE = coded("contenders_gone")
 
 
-def admit(
-    state: ClusterState,
-    job: Job,
-    run_id: str,
-    slot_ms: int,
-    *,
-    manual: bool = False,
-    params: Params = (),
-    cause: str = "",
-    granting: bool = True,
-    member: str = "",
-    flow: str | None = None,
-    earlier: tuple[tuple[str, bool], ...] = (),
-    repair: Repair | None = None,
-    is_rerun: bool = False,
-) -> bool:
+def admit(state: ClusterState, job: Job, request: RunRequest, *, granting: bool = True) -> bool:
     """Apply the overlap policy to a slot. Returns True if the slot gets a run, or False if it is recorded as skipped.
 
     `granting`: False leaves the start of the new run to a later command. A command can start only one attempt, so pass
     False if the current command might have to start a different run.
-    `flow`, `repair`, `is_rerun`: see `enqueue`. `earlier`: see `Run.earlier`.
     """
+    run_id, is_retry = request.run_id, request.repair is not None
     assert run_id not in state.runs, "a slot gets at most one run"
-    policy = job.definition.flow.overlap if flow is None and state.level in rules.FLOWS else None
+    policy = job.definition.flow.overlap if request.is_first_step and state.level in rules.FLOWS else None
     if policy is None:
-        why_not = _make_way(state, job, run_id, is_retry=repair is not None)
+        why_not = _make_way(state, job, run_id, is_retry=is_retry)
     else:
-        why_not = _make_way_for_flow(state, job, policy, run_id, is_retry=repair is not None)
+        why_not = _make_way_for_flow(state, job, policy, run_id, is_retry=is_retry)
     if why_not:
-        ledger.record_slot(state, job.uid, run_id, slot_ms, RunState.SKIPPED, why_not, manual=manual, flow=flow or "")
+        ledger.record_slot(
+            state, job.uid, run_id, request.slot_ms, RunState.SKIPPED, why_not, manual=request.manual, flow=request.flow
+        )
         return False
-    flows = state.live_flows.get(job.uid, ()) if policy in (Overlap.FORBID, Overlap.REPLACE) else ()
-    waits = repair is not None or any(each in state.repair_flows and not state.flows[each].cancelled for each in flows)
-    enqueue(
-        *(state, job, run_id, slot_ms),
-        manual=manual,
-        params=params,
-        cause=cause,
-        granting=granting,
-        member=member,
-        flow=flow,
-        at_once=int(waits and bool(flows)),
-        earlier=earlier,
-        repair=repair,
-        is_rerun=is_rerun,
-    )
+    if policy in (Overlap.FORBID, Overlap.REPLACE) and _must_wait_for_live_flows(state, job, is_retry=is_retry):
+        request = replace(request, flows_at_once=1)
+    enqueue(state, job, request, granting=granting)
     return True
+
+
+def _must_wait_for_live_flows(state: ClusterState, job: Job, *, is_retry: bool) -> bool:
+    """Return whether a new flow waits although its policy has no queue: a retry for any flow, a slot for a repair."""
+    flows = state.live_flows.get(job.uid, ())
+    if is_retry:
+        return bool(flows)
+    return any(each in state.repair_flows and not state.flows[each].cancelled for each in flows)
 
 
 def _make_way(state: ClusterState, job: Job, run_id: str, *, is_retry: bool) -> str:
@@ -230,43 +214,29 @@ def cancel_flow(state: ClusterState, flow: Flow, reason: str) -> None:
         advance(state, uid)
 
 
-def enqueue(
-    state: ClusterState,
-    job: Job,
-    run_id: str,
-    slot_ms: int,
-    *,
-    manual: bool = False,
-    params: Params = (),
-    cause: str = "",
-    granting: bool = True,
-    member: str = "",
-    flow: str | None = None,
-    at_once: int = 0,
-    earlier: tuple[tuple[str, bool], ...] = (),
-    repair: Repair | None = None,
-    is_rerun: bool = False,
-) -> None:
+def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: bool = True) -> None:
     """Create a run behind the other live runs of the job, and start it if nothing holds it up.
 
-    `flow`: the flow to which the run belongs. If None, the run begins a new flow if its job needs one. `at_once`: see
-    `begin_flow`. `repair`: the request for the run and its flow. A step of a flow that is a repair needs none.
-    `is_rerun`: `require` or a forced step before it asks for this run, whether or not its slot has succeeded.
+    `granting`: see `admit`.
     """
     live = state.live_runs.get(job.uid, ())
+    flow, params = request.flow, request.params
+    if request.is_first_step:
+        flow = begin_flow(state, job, request.run_id, request.slot_ms, params, at_once=request.flows_at_once)
+    due_ms = state.now_ms if request.flow else request.slot_ms
     run = Run(
-        *(run_id, job.uid, job.key, slot_ms, manual, RunState.QUEUED),
+        *(request.run_id, job.uid, job.key, request.slot_ms, request.manual, RunState.QUEUED),
         created_ms=state.now_ms,
         reason=stored(state.level, coded("waits_for_run", live[0])) if live else "",
         params=merged(job.definition.params, params),
-        cause=stored(state.level, cause),
-        not_before_ms=0 if manual else jittered_start_ms(job, state.now_ms if flow else slot_ms),
-        member=member,
-        flow=begin_flow(state, job, run_id, slot_ms, params, at_once=at_once) if flow is None else flow,
-        earlier=earlier,
+        cause=stored(state.level, request.cause),
+        not_before_ms=0 if request.manual else jittered_start_ms(job, due_ms),
+        member=request.member,
+        flow=flow,
+        earlier=request.earlier,
     )
     if state.level in rules.REPAIRS:
-        run = _with_admission(state, run, repair, is_rerun=is_rerun)
+        run = _with_admission(state, run, request.repair, is_rerun=request.is_rerun)
     if waits_for_flow(state, run):
         run = replace(run, reason=stored(state.level, WAITS_FOR_FLOWS))
     if is_application_job(job):  # for example, a flow is retried from its first step

@@ -18,6 +18,7 @@ from peercron.core.apply.flows.joins import follow_new_order, receive_end
 from peercron.core.apply.flows.lifecycle import begin_flow, begin_step, close_flow, record_end
 from peercron.core.apply.flows.repeated_alone import count_for_flow
 from peercron.core.apply.flows.unfinished import note_end
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import admit, begin_waiting_flows, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import STEPS_TOLD_MAX
@@ -219,9 +220,11 @@ def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str], 
     if why_not:
         ledger.record_slot(state, job.uid, run_id, flow.slot_ms, RunState.SKIPPED, why_not, flow=flow.id)
     elif flow.beside or flow.id in state.repair_flows:
-        enqueue(state, job, run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun or is_forced)
+        enqueue(
+            state, job, RunRequest(run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun or is_forced)
+        )
     else:
-        admit(state, job, run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun)
+        admit(state, job, RunRequest(run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun))
 
 
 def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
@@ -254,7 +257,7 @@ def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most:
         why = coded(
             "upstream_since", f"{short_name(end.job_key)} {end.state.value}", job.definition.require.value, cause
         )
-        ledger.record_slot(state, job.uid, run_id, end.slot_ms, RunState.SKIPPED, why, flow=None)
+        ledger.record_slot(state, job.uid, run_id, end.slot_ms, RunState.SKIPPED, why, notifies=False)
         _tell_joins(state, End(key, run_id, end.slot_ms, RunState.SKIPPED, has_run=False, reason=str(why)), end, events)
     return len(steps)
 
@@ -281,17 +284,16 @@ def _fire(state: ClusterState, job: Job, why_not: str, end: End, events: Counter
     run_id, needless = ledger.run_id_of_event(job.uid, state.index, events[job.uid]), why_not == NOT_NEEDED
     state.touch(job.uid)
     # The new run can begin a flow only if the upstream run has a flow, or if `job` is the first job of a flow.
-    has_flow = state.level in rules.FLOWS and (end.flow or first_job(state, job.key) == job.key)
-    flow = None if has_flow else ""
+    has_flow = state.level in rules.FLOWS and (bool(end.flow) or first_job(state, job.key) == job.key)
     if job.paused or state.paused:
         why = ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
-        ledger.record_slot(state, job.uid, run_id, state.now_ms, RunState.SKIPPED, why, flow="" if has_flow else None)
+        ledger.record_slot(state, job.uid, run_id, state.now_ms, RunState.SKIPPED, why, notifies=has_flow)
     elif not why_not:
-        admit(state, job, run_id, state.now_ms, flow=flow)
+        admit(state, job, RunRequest(run_id, state.now_ms, may_begin_flow=has_flow))
     elif has_flow and (flow_id := begin_flow(state, job, run_id, state.now_ms, ())):
         state.flow_steps[flow_id] = {job.key: Step(run_id, failed=not needless, needless=needless)}
         ledger.record_slot(state, job.uid, run_id, state.now_ms, RunState.SKIPPED, why_not, flow=flow_id)
     else:
-        ledger.record_slot(state, job.uid, run_id, state.now_ms, RunState.SKIPPED, why_not, flow=None)
+        ledger.record_slot(state, job.uid, run_id, state.now_ms, RunState.SKIPPED, why_not, notifies=False)
         if not needless:
             state.ended.append(End(job.key, run_id, state.now_ms, RunState.SKIPPED))

@@ -15,6 +15,7 @@ from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import begin_flow, mark_as_repair, reopen_step
 from peercron.core.apply.flows.unfinished import note_end
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import admit, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
@@ -309,14 +310,14 @@ def _start(
     if why_not := _pause(state, job):
         _skip(state, job, run_id, slot_ms, why_not)
     elif not at_once and repair is None:
-        if not admit(state, job, run_id, slot_ms) and job.key not in state.followers:
+        if not admit(state, job, RunRequest(run_id, slot_ms)) and job.key not in state.followers:
             entry = find_entry(state, run_id)
             note_end(state, End(job.key, run_id, slot_ms, RunState.SKIPPED, reason=entry.reason if entry else ""))
     elif sum(run.is_repair == (repair is not None) for run in live_runs(state, job.uid)) > QUEUED_SLOTS_MAX:
         _skip(state, job, run_id, slot_ms, coded("join_runs_max", QUEUED_SLOTS_MAX))
     else:
-        flow = _reopen_skipped_flow(state, job, slot_ms) or None
-        enqueue(state, job, run_id, slot_ms, flow=flow, at_once=at_once, repair=repair)
+        flow = _reopen_skipped_flow(state, job, slot_ms)
+        enqueue(state, job, RunRequest(run_id, slot_ms, flow=flow, flows_at_once=at_once, repair=repair))
 
 
 def _reopen_skipped_flow(state: ClusterState, job: Job, slot_ms: int) -> str:
@@ -333,7 +334,7 @@ def _reopen_skipped_flow(state: ClusterState, job: Job, slot_ms: int) -> str:
 
 def _skip(state: ClusterState, job: Job, run_id: str, slot_ms: int, why: str) -> None:
     """Record that the join begins no flow for a slot. Its later steps are skipped too."""
-    ledger.record_slot(state, job.uid, run_id, slot_ms, RunState.SKIPPED, why, flow=None)
+    ledger.record_slot(state, job.uid, run_id, slot_ms, RunState.SKIPPED, why, notifies=False)
     state.ended.append(End(job.key, run_id, slot_ms, RunState.SKIPPED, has_run=False, reason=str(why)))
 
 

@@ -9,6 +9,7 @@ from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import start_step
 from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, mark_as_repair, reopen_flow
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -49,14 +50,16 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
         job = state.jobs[state.job_uids[key]]
         if key in (flow.job_key, command.start):
             run_id = ledger.run_id_of_request(job.uid, state.index)
-            enqueue(
-                *(state, job, run_id, flow.slot_ms),
+            request = RunRequest(
+                run_id,
+                flow.slot_ms,
                 manual=True,
                 params=params_of_step(state, flow, job),
                 cause=coded("cause_again", flow.id),
                 flow=flow.id,
                 repair=repair if key == command.start else None,
             )
+            enqueue(state, job, request)
             state.touch(job.uid)
         elif key not in state.flow_steps[flow.id]:
             start_step(state, flow, job, events, is_retry=True)

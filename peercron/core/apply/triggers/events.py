@@ -6,6 +6,7 @@ from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.incoming_payloads import drop_upload, keep_payload, take_payload
 from peercron.core.apply.message_queues import ARRIVALS
+from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import admit
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -38,7 +39,8 @@ def run_on_event(
         why = ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
         ledger.record_slot(state, job.uid, run_id, state.now_ms, RunState.SKIPPED, coded("and", why, cause))
     else:
-        admit(state, job, run_id, state.now_ms, params=given, cause=cause, granting=granting, member=member)
+        request = RunRequest(run_id, state.now_ms, params=given, cause=cause, member=member)
+        admit(state, job, request, granting=granting)
     state.touch(job.uid)
     return run_id
 
