@@ -10,8 +10,6 @@ from functools import cached_property
 from types import TracebackType
 from typing import Final, TypedDict
 
-import msgspec
-
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
@@ -19,6 +17,7 @@ from peercron.client.leases import TRANSIENT, ClientLease, Grant, OnLost, Renewe
 from peercron.client.request_encoding import format_duration, name_parameters, seconds
 from peercron.client.session import CLOSED, Session, SessionManager
 from peercron.clock import LeaseClock
+from peercron.core.row_copies import replace
 from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
 from peercron.formats.api import locks as api
 from peercron.units import Duration
@@ -214,7 +213,7 @@ class Lock:
     async def _release_late_grant(self) -> None:
         """Release a lock that may have been granted after the caller stopped waiting."""
         if self._last_body is not None:
-            body = msgspec.structs.replace(self._last_body, wait="0s")
+            body = replace(self._last_body, wait="0s")
             answer = await call(self._connection, api.ACQUIRE, body, self._path)
             await call(self._connection, api.RELEASE, api.TokenBody(answer["token"]), self._path)
 

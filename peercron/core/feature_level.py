@@ -10,7 +10,7 @@ from __future__ import annotations
 import types
 import typing
 from collections.abc import Callable, Sequence
-from dataclasses import MISSING, Field, fields, is_dataclass, replace
+from dataclasses import MISSING, Field, fields, is_dataclass
 from enum import StrEnum
 from functools import cache, reduce
 from typing import Any, Final
@@ -21,6 +21,7 @@ from peercron.core.commands import Command
 from peercron.core.model.members import VOTING, MemberInfo, Seat
 from peercron.core.queries.late_founders import is_placeholder, joined_member, joined_members
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
 

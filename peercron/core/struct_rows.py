@@ -7,14 +7,9 @@ field can declare its feature level, and `dataclasses.fields` describes all rows
 from __future__ import annotations
 
 from dataclasses import MISSING, dataclass, fields
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, dataclass_transform
+from typing import Any, Final, TypeVar, cast, dataclass_transform
 
 import msgspec
-
-if TYPE_CHECKING:
-    from dataclasses import replace as replace
-else:
-    from msgspec.structs import replace as replace  # only for rows with `as_struct`
 
 Row = TypeVar("Row")
 
@@ -38,8 +33,8 @@ def as_struct(plain: type[Row]) -> type[Row]:
     ... class Point:
     ...     x: int
     ...     y: int = 0
-    >>> replace(Point(1), y=2)
-    Point(x=1, y=2)
+    >>> Point(1)
+    Point(x=1, y=0)
     """
     assert "__dataclass_fields__" not in vars(plain), f"{plain.__name__}: `as_struct` replaces `dataclass`"
     row = dataclass(init=False, repr=False, eq=False)(plain)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, TypeVar
 
@@ -21,6 +20,7 @@ from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_o
 from peercron.core.queries.runs import attempts_of, find_entry, find_run
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
+from peercron.core.row_copies import replace
 from peercron.views.error_lines import error_line_of
 from peercron.views.explain_slot import local_zone
 from peercron.views.json_rows import instant

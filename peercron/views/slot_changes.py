@@ -14,6 +14,7 @@ from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.reasons import code_of, words
+from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import end_of_day_ms, zone_of
 from peercron.core.schedule.dropped_slots import dropped_slots, is_rescheduled
 from peercron.core.schedule.edits import Calendars, with_trigger
@@ -21,7 +22,6 @@ from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.core.schedule.moved_slots import CANNOT_MOVE, moved_to
 from peercron.core.schedule.moves import DAY_MS
 from peercron.core.schedule.slots import ScheduleError, latest_slots, next_slot, without_dates
-from peercron.core.struct_rows import replace
 from peercron.units import counted
 
 #: The notes on one job name at most this many days.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from urllib.parse import quote
 
 import pytest
@@ -19,7 +18,7 @@ from peercron.core.model.policies import Expect, Notify
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import coded, words
-from peercron.core.struct_rows import replace as replace_row
+from peercron.core.row_copies import replace
 from tests.core.builders import HOUR, NOW, cluster, done, finished, only_run, place, put
 
 URL = "https://cron.example"
@@ -33,7 +32,7 @@ def running(**definition) -> tuple[ClusterState, Run]:
     done(state, RunJob(KEY))
     place(state)
     run = only_run(state, "backup")
-    state.runs[run.id] = run = replace_row(run, attempts=(replace_row(run.attempts[0], started_ms=NOW),))
+    state.runs[run.id] = run = replace(run, attempts=(replace(run.attempts[0], started_ms=NOW),))
     return state, run
 
 

@@ -6,11 +6,8 @@ The same seed always gives the same commands.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from random import Random
 from typing import Any
-
-import msgspec
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
@@ -123,6 +120,7 @@ from peercron.core.model.triggers import (
 from peercron.core.planner.joins import Nights
 from peercron.core.queries.jobs_by_topic import CHECKED
 from peercron.core.queries.packed_flows import unpack_flow
+from peercron.core.row_copies import replace
 from tests.core.builders import HOUR, SECOND, all_runs, definition, info
 
 NODES = ("a", "b", "c", "w")
@@ -282,7 +280,7 @@ def _apply(dice: Random, state: ClusterState) -> Command:
     command = ApplyJobs(definitions, dice.choice((None, "file")), dice.choice((False, False, True)), paused)
     if (own := _dice_of_level_5(state)) is None:
         return command
-    return msgspec.structs.replace(command, **_file_fields(own, state, definitions, paused), **_more_owners(own))
+    return replace(command, **_file_fields(own, state, definitions, paused), **_more_owners(own))
 
 
 def _dice_of_level_5(state: ClusterState) -> Random | None:
@@ -298,7 +296,7 @@ def _status(dice: Random, state: ClusterState, is_paused: bool | None) -> JobSta
 
 def _with_status(command: PutJob | MoveJob, state: ClusterState) -> Command:
     own = _dice_of_level_5(state)
-    return command if own is None else msgspec.structs.replace(command, status=_status(own, state, command.paused))
+    return command if own is None else replace(command, status=_status(own, state, command.paused))
 
 
 def _file_fields(

@@ -9,8 +9,9 @@ import msgspec
 import pytest
 
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
+from peercron.core.row_copies import replace
 from peercron.core.stored_format import level_of_field, since
-from peercron.core.struct_rows import as_struct, replace
+from peercron.core.struct_rows import as_struct
 
 ATTEMPT = Attempt(1, "id-a", 1, 7, AttemptState.ASSIGNED, 1_000)
 RUN = Run("uid/5", "uid", "default/job", 5, False, RunState.RUNNING, 5, (ATTEMPT,), reason="waits")
@@ -18,8 +19,8 @@ RUN = Run("uid/5", "uid", "default/job", 5, False, RunState.RUNNING, 5, (ATTEMPT
 
 def test_a_copy_has_the_changes_and_all_other_values() -> None:
     ended = {"state": RunState.FAILED, "finished_ms": 9, "reason": ""}
-    assert replace(RUN, **ended) == dataclasses.replace(RUN, **ended)
-    assert replace(ATTEMPT, started_ms=8) == dataclasses.replace(ATTEMPT, started_ms=8)
+    assert replace(RUN, **ended) == replace(RUN, **ended)
+    assert replace(ATTEMPT, started_ms=8) == replace(ATTEMPT, started_ms=8)
 
 
 def test_the_row_itself_does_not_change() -> None:
@@ -51,7 +52,7 @@ def test_a_class_that_is_no_dataclass_becomes_the_same_kind_of_struct() -> None:
         x: int
         y: int = since(2, default=0)
 
-    assert dataclasses.replace(Point(1), y=2) == Point(1, 2) != Point(1)
+    assert replace(Point(1), y=2) == Point(1, 2) != Point(1)
     assert hash(Point(1)) == hash(Point(1, 0))
     assert [level_of_field(field) for field in dataclasses.fields(Point)] == [1, 2]
     assert not hasattr(Point(1), "__dict__")

@@ -13,8 +13,8 @@ from peercron.core.apply import runs
 from peercron.core.apply.alerts import edited_jobs as alerts
 from peercron.core.placement import edited_jobs as placement
 from peercron.core.queries import admission, flow_step_results
+from peercron.core.row_copies import replace
 from peercron.core.schedule import job_slots, pins
-from peercron.core.struct_rows import replace
 
 
 class Mutant(NamedTuple):

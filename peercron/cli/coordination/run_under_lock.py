@@ -16,7 +16,6 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 
 import click
-import msgspec
 
 from peercron.cli import lock_watchdog
 from peercron.cli.errors import FAILED
@@ -25,6 +24,7 @@ from peercron.client import Connection
 from peercron.client.endpoints import call_blocking
 from peercron.client.request_encoding import name_parameters
 from peercron.clock import LeaseClock
+from peercron.core.row_copies import replace
 from peercron.errors import ConfigError, PeercronError, Refused, Unreachable
 from peercron.formats.api import locks as api
 from peercron.system.host.exec_errors import explain_exec_error
@@ -66,7 +66,7 @@ class HeldLock:
         self._path, self.ttl_s, self._wait_s = name_parameters("lock", name), ttl_s, wait_s
         self.key = name if "/" in name else f"default/{name}"
         run, attempt = _current_attempt()
-        self._body = msgspec.structs.replace(
+        self._body = replace(
             body, owner=body.owner or _owner(), ttl=ttl_s, request=secrets.token_hex(12), run=run, attempt=attempt
         )
         #: Fencing token. 0 until the lock is held.

@@ -13,8 +13,6 @@ it takes one index for each.
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import feature_level as levels
 
 # These modules have the functions of the commands. Importing them fills APPLY.
@@ -78,6 +76,7 @@ from peercron.core.feature_level import level_of, objection
 from peercron.core.limits import RESULTS_PER_SESSION_MAX
 from peercron.core.queries.unknown_attempts import NOT_YET
 from peercron.core.reasons import stored
+from peercron.core.row_copies import replace
 
 __all__ = ["apply", "apply_proposal"]
 

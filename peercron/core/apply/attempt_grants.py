@@ -21,7 +21,7 @@ from peercron.core.queries.retries import start_delay
 from peercron.core.queries.revisions import number_for_run
 from peercron.core.reasons import coded, stored
 from peercron.core.reconciler.lost_after import granted_lost_after_ms
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 NEXT_GRANT = coded("waits_for_grant")
 

@@ -37,7 +37,7 @@ from peercron.core.queries.packed_runs import is_of, pack_run
 from peercron.core.queries.retries import due_ms
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded, free_text, shortened, stored
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 #: Outcome of the last attempt -> outcome of the run. LOST and REFUSED are not included, because `_retry` and
 #: `_try_other_node` decide what follows them.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from itertools import pairwise
 
 from peercron.core import rules
@@ -24,6 +23,7 @@ from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.runs import entries_of, live_runs
 from peercron.core.queries.slot_outcomes import jobs_of_slot, live_slots
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.core.validation.params import flaw_of_run
 
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import BACKFILLS_KEPT
 from peercron.core.model.flows import Step
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import RunState
+from peercron.core.row_copies import replace
 
 
 def note_slot(state: ClusterState, run_id: str, outcome: RunState) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Container, Iterable
 
 from peercron.core import rules
@@ -19,6 +18,7 @@ from peercron.core.preconditions import refusal_of_existence
 from peercron.core.queries.runs import newest_slot_ms, oldest_slot_of_trigger_ms, runs_of
 from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import has_moves
 from peercron.core.schedule.edits import (
     Calendars,
@@ -29,7 +29,6 @@ from peercron.core.schedule.edits import (
     with_former_calendars,
 )
 from peercron.core.schedule.slots import without_dates
-from peercron.core.struct_rows import replace
 from peercron.core.validation.resources import flaw_of_rules
 
 
@@ -92,7 +91,7 @@ def after_edit(
         return edited, _cursor_without_backlogs(state, edited, before, now_ms)
     cursor = cursor_after_edit(cursor, before, definition, now_ms)
     if former := former_calendars((before, state.calendars), (definition, calendars), now_ms):
-        former = dataclasses.replace(former, index=state.index, backfilled_from_ms=_backfilled_from_ms(state, job))
+        former = replace(former, index=state.index, backfilled_from_ms=_backfilled_from_ms(state, job))
         edited = with_former_calendars(edited, former, cursor, _decided_span(state, job))
     if has_moves(edited) and calendar_keys(before) != calendar_keys(definition):
         cursor = replace(cursor, next_ms=None, calendars_index=state.index)

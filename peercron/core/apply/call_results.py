@@ -6,8 +6,6 @@ new result removes some expired ones.
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import (
     CALL_RESULTS_BYTES_MAX,
@@ -23,6 +21,7 @@ from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.calls import CANCELLED, keep_result_ms, tries_with
 from peercron.core.reasons import coded, shortened, stored
+from peercron.core.row_copies import replace
 
 
 def call_of(state: ClusterState, run: Run) -> tuple[str, Item] | None:

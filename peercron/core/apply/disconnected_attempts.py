@@ -29,7 +29,7 @@ from peercron.core.queries.disconnected_attempts import (
 from peercron.core.queries.member_names_and_sessions import find_node, name_of, node_of
 from peercron.core.reasons import coded
 from peercron.core.reconciler.lost_after import lost_after_range
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 
 @applies(ExtendAttempt)

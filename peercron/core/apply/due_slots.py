@@ -5,7 +5,6 @@ If very many slots are due, the older ones share one entry.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from itertools import pairwise
 
 from peercron.core import rules
@@ -29,9 +28,9 @@ from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.queries.rewinds import has_run_early
 from peercron.core.queries.runs import entries_of
 from peercron.core.reasons import code_of, coded
+from peercron.core.row_copies import replace
 from peercron.core.schedule.dropped_slots import is_rescheduled
 from peercron.core.schedule.moved_slots import CANNOT_MOVE
-from peercron.core.struct_rows import replace as replace_row
 
 NO_LEADER = coded("no_leader")
 
@@ -105,7 +104,7 @@ def _record_dropped_slots(state: ClusterState, job: Job, command: Fire) -> None:
     for slot_ms in slots:
         _record(state, job, slot_ms, outcome, reason)
     if slots and outcome is RunState.MISSED and command.last_origin_ms:
-        state.cursors[job.uid] = replace_row(state.cursors[job.uid], last_slot_ms=slots[-1], last_origin_ms=slots[-1])
+        state.cursors[job.uid] = replace(state.cursors[job.uid], last_slot_ms=slots[-1], last_origin_ms=slots[-1])
 
 
 def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) -> int:
@@ -148,7 +147,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
         run_id = ledger.run_id_of_slot(job.uid, due[-1])
         note_missed_slot(state, job.uid, run_id, _outcome_without_run(command, due[-1], missed[-1])[1])
     if len(chosen) < len(command.slots) and command.backlog is None and state.level in rules.REWINDS:
-        cursor = replace_row(cursor, long_gap=_long_gap(cursor.long_gap, command, chosen))
+        cursor = replace(cursor, long_gap=_long_gap(cursor.long_gap, command, chosen))
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
     return sum(admit(state, job, RunRequest(ledger.run_id_of_slot(job.uid, slot_ms), slot_ms)) for slot_ms in chosen)
 
@@ -180,7 +179,7 @@ def _moved(cursor: Cursor, command: Fire, *, walked: int, fired: int) -> Cursor:
     walked, fired = (cursor.gap_walked + walked, cursor.gap_fired + fired) if command.later else (0, 0)
     if (backlog := command.backlog) is not None:
         rest = (replace(backlog, after_ms=command.through_ms),) if 0 <= command.next_ms <= backlog.through_ms else ()
-        return replace_row(cursor, gap_walked=walked, gap_fired=fired, backlogs=(*rest, *cursor.backlogs[1:]))
+        return replace(cursor, gap_walked=walked, gap_fired=fired, backlogs=(*rest, *cursor.backlogs[1:]))
     included = command.included_slots if command.last_origin_ms else ()
     return Cursor(
         after_ms=command.through_ms,

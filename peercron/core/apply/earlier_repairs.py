@@ -22,7 +22,7 @@ from peercron.core.queries.packed_runs import has_outcome, slot_ms_of
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.runs import entries_of, find_run, packed_since
 from peercron.core.reasons import first_code, stored
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 
 def adopt_repairs(state: ClusterState) -> None:

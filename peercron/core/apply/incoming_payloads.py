@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
@@ -21,6 +20,7 @@ from peercron.core.limits import (
 from peercron.core.model.incoming_payloads import Payload, PayloadUpload
 from peercron.core.portable_text import is_printable
 from peercron.core.queries.packed_runs import id_of_packed
+from peercron.core.row_copies import replace
 
 
 @applies(StagePayload)

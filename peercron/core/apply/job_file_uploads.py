@@ -5,8 +5,6 @@ A large file in one command would block every node for longer than the election 
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.jobs import apply_file
 from peercron.core.apply.resources import refusal_of_count, refusal_of_resource
@@ -15,6 +13,7 @@ from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
 from peercron.core.limits import JOBS_PER_FILE_MAX, NAME_LENGTH_MAX, STAGED_FILE_IDLE_MS, STAGED_FILES_MAX
 from peercron.core.model.job_file_uploads import StagedFile
+from peercron.core.row_copies import replace
 from peercron.core.validation.jobs import flaw
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.apply.alerts.edited_jobs import move_alerts
@@ -13,6 +12,7 @@ from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 #: Old key -> new key. No key is both.
 Moves = Mapping[str, str]

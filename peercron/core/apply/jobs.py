@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -72,7 +71,7 @@ from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.queries.run_params import params_of_retry
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
 from peercron.core.validation.params import flaw_of_run
@@ -145,7 +144,7 @@ def move_job(state: ClusterState, command: MoveJob) -> Verdict:
     if isinstance(present, Refused):
         return present
     wanted = command.definition or present.definition
-    definition = dataclasses.replace(wanted, namespace=command.namespace, name=command.name)
+    definition = replace(wanted, namespace=command.namespace, name=command.name)
     if definition.key in state.job_uids:
         return refuse(state.index, Refusal.INVALID, "move_name_taken", definition.key)
     if problem := obstacle_to_move(state, present, keys_in_live_flows(state)):

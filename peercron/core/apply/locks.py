@@ -14,7 +14,6 @@ proposes a GrantLock too.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.apply.declaration import applies
@@ -42,6 +41,7 @@ from peercron.core.queries.deadlocks import deadlock
 from peercron.core.queries.locks import can_grant, first_waiter, grant_due_ms
 from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import coded, shortened
+from peercron.core.row_copies import replace
 
 # Commands
 

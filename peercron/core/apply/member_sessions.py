@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply.alerts.problems import forget_node, note_node
 from peercron.core.apply.declaration import applies
@@ -31,6 +29,7 @@ from peercron.core.model.workers import Worker
 from peercron.core.queries.late_founders import is_placeholder
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.core.validation.members import flaw_of_info
 
 

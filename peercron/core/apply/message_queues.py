@@ -14,7 +14,6 @@ nothing to plan.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from itertools import islice
 
 from peercron.core.apply.declaration import applies
@@ -55,6 +54,7 @@ from peercron.core.preconditions import is_expected
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 #: Called with (state, queue, item) for each item that has entered a queue. The function must not start an attempt,
 #: grant a lock, or deliver or remove an item.

@@ -6,9 +6,7 @@ The workers keep their keys, so they can return. Then each attempt is adopted, l
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 
-from peercron.core import struct_rows
 from peercron.core.apply.disconnected_attempts import is_same_host, possible_lost_after_ms
 from peercron.core.apply.raft_configuration import forget_if_removed
 from peercron.core.apply.workers.rows import forget_if_gone
@@ -17,6 +15,7 @@ from peercron.core.limits import NAME_LENGTH_MAX, WORKERS_MAX
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, Run
 from peercron.core.model.workers import Worker
+from peercron.core.row_copies import replace
 
 #: The session of an attempt whose node id belongs to a node of the new cluster. No session has this number,
 #: and 0 is that of attempts without a session.
@@ -72,8 +71,8 @@ def keep_inherited_attempts(restored: ClusterState, sessions: Mapping[int, int])
 def _disconnect(restored: ClusterState, run: Run, session: int) -> None:
     # Even without a `lost_after`, the attempt lives until its lease ends. The leader adds the lease.
     lost_after_ms = max(1, possible_lost_after_ms(restored, run))
-    attempt = struct_rows.replace(run.attempts[-1], session=session, lost_after_ms=lost_after_ms)
-    restored.runs[run.id] = struct_rows.replace(run, attempts=(*run.attempts[:-1], attempt))
+    attempt = replace(run.attempts[-1], session=session, lost_after_ms=lost_after_ms)
+    restored.runs[run.id] = replace(run, attempts=(*run.attempts[:-1], attempt))
     restored.restored_attempts[attempt.token] = session
 
 

@@ -5,8 +5,6 @@ Modes `turns` and `standby` use it to choose the next node.
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
@@ -21,6 +19,7 @@ from peercron.core.placement.fail_back_delay import after_failure
 from peercron.core.placement.modes.standby import in_order, incumbent_of, suspect_incumbent
 from peercron.core.placement.modes.turns import moved_back, turn_order
 from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.row_copies import replace
 
 
 def remember(state: ClusterState, job: Job, member: Member) -> None:

@@ -7,7 +7,6 @@ run holds its item without a timeout.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.apply.call_results import call_of, keep_result
@@ -44,6 +43,7 @@ from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.retries import has_failed_for_good, item_pause_ms
 from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded, free_text, shortened, stored
+from peercron.core.row_copies import replace
 
 VISIBILITY_TIMEOUT = coded("visibility_timeout")
 

@@ -11,8 +11,6 @@ the item leaves the queue for good.
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
@@ -44,6 +42,7 @@ from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_t
 from peercron.core.queries.retries import has_failed_for_good
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 
 @applies(TakeItem)

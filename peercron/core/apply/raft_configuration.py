@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
-from peercron.core import rules, struct_rows
+from peercron.core import rules
 from peercron.core.apply.alerts.problems import forget_node
 from peercron.core.apply.awaited_workers import await_workers
 from peercron.core.apply.feature_level import raise_level
@@ -20,6 +19,7 @@ from peercron.core.model.members import Configuration, Seat
 from peercron.core.queries.disconnected_attempts import all_disconnected
 from peercron.core.queries.unknown_attempts import NOT_YET
 from peercron.core.reconciler.lost_after import lost_after_range
+from peercron.core.row_copies import replace
 
 
 def configure(state: ClusterState, configuration: Configuration) -> None:
@@ -108,8 +108,8 @@ def _extend_disconnected(state: ClusterState) -> None:
         return
     for run, attempt in tuple(all_disconnected(state)):
         lost_after_ms = max(attempt.lost_after_ms, lost_after_range(state, run).longest_ms)
-        extended = struct_rows.replace(attempt, lost_after_ms=lost_after_ms)
-        state.runs[run.id] = struct_rows.replace(run, attempts=(*run.attempts[:-1], extended))
+        extended = replace(attempt, lost_after_ms=lost_after_ms)
+        state.runs[run.id] = replace(run, attempts=(*run.attempts[:-1], extended))
         state.touch(run.job_uid)
 
 

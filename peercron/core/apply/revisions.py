@@ -17,7 +17,7 @@ from peercron.core.model.revisions import Revision
 from peercron.core.queries.revisions import current_revision
 from peercron.core.queries.run_params import params_of_step
 from peercron.core.queries.runs import live_runs
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 #: About the memory of a revision without its texts.
 ROW_BYTES: Final = 1_024

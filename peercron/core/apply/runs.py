@@ -90,7 +90,7 @@ from peercron.core.queries.retries import jittered_start_ms
 from peercron.core.queries.run_params import flaw_in_command
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import coded, stored, words
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 CONTENDERS_GONE = coded("contenders_gone")
 

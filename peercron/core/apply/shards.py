@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Sequence
 from typing import Any
 
@@ -28,7 +27,7 @@ from peercron.core.queries.revisions import number_for_run
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import coded, stored
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 
 def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[Member]) -> bool:
@@ -191,10 +190,10 @@ def _without(row: Shard, field: str) -> Shard:
     if not any(getattr(attempt, field) for attempt in row.attempts):
         return row
     emptied: dict[str, Any] = {field: ""}
-    return dataclasses.replace(row, attempts=tuple([replace(attempt, **emptied) for attempt in row.attempts]))
+    return replace(row, attempts=tuple([replace(attempt, **emptied) for attempt in row.attempts]))
 
 
 def with_attempts_of(run: Run, shard: Run) -> Run:
     """Return the parent run `run`, updated with the attempts of its ended shard `shard`."""
-    kept = [dataclasses.replace(row, attempts=shard.attempts) if row.n == shard.shard else row for row in run.ended]
+    kept = [replace(row, attempts=shard.attempts) if row.n == shard.shard else row for row in run.ended]
     return replace(run, ended=tuple(kept))

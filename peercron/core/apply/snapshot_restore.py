@@ -11,7 +11,7 @@ If that was another cluster, its attempts may still run: see `old_cluster_nodes`
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sized
-from dataclasses import fields, replace
+from dataclasses import fields
 from functools import cache
 from hashlib import blake2b
 from typing import Final
@@ -48,6 +48,7 @@ from peercron.core.model.snapshot_restore import Stage
 from peercron.core.queries.disconnected_attempts import attempts_before_restore, inherited_tokens
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.units import counted
 
 #: Counters that never decrease. After a restore, each is at least as large as before, and at least as large as in the

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.apply.call_results import keep_cancellation
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.message_queues import delay_of, delete_waiting_item, no_queue, notify_departure
@@ -16,6 +14,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.queries.calls import CANCELLED
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.rewinds import set_now_ms
+from peercron.core.row_copies import replace
 
 
 @applies(CancelItem)

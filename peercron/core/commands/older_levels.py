@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.commands import Command
 from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, StageJobs
 from peercron.core.model.jobs import Definition
 from peercron.core.model.triggers import AtTrigger, EveryTrigger
+from peercron.core.row_copies import replace
 
 
 def definition_for_level(definition: Definition, level: int) -> Definition:

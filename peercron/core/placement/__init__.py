@@ -26,7 +26,7 @@ from peercron.core.placement.workers import some_workers, takes_any_worker
 from peercron.core.queries.capacity import has_room_for, node_full
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 __all__ = [
     "ALL_BUSY",

@@ -6,7 +6,6 @@ has not begun has no revision yet, and takes both from the job.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from operator import attrgetter
 from typing import Final
 
@@ -16,6 +15,7 @@ from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import Run
 from peercron.core.queries.revisions import has_other_task
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 #: The keys that choose the hosts of an attempt. The user and the working directory are parts of the task.
 _hosts: Final = attrgetter("nodes", "where", "workers", "checks", "mode", "order", "slice_ms")

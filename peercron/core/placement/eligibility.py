@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import matches
@@ -17,6 +15,7 @@ from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem, is_probed_by_members
 from peercron.core.queries.workers import nodes_for
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 
 def eligible(state: ClusterState, definition: Definition) -> list[Member]:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FAILBACK_HOLD_MS_MAX, FLAP_DOUBLINGS_MAX, FLAP_FORGOTTEN_MS
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.placement_history import Wellness
 from peercron.core.queries.health_checks import results_of
+from peercron.core.row_copies import replace
 
 
 def health_history(state: ClusterState, definition: Definition, member: Member) -> Wellness:

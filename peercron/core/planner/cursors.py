@@ -13,18 +13,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
 from peercron.core.commands.jobs import Fire
 from peercron.core.limits import GAP_SLOTS_MAX, SLOTS_PER_FIRE_MAX
 from peercron.core.model.jobs import Cursor, Job
+from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import Rules, schedule_of
 from peercron.core.schedule.dropped_slots import dropped_slots
 from peercron.core.schedule.edits import undecided_slots, with_trigger
 from peercron.core.schedule.slots import Schedule, ScheduleError, latest_slots, next_slot, without_dates
-from peercron.core.struct_rows import replace as replace_row
 
 NO_CALENDARS: Final[Mapping[str, Rules]] = MappingProxyType({})
 
@@ -59,7 +58,7 @@ def backlog_fire(
     """Return the job with the trigger of its first backlog, and the next Fire command of this backlog."""
     backlog = cursor.backlogs[0]
     then = with_trigger(job, backlog.trigger)
-    start = replace_row(cursor, after_ms=backlog.after_ms)
+    start = replace(cursor, after_ms=backlog.after_ms)
     try:
         fire = next_fire(then, start, now_ms=backlog.through_ms, leading_since_ms=leading_since_ms, calendars=calendars)
         fire = replace(fire, slots=undecided_slots(then, backlog, calendars, fire.slots))

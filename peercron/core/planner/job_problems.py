@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
@@ -17,6 +16,7 @@ from peercron.core.queries.runs import last_entry
 from peercron.core.queries.stalled_jobs import is_by_calendar, may_go_on, stall_of
 from peercron.core.queries.streaks import problem_of
 from peercron.core.reasons import code_of, coded, first_code
+from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import next_included_slot, schedule_of
 from peercron.core.schedule.slots import ScheduleError, next_slot
 

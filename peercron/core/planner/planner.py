@@ -6,7 +6,6 @@ An outdated command is refused when it is applied. A new leader builds a new pla
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import replace
 from itertools import islice
 
 from peercron.core import placement, rules
@@ -60,6 +59,7 @@ from peercron.core.queries.disconnected_attempts import waits_for_workers
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
 from peercron.core.queries.unknown_attempts import unknown_attempts_end_ms
 from peercron.core.reasons import code_of, stored, words
+from peercron.core.row_copies import replace
 from peercron.core.schedule.moved_slots import last_origin_ms, skipped_slots
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue

@@ -8,7 +8,6 @@ their slots.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
@@ -22,6 +21,7 @@ from peercron.core.queries.job_nodes import slice_nodes
 from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_entry
 from peercron.core.reasons import coded, stored
+from peercron.core.row_copies import replace
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_for_all
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue

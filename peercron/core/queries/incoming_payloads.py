@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import HttpTask, Task
+from peercron.core.row_copies import replace
 
 #: HTTP methods whose requests have no body.
 _WITHOUT_BODY = ("GET", "HEAD")

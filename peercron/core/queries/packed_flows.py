@@ -16,7 +16,7 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.job_keys import current_key
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.runs import attempts_of, find_run
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 #: Returns the values that an ended flow keeps of a step. `astuple` is slow, because it copies each value.
 _step_values = attrgetter(*(field.name for field in fields(Step) if field.name != "is_forced"))

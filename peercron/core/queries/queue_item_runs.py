@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from base64 import b64encode
-from dataclasses import replace
 from json import dumps, loads
 from typing import Any
 
@@ -23,6 +22,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.portable_text import quoted
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 #: Matches the start of `payload_of`: the run and its slot.
 _OWN_PAYLOAD = re.compile(rb'\{"job":"[^"]*","run":"([^"]*)","slot":([0-9]{1,14}),')

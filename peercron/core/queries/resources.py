@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 
 def all_resources(state: ClusterState) -> list[Resource]:

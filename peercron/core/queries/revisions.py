@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import NamedTuple
 
 from peercron.core import rules
@@ -12,6 +11,7 @@ from peercron.core.model.revisions import Revision
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.queries.runs import live_runs
+from peercron.core.row_copies import replace
 
 
 class Change(NamedTuple):

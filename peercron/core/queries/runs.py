@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import NamedTuple
 
 from peercron.core.cluster_state import ClusterState
@@ -20,6 +19,7 @@ from peercron.core.queries.packed_runs import (
     unpack_entry,
     unpack_run,
 )
+from peercron.core.row_copies import replace
 
 _DUE_AT_EDIT = b"due_at_edit"
 #: The ledger is in the order in which runs end. The newest slot is among this many entries of scheduled slots.

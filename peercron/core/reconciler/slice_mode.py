@@ -6,7 +6,6 @@ The node uses its own clock, and the newest state that it has received.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import matches
@@ -20,6 +19,7 @@ from peercron.core.queries.health_checks import health_problem
 from peercron.core.queries.misfire_and_overlap import Gap, misses
 from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_entry
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, Slice, TimeLeft, slice_at, time_left
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -14,11 +13,11 @@ from peercron.core.model.jobs import Backlog, Cursor, Definition, FormerCalendar
 from peercron.core.model.policies import Move
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED, AtTrigger, Trigger
+from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import Rules, included_bits
 from peercron.core.schedule.moved_slots import moved_to, origins_of
 from peercron.core.schedule.moves import DAY_MS
 from peercron.core.schedule.slots import without_dates
-from peercron.core.struct_rows import replace
 
 #: A local day is at most this many days away from the day in UTC.
 _ZONE_DAYS: Final = 1
@@ -40,7 +39,7 @@ def start_of_schedule_ms(definition: Definition, now_ms: int) -> int:
 
 def with_trigger(job: Job, trigger: Trigger) -> Job:
     """Return the job with another trigger, such as that of a backlog."""
-    return replace(job, definition=dataclasses.replace(job.definition, trigger=trigger))
+    return replace(job, definition=replace(job.definition, trigger=trigger))
 
 
 def undecided_slots(job: Job, backlog: Backlog, calendars: Calendars, slots: Sequence[int]) -> tuple[int, ...]:
@@ -50,7 +49,7 @@ def undecided_slots(job: Job, backlog: Backlog, calendars: Calendars, slots: Seq
     into it. With the backlog's own cursor, such slots stay behind.
     """
     rows = [
-        dataclasses.replace(row, cursor_ms=backlog.after_ms) if row.cursor_ms >= backlog.through_ms else row
+        replace(row, cursor_ms=backlog.after_ms) if row.cursor_ms >= backlog.through_ms else row
         for row in job.former_calendars
     ]
     behind = replace(job, former_calendars=tuple(rows))
@@ -115,5 +114,5 @@ def start_of_trigger(job: Job) -> tuple[int, int]:
 def with_former_calendars(job: Job, former: FormerCalendars, cursor: Cursor, decided: tuple[int, int]) -> Job:
     """Return the job with one more edit. `cursor` is that after the edit; all decided slots are within `decided`."""
     last_ms = max([decided[1], *[backlog.through_ms for backlog in cursor.backlogs]])
-    row = dataclasses.replace(former, cursor_ms=cursor.after_ms, first_slot_ms=decided[0], last_slot_ms=last_ms)
+    row = replace(former, cursor_ms=cursor.after_ms, first_slot_ms=decided[0], last_slot_ms=last_ms)
     return replace(job, former_calendars=(*job.former_calendars, row)[-FORMER_CALENDARS_KEPT:])

@@ -15,7 +15,6 @@ that it knows.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from peercron.core.limits import (
@@ -28,6 +27,7 @@ from peercron.core.limits import (
 from peercron.core.model.slice_mode import Share, SliceEntry, Slices
 from peercron.core.model.triggers import Trigger
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.core.schedule.slots import latest_slots, next_slot
 
 #: Later than any instant.

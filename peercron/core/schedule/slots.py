@@ -40,7 +40,6 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import islice, takewhile
 from typing import NamedTuple, overload
@@ -60,6 +59,7 @@ from peercron.core.model.triggers import (
     dates_of,
     timezone_of,
 )
+from peercron.core.row_copies import replace
 from peercron.core.schedule.cron import EVERY_DAY, ExpressionError, Field, Pick, parse, pick_for, picks_by_uid
 from peercron.core.schedule.dialect_hints import translation
 from peercron.core.schedule.dst import LAST_S, LocalTimes, Slots

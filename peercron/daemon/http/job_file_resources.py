@@ -16,7 +16,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.resources import present_resource
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import authorize, scopes_of
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.routes.jobs.calendars import notes_on_calendar

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.core.model.history_rows import Repeats
 from peercron.core.queries.repeated_runs import is_repeated
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 from peercron.formats.api.history import RepeatedRuns
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.history.queries import count_repeats

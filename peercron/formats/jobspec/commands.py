@@ -9,7 +9,7 @@ from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.jobs import Definition
 from peercron.core.model.resources import Resource
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.jobs_toml import open_jobs_file
 from peercron.formats.jobspec.parse import JobsDocument, read_document

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-import msgspec
-
 from peercron.core.model.task_kinds import Reference, SecretSource
 from peercron.core.portable_text import is_printable
+from peercron.core.row_copies import replace
 from peercron.formats.jobspec.params import with_declarations_apart
 from peercron.formats.jobspec.problems import AddProblem
 from peercron.formats.jobspec.schema import HttpTable
@@ -86,5 +85,5 @@ def with_references_in_place(table: HttpTable, add_problem: AddProblem) -> HttpT
     elif ("url" in table.references and table.url) or headers.keys() & table.headers.keys():
         add_problem("http.references", "must not have a URL or a header that `http` has too; remove one of them")
     else:
-        return msgspec.structs.replace(table, url=url, headers=table.headers | headers)
+        return replace(table, url=url, headers=table.headers | headers)
     return table

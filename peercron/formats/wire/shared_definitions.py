@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import Run
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 from peercron.formats.wire.codec import from_plain, to_plain
 
 SAME: Final = True

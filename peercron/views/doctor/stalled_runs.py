@@ -12,7 +12,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import shard_problem
 from peercron.core.queries.admission import turn_has_come
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 from peercron.units import span
 from peercron.views.capacity_shortages import due_ms
 from peercron.views.doctor.finding import Finding, warning

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.apply.flows.lifecycle import flow_to_repeat
@@ -24,6 +23,7 @@ from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import last_change
 from peercron.core.queries.runs import find_entry
+from peercron.core.row_copies import replace
 from peercron.units import parse_instant_ms
 from peercron.views.name_lists import first_names
 from peercron.views.problems.repairs import Backfill, Repair, ReplayQueue, RetryFailedParts, RetryFlow, RetryRun

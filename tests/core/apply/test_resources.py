@@ -21,7 +21,7 @@ from peercron.core.model.task_kinds import CommandTask, Reference, SecretSource
 from peercron.core.model.triggers import AtTrigger, CronTrigger
 from peercron.core.queries.job_statuses import has_effect, is_done, pause_of
 from peercron.core.queries.resources import all_resources
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 NOW_MS = 1_800_000_000_000
 TASK = CommandTask(("true",))

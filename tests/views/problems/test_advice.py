@@ -16,7 +16,7 @@ from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap, 
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.core.struct_rows import replace as replace_row
+from peercron.core.row_copies import replace
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import advice_for, repair_of_edit, repair_of_ended_run
 from peercron.views.problems.repairs import (
@@ -224,7 +224,7 @@ def test_a_flow_that_an_item_has_begun_is_repaired_by_its_queue() -> None:
 def test_a_run_whose_payload_was_dropped_is_not_retried() -> None:
     state = with_job(trigger=ManualTrigger())
     run_id = str(done(state, commands.RunJob(KEY)).value)
-    state.runs[run_id] = replace_row(state.runs[run_id], payload_bytes=5)
+    state.runs[run_id] = replace(state.runs[run_id], payload_bytes=5)
     end_attempts(state, lambda run: True)
     assert repair(state) == Look(run=run_id)
 

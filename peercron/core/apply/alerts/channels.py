@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply.alerts.notices import (
     drop_notice,
@@ -29,6 +27,7 @@ from peercron.core.model.resources import DeclaredChannel
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
 from peercron.core.reasons import coded, free_text
+from peercron.core.row_copies import replace
 from peercron.core.validation.resources import flaw_of_address, flaw_of_delivery
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.apply.alerts.problems import close_problems, forget_problems
@@ -17,6 +16,7 @@ from peercron.core.queries.jobs_of_flow import has_left
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import flows_of
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 
 def move_alerts(state: ClusterState, jobs: Mapping[str, Job]) -> None:

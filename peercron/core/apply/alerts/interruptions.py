@@ -12,7 +12,7 @@ from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.repeated_runs import attempts_at_same_work, has_begun
 from peercron.core.queries.stalled_jobs import is_running_service
 from peercron.core.reasons.outcomes import outcome_code
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 #: Losses within this time are one interruption: a node that stalls may get a run back, and lose it again at once.
 SAME_INTERRUPTION_MS: Final = 5_000

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.apply.alerts.notices import add_notices
 from peercron.core.apply.alerts.problems import BRIEF_MS, close_problem, tell_what_is_due
 from peercron.core.cluster_state import ClusterState
@@ -11,6 +9,7 @@ from peercron.core.model.alerts import NoticeKind, Problem, ProblemKind, problem
 from peercron.core.model.workers import Worker
 from peercron.core.queries.alert_recipients import is_silenced
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 #: The channels get a reminder when the number of lost workers grows to one of these. Otherwise one forgotten host
 #: would hide the loss of all others.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
@@ -11,6 +10,7 @@ from peercron.core.limits import INCIDENT_ENDS_MAX
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, Problem, ProblemKind, problem_id
 from peercron.core.queries.alert_recipients import has_room, kinds_open
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 #: Identifies a problem: its kind, its subject, and the time at which it opened.
 Begin = tuple[ProblemKind, str, int]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Final
 
 from peercron.core import rules
@@ -24,6 +23,7 @@ from peercron.core.queries.stalled_jobs import is_by_calendar, is_running_servic
 from peercron.core.queries.streaks import FLAPPING_WINDOW, STABLE_OUTCOMES, is_flapping, problem_of, streak_of
 from peercron.core.queries.unfinished_flows import Cause, cause_of, is_cut_short
 from peercron.core.reasons import coded, coded_again, first_code
+from peercron.core.row_copies import replace
 
 #: Problems that end when the job succeeds.
 _ENDED_BY_SUCCESS: Final = (ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.NO_SUCCESS)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.apply.alerts.notices import (
@@ -27,6 +26,7 @@ from peercron.core.portable_text import is_printable
 from peercron.core.queries.alert_recipients import channels_to_remind, times_in_a_row, untold_channels
 from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded, coded_again, shortened
+from peercron.core.row_copies import replace
 
 #: Outcomes of runs that open a problem. CANCELLED is not included, because somebody wanted the run to end.
 FAILURES = frozenset({RunState.FAILED, RunState.TIMED_OUT, RunState.LOST})

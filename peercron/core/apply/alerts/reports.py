@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import forget_skipped_slots
 from peercron.core.apply.alerts.problems import close_problem, open_problem, tell_what_is_due
@@ -19,6 +17,7 @@ from peercron.core.queries.stalled_jobs import is_by_calendar, newest_held_up_sl
 from peercron.core.queries.streaks import problem_of
 from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import coded, stored
+from peercron.core.row_copies import replace
 
 
 @applies(ReportProblems)

@@ -32,7 +32,7 @@ from peercron.core.queries.pauses import paused_until_ms
 from peercron.core.queries.rewinds import has_run_early
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import coded, free_text, stored
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 _REPORTED: Final = frozenset({AttemptState.SUCCEEDED, AttemptState.FAILED, AttemptState.LOST})
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 from peercron.core.apply import jobs
 from peercron.core.apply.application_jobs.changes import note_change
 from peercron.core.apply.declaration import applies
@@ -16,7 +14,7 @@ from peercron.core.model.application_jobs import ENDED, PAUSED_BY, Timing
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.queries.application_jobs import has_expired, is_application_job, task_of
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 from peercron.core.validation.jobs import flaw
 
 
@@ -72,7 +70,7 @@ def set_next(state: ClusterState, job: Job, next_ms: int | None, scheduler: int 
     state.cursors[job.uid] = replace(state.cursors[job.uid], next_ms=next_ms)
     job, task = state.jobs[job.uid], task_of(job)
     if next_ms == ENDED and task.data:
-        definition = dataclasses.replace(job.definition, task=dataclasses.replace(task, data=""))
+        definition = replace(job.definition, task=replace(task, data=""))
         state.jobs[job.uid] = replace(job, definition=definition)
     note_change(state, job, scheduler)
     state.touch(job.uid)
@@ -111,10 +109,10 @@ def _merged(present: Job | None, declared: Definition) -> Definition:
     if present is None:
         return declared
     old = present.definition
-    notify = dataclasses.replace(old.notify, to=declared.notify.to or old.notify.to)
+    notify = replace(old.notify, to=declared.notify.to or old.notify.to)
     if not is_application_job(present):
-        return dataclasses.replace(declared, notify=notify, tags=old.tags)
-    return dataclasses.replace(old, task=declared.task, description=declared.description, notify=notify)
+        return replace(declared, notify=notify, tags=old.tags)
+    return replace(old, task=declared.task, description=declared.description, notify=notify)
 
 
 def _follow_pause(state: ClusterState, job: Job, command: DeclareJob, *, has_changed: bool) -> None:

@@ -6,7 +6,6 @@ Ended flows need no change: `queries.packed_flows` reads them with the current k
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
@@ -17,7 +16,7 @@ from peercron.core.model.joins import Night, UpstreamEnd
 from peercron.core.queries.job_keys import current_key, is_of_deleted_job
 from peercron.core.queries.jobs_of_flow import remaining_steps
 from peercron.core.queries.packed_flows import KnownFlow, with_current_keys
-from peercron.core.struct_rows import replace as replace_row
+from peercron.core.row_copies import replace
 
 
 def update_keys(state: ClusterState, flow_id: str) -> None:
@@ -33,7 +32,7 @@ def with_key_of_step(state: ClusterState, end: End) -> End:
     update_keys(state, end.flow)
     prefix = end.run_id.partition("/")[0] + "/"
     keys = (key for key, step in state.flow_steps[end.flow].items() if step.run_id.startswith(prefix))
-    return replace_row(end, job_key=next(keys, current_key(state, end.run_id, end.job_key)))
+    return replace(end, job_key=next(keys, current_key(state, end.run_id, end.job_key)))
 
 
 def note_steps_at_risk(state: ClusterState, leaving: Sequence[Job]) -> None:

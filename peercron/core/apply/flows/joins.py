@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import cache
 
 from peercron.core import rules
@@ -50,7 +49,7 @@ from peercron.core.queries.packed_runs import is_of, slot_ms_of
 from peercron.core.queries.runs import find_entry, live_runs
 from peercron.core.queries.unfinished_flows import Cause, cause_of
 from peercron.core.reasons import coded, coded_again
-from peercron.core.struct_rows import replace as replace_row
+from peercron.core.row_copies import replace
 
 
 def receive_end(state: ClusterState, job: Job, end: UpstreamEnd, events: Counter[str]) -> None:
@@ -327,7 +326,7 @@ def _reopen_skipped_flow(state: ClusterState, job: Job, slot_ms: int) -> str:
         if flow.slot_ms == slot_ms and step is not None and step.state is RunState.SKIPPED and not flow.cancelled:
             reopen_step(state, flow.id, job)
             # Many nights can be repaired at once, so the later steps wait for their turn, as in a backfill.
-            state.flows[flow.id] = replace_row(state.flows[flow.id], beside=flow.beside or 1)
+            state.flows[flow.id] = replace(state.flows[flow.id], beside=flow.beside or 1)
             return flow.id
     return ""
 

@@ -29,7 +29,7 @@ from peercron.core.queries.packed_flows import (
 )
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import stored
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 #: Values of `flow.overlap` with which a flow waits for earlier flows.
 _WAITING = frozenset({Overlap.QUEUE_ONE, Overlap.QUEUE_ALL})

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_flow, open_unfinished
 from peercron.core.apply.flows.lifecycle import flow_to_repeat
@@ -17,6 +15,7 @@ from peercron.core.queries.joins import end_of_step, outcomes_by_slot
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import parts_of
+from peercron.core.row_copies import replace
 
 
 def count_for_flow(state: ClusterState, end: End) -> None:

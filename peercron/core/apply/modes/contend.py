@@ -5,8 +5,6 @@ The candidates of a run are the nodes that have not answered yet.
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.apply import shards
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.runs import advance
@@ -14,6 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import Contend
 from peercron.core.queries.member_names_and_sessions import has_open_session
+from peercron.core.row_copies import replace
 
 
 @applies(Contend)

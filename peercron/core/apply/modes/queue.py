@@ -15,8 +15,6 @@ the item before it has left the queue. This order also applies to consumers outs
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.apply.message_queues import delete_waiting_item, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
@@ -26,6 +24,7 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run
 from peercron.core.queries.queue_item_runs import payload_of, posted_run, queue_index, slot_of_item, waits_in_queue
 from peercron.core.reasons import coded, stored
+from peercron.core.row_copies import replace
 
 
 def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int = 0) -> str:

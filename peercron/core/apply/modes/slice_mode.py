@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from itertools import pairwise
 
 from peercron.core.apply import ledger
@@ -23,6 +22,7 @@ from peercron.core.queries.job_nodes import slice_nodes
 from peercron.core.queries.rewinds import is_of_false_future, joined_spans
 from peercron.core.queries.runs import find_entry
 from peercron.core.reasons import stored
+from peercron.core.row_copies import replace
 from peercron.core.schedule.slice_mode import rearranged
 
 #: `Attempt.session` of an attempt that a node has started without the leader.

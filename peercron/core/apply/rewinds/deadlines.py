@@ -6,7 +6,6 @@ Sessions and leases need nothing, because the leader times them on its monotonic
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any, TypeVar
 
 from peercron.core.apply.cluster_pause import pause_cluster
@@ -17,6 +16,7 @@ from peercron.core.commands.jobs import PauseJob
 from peercron.core.limits import BARRIER_MS_MAX
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import Run
+from peercron.core.row_copies import replace
 
 Row = TypeVar("Row")
 

@@ -24,7 +24,7 @@ from peercron.core.queries.packed_runs import (
 )
 from peercron.core.queries.rewinds import RewoundSlots, has_no_run, rewound_slots
 from peercron.core.queries.runs import packed_since
-from peercron.core.struct_rows import replace
+from peercron.core.row_copies import replace
 
 Row = TypeVar("Row")
 

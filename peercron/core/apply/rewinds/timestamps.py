@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any, Final
 
 from peercron.core.cluster_state import ClusterState
@@ -28,6 +27,7 @@ from peercron.core.model.workers import Worker
 from peercron.core.queries.packed_flows import pack_flow, unpack_flow
 from peercron.core.queries.packed_runs import outcome_and_times, pack_run, unpack_run, with_decided_ms
 from peercron.core.queries.runs import packed_since
+from peercron.core.row_copies import replace
 
 #: Row -> its fields that are timestamps, or that hold rows with timestamps. A slot is listed if it marks progress.
 TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {

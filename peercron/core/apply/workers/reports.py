@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core.apply.attempts import stale_attempt
 from peercron.core.apply.declaration import APPLY, applies
 from peercron.core.cluster_state import ClusterState
@@ -13,6 +11,7 @@ from peercron.core.commands.workers import WorkerReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES
 from peercron.core.queries.counted_shards import find_for_report
 from peercron.core.queries.member_names_and_sessions import has_open_session, name_of
+from peercron.core.row_copies import replace
 
 
 @applies(WorkerReport)

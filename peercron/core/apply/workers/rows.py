@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply.alerts.faulty_workers import note_faults
 from peercron.core.apply.health_results import drop_results_about
@@ -11,6 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.workers import Worker
 from peercron.core.queries.workers import add_to_index, match_again, remove_from_index, worker_named
+from peercron.core.row_copies import replace
 
 
 def store(state: ClusterState, worker: Worker) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from peercron.core import rules
 from peercron.core.apply.alerts.lost_workers import note_return, note_session_end, stop_missing
 from peercron.core.apply.declaration import applies
@@ -27,6 +25,7 @@ from peercron.core.model.workers import Worker
 from peercron.core.names import is_valid_worker_id
 from peercron.core.queries.workers import worker_named, workers_of
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 from peercron.core.validation.members import flaw_of_info
 
 

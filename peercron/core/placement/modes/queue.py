@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from itertools import islice
 
 from peercron.core import rules
@@ -23,6 +22,7 @@ from peercron.core.queries.capacity import limit_on_node, live_attempts_of
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.queries.workers import worker_index
 from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
 
 
 def free_capacity(state: ClusterState, job: Job) -> int:
