@@ -116,8 +116,10 @@ def queries(cluster: Cluster) -> dict[str, Callable[[Any], Any]]:
     failed = Window(0, now_ms, (RunState.FAILED, RunState.MISSED))
     return {
         "report, since the beginning": lambda file: (
-            *(count_outcomes(file, 0, now_ms), count_jobs(file, 0)),
-            *(open_troubles(file, 0, now_ms, 200), usual_durations(file, [key])),
+            count_outcomes(file, 0, now_ms),
+            count_jobs(file, 0),
+            open_troubles(file, 0, now_ms, 200),
+            usual_durations(file, [key]),
         ),
         "report, since yesterday": lambda file: open_troubles(file, now_ms - DAY_MS, now_ms, 200),
         "run list --since": lambda file: newest_runs(file, Window(0, now_ms), 1_000),

@@ -81,10 +81,17 @@ def add_past_runs(state: ClusterState, job: Job, entries: int, now_ms: int, memb
 
 def _past_run(job: Job, slot_ms: int, member: str, token: int) -> Run:
     attempt = Attempt(
-        *(1, member, 3, token, AttemptState.SUCCEEDED, slot_ms + 3, slot_ms + 9, slot_ms + 871, 0, "", OUTPUT)
+        1, member, 3, token, AttemptState.SUCCEEDED, slot_ms + 3, slot_ms + 9, slot_ms + 871, 0, "", OUTPUT
     )
     return Run(
-        *(f"{job.uid}/{slot_ms}", job.uid, job.key, slot_ms, False, RunState.SUCCEEDED, slot_ms + 2, (attempt,)),
+        f"{job.uid}/{slot_ms}",
+        job.uid,
+        job.key,
+        slot_ms,
+        False,
+        RunState.SUCCEEDED,
+        slot_ms + 2,
+        (attempt,),
         finished_ms=slot_ms + 872,
     )
 

@@ -41,8 +41,20 @@ UNUSED_PACKAGES = re.compile(
     r"_openmp_mutex|ca-certificates|ld_impl.*|libgcc|libgomp|libpython|ncurses|readline|tk|tzdata|zstd"
 )
 UNUSED_FILES = (
-    *("conda-meta", "etc", "share", "man", "compiler_compat", "*-conda-linux-gnu", "bin/*", "ssl/misc", "include"),
-    *("lib/*.a", "lib/pkgconfig", "lib/cmake", "lib/python3.1", "lib/libpython*"),
+    "conda-meta",
+    "etc",
+    "share",
+    "man",
+    "compiler_compat",
+    "*-conda-linux-gnu",
+    "bin/*",
+    "ssl/misc",
+    "include",
+    "lib/*.a",
+    "lib/pkgconfig",
+    "lib/cmake",
+    "lib/python3.1",
+    "lib/libpython*",
     *(f"{LIBRARY}/{name}" for name in ("config-*", "curses", "ensurepip", "idlelib", "test", "tkinter", "turtle*")),
     *(f"{LIBRARY}/lib-dynload/{name}*" for name in ("_curses", "_tkinter", "readline", "_test", "xx")),
     *(f"{LIBRARY}/{name}" for name in ("*.orig", "site-packages/conda-site.pth", "site-packages/bin")),

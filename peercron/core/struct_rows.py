@@ -17,8 +17,21 @@ Row = TypeVar("Row")
 _GENERATED: Final = frozenset(
     f"__{name}__"
     for name in (
-        *("init", "repr", "eq", "hash", "setattr", "delattr", "getstate", "setstate", "replace"),
-        *("slots", "match_args", "annotations", "module", "dict", "weakref"),
+        "init",
+        "repr",
+        "eq",
+        "hash",
+        "setattr",
+        "delattr",
+        "getstate",
+        "setstate",
+        "replace",
+        "slots",
+        "match_args",
+        "annotations",
+        "module",
+        "dict",
+        "weakref",
     )
 )
 

@@ -217,7 +217,11 @@ def log_failure(job: str, run_id: str, attempt: int, reason: str, *, details: st
     """Log a failed attempt. The message is a constant for each job, so that error trackers group its failures."""
     logging.getLogger(f"peercron.job.{job}").error(
         "job %s failed (run %s, attempt %d): %s%s",
-        *(job.removeprefix("default/"), run_id, attempt, reason, f"\n{details.rstrip()}" if details.strip() else ""),
+        job.removeprefix("default/"),
+        run_id,
+        attempt,
+        reason,
+        f"\n{details.rstrip()}" if details.strip() else "",
         exc_info=exc_info,
     )
 

@@ -620,9 +620,15 @@ class Node:
 
     async def _run_periodic_checks(self) -> None:
         checks = (
-            *(self._planning.check, self.membership.check, self._rewinds.check),
-            *(self.import_problems.send, self.disks.send, self.status.send),
-            *(self.leadership.check_clock, self.slices.check_clock, self.leadership.warn_without_leader),
+            self._planning.check,
+            self.membership.check,
+            self._rewinds.check,
+            self.import_problems.send,
+            self.disks.send,
+            self.status.send,
+            self.leadership.check_clock,
+            self.slices.check_clock,
+            self.leadership.warn_without_leader,
         )
         while True:
             await asyncio.sleep(SEND_EVERY_S)

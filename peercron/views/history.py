@@ -20,7 +20,12 @@ if TYPE_CHECKING:
 def run_of_row(row: HistoryRow) -> Run:
     """Build a Run without attempts from a history row. Use it for runs that are no longer in the replicated state."""
     return Run(
-        *(row.run_id, row.job_uid, row.job_key, row.slot_ms, row.manual, RunState(row.outcome)),
+        id=row.run_id,
+        job_uid=row.job_uid,
+        job_key=row.job_key,
+        slot_ms=row.slot_ms,
+        manual=row.manual,
+        state=RunState(row.outcome),
         created_ms=row.slot_ms,
         finished_ms=row.ended_ms,
         reason=row.reason,

@@ -356,7 +356,12 @@ def _run_view_of_entry(state: ClusterState, entry: LedgerEntry, job_key: str, fl
     """Return the JSON of a run that is no longer in the state, or of a slot that got no run."""
     assert entry.outcome not in LIVE_RUN_STATES, "the ledger has only final outcomes"
     ended = Run(
-        *(entry.run_id, "", job_key, entry.slot_ms, entry.manual, entry.outcome),
+        id=entry.run_id,
+        job_uid="",
+        job_key=job_key,
+        slot_ms=entry.slot_ms,
+        manual=entry.manual,
+        state=entry.outcome,
         created_ms=entry.slot_ms,
         finished_ms=entry.decided_ms,
         reason=entry.reason,

@@ -170,8 +170,15 @@ def test_only_a_refusal_of_the_mail_itself_is_final(serve):
 @pytest.mark.parametrize(
     "smtp",
     [
-        *("me:hunter2@host:587", "me:hunter2", "smtp://me:hunter2", "smtp://me:hunter2@host:x", "smtp://:hunter2@h"),
-        *("imap://me:hunter2@host", "smtp://me:hunter2\t@host", "smtp://me:x@hunter2/y@", "smtp://me:hunter2@ho st"),
+        "me:hunter2@host:587",
+        "me:hunter2",
+        "smtp://me:hunter2",
+        "smtp://me:hunter2@host:x",
+        "smtp://:hunter2@h",
+        "imap://me:hunter2@host",
+        "smtp://me:hunter2\t@host",
+        "smtp://me:x@hunter2/y@",
+        "smtp://me:hunter2@ho st",
     ],
 )
 def test_no_error_shows_the_password(smtp, tmp_path):

@@ -38,8 +38,13 @@ def some_command_with_applications(dice: Random, state: ClusterState) -> Command
         [(each, run) for each, runs in state.claimed_runs.items() for run in runs] or [(1, "")]
     )
     declare = DeclareJob(
-        *(Definition(name, ManualTrigger(), task), scheduler, dice.choice((*[near_ms] * 5, None, 0))),
-        *(dice.choice(tuple(Timing)), dice.random() < 0.5, dice.choice((None, None, True, False)), "file"),
+        Definition(name, ManualTrigger(), task),
+        scheduler,
+        dice.choice((*[near_ms] * 5, None, 0)),
+        dice.choice(tuple(Timing)),
+        dice.random() < 0.5,
+        dice.choice((None, None, True, False)),
+        "file",
     )
     return dice.choice(
         (

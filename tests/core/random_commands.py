@@ -556,8 +556,14 @@ def _queue(dice: Random, state: ClusterState) -> Command:
     some = tuple(dice.sample(held, dice.randrange(len(held) + 1)))
     client = dice.choice((0, 0, 0, *state.leases))
     put = PutItem(
-        *(namespace, name, dice.randbytes(2), dice.random() < 0.5, dice.choice(("", "", "k", "l")), dice.randrange(3)),
-        *(dice.choice(("", "g", "h")), dice.choice((0, 0, 1_000, -1))),
+        namespace,
+        name,
+        dice.randbytes(2),
+        dice.random() < 0.5,
+        dice.choice(("", "", "k", "l")),
+        dice.randrange(3),
+        dice.choice(("", "g", "h")),
+        dice.choice((0, 0, 1_000, -1)),
     )
     settings = PutQueue(namespace, name, dice.choice((1_000, 5)), dice.choice((0, 1, 2)), dice.choice(("", "", "r")))
     item = (namespace, name, next(iter(state.items.get(f"{namespace}/{name}", ())), 0), put.key)

@@ -20,7 +20,9 @@ JOINED = (
 CHOICES = (
     *[commands._fire, commands._finished] * 3,
     *[commands._place, commands._started, commands._pair] * 2,
-    *(commands._flow, commands._backfill, commands._run),
+    commands._flow,
+    commands._backfill,
+    commands._run,
 )
 
 

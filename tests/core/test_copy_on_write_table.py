@@ -86,8 +86,14 @@ def test_a_copy_has_no_snapshots() -> None:
 
 def test_no_change_of_the_table_reaches_its_snapshot() -> None:
     for what, key, value in (
-        *(("set", 1, 9), ("del", 1, None), ("pop", 1, None), ("setdefault", 3, 9), ("update", {1: 9}, None)),
-        *(("ior", {1: 9}, None), ("popitem", None, None), ("clear", None, None)),
+        ("set", 1, 9),
+        ("del", 1, None),
+        ("pop", 1, None),
+        ("setdefault", 3, 9),
+        ("update", {1: 9}, None),
+        ("ior", {1: 9}, None),
+        ("popitem", None, None),
+        ("clear", None, None),
     ):
         table = Table({1: 1, 2: 2})
         view = table.snapshot()

@@ -37,9 +37,24 @@ from tests.e2e.processes import Cluster, entries, wait_for
 ROOT = Path(__file__).parents[2]
 HOUR = 7
 CITIES = (
-    *("Europe/Berlin", "Europe/London", "Europe/Athens", "Europe/Istanbul", "Asia/Dubai", "Asia/Karachi", "Asia/Dhaka"),
-    *("Asia/Bangkok", "Asia/Singapore", "Asia/Tokyo", "Australia/Brisbane", "Pacific/Honolulu", "America/Anchorage"),
-    *("America/Los_Angeles", "America/Denver", "America/Chicago", "America/New_York", "America/Halifax"),
+    "Europe/Berlin",
+    "Europe/London",
+    "Europe/Athens",
+    "Europe/Istanbul",
+    "Asia/Dubai",
+    "Asia/Karachi",
+    "Asia/Dhaka",
+    "Asia/Bangkok",
+    "Asia/Singapore",
+    "Asia/Tokyo",
+    "Australia/Brisbane",
+    "Pacific/Honolulu",
+    "America/Anchorage",
+    "America/Los_Angeles",
+    "America/Denver",
+    "America/Chicago",
+    "America/New_York",
+    "America/Halifax",
     "America/Sao_Paulo",
 )
 

@@ -100,7 +100,9 @@ def _troubled(zone: str) -> Iterator[SceneJob]:
     billing: dict[str, Any] = {"env": {"PGUSER": "billing", "PGPASSFILE": GOOD_PASSWORD}, "notify": ["ops"]}
     billing |= {"timezone": zone}
     yield _job(
-        *(BILLING[0], 76, "Charges the cards that are due"),
+        BILLING[0],
+        76,
+        "Charges the cards that are due",
         **{"schedule": "0 * * * *", "timeout": "10m", "tags": ["critical"], **billing},
         retry={"max": 1, "backoff": "fixed", "base": "5s"},
     )
@@ -109,7 +111,9 @@ def _troubled(zone: str) -> Iterator[SceneJob]:
     yield _job(BACKUP, 1_140, "Dumps the main database", schedule="0 4 * * *", timezone=zone, notify=["ops"])
     yield _job(PRICE_FEED, 25, "Imports the suppliers' prices", 1.1, schedule="*/15 * * * *", notify=["ops"])
     yield _job(
-        *(OVERDUE, 840, "Computes the retention of each cohort"),
+        OVERDUE,
+        840,
+        "Computes the retention of each cohort",
         schedule="30 6 * * *",
         timezone=zone,
         workers=["batch"],
@@ -131,7 +135,9 @@ def _named(zone: str) -> Iterator[SceneJob]:
     yield _job("crm/score-leads", 70, "Scores new leads", 1.1, schedule="5 * * * *", calendar={"exclude": ["holidays"]})
     yield _job(LONG_LOG, 420, "Exports all orders, one line each", 3, schedule="0 5 * * *", timezone=zone)
     yield _job(
-        *("billing/reconcile-ledger-with-bank-statements-latam", 720, "Matches payments with the bank's statements"),
+        "billing/reconcile-ledger-with-bank-statements-latam",
+        720,
+        "Matches payments with the bank's statements",
         schedule="0 0 * * *",
         timezone="America/New_York",
         tags=["finance"],
@@ -198,9 +204,12 @@ def long_log() -> str:
 def fx_rates_failure(start: datetime) -> str:
     traceback = (
         "Traceback (most recent call last):",
-        *('  File "/opt/etl/fx.py", line 88, in main', '    rates = fetch(day, base="EUR")'),
-        *('  File "/opt/etl/fx.py", line 41, in fetch', "    reply = client.get(url, timeout=10)"),
-        *('  File "/opt/etl/net.py", line 27, in get', "    raise ConnectionError(reason)"),
+        '  File "/opt/etl/fx.py", line 88, in main',
+        '    rates = fetch(day, base="EUR")',
+        '  File "/opt/etl/fx.py", line 41, in fetch',
+        "    reply = client.get(url, timeout=10)",
+        '  File "/opt/etl/net.py", line 27, in get',
+        "    raise ConnectionError(reason)",
         REFUSED,
     )
     end = (

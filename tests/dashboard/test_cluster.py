@@ -69,7 +69,11 @@ async def shows_the_rolling_run(page, scene):
     run = scene.newest_run(jobs.ROLLING)
     states = run["shard_summary"]["states"]
     assert await texts(page, ".legend > span") == [
-        *(f"{states['succeeded']} done", "2 running", "3 failed", "2 offline", f"{states['queued']} waiting")
+        f"{states['succeeded']} done",
+        "2 running",
+        "3 failed",
+        "2 offline",
+        f"{states['queued']} waiting",
     ]
     assert await texts(page, ".rolling li code") == [jobs.DPKG, jobs.BAD_GATEWAY]
     assert await texts(page, ".rolling li b") == ["web-007, web-008", "web-002", "web-004, web-010"]

@@ -32,7 +32,10 @@ async def test_the_form_and_the_editor_follow_the_declarations(cluster):
         await page.says(DIALOG, "It runs once.")
         fields = f"[...document.querySelectorAll('{DIALOG} [name]')]"
         assert await page.look(f"{fields}.map((each) => each.selectedOptions?.[0].text ?? each.name)") == [
-            *("tue", "Choose…", "param ticket", "param note")
+            "tue",
+            "Choose…",
+            "param ticket",
+            "param note",
         ]
         assert await page.look(f"{fields}.map((each) => each.validity.valueMissing)") == [False, True, True, False]
         await page.look("document.querySelector('[name=\"param region\"]').value = '1'")

@@ -95,7 +95,16 @@ def slow_links(rng: Random, hosts: list[Host], leader: Host) -> Fault:
 
 
 NETWORK_FAULTS: tuple[FaultFactory, ...] = (
-    *(one_host, leader_host, halves, no_sending, no_receiving, bridge, ring, random_links, all_links, slow_links),
+    one_host,
+    leader_host,
+    halves,
+    no_sending,
+    no_receiving,
+    bridge,
+    ring,
+    random_links,
+    all_links,
+    slow_links,
 )
 
 

@@ -145,7 +145,13 @@ def attempts_from(lines: Iterable[RecorderLine], offset_ms: float) -> list[Attem
         elif line.event == "start":
             run, _, shard = line.run_id.partition("#")
             latest[key] = Attempt(
-                *(run, int(shard) if shard else -1, line.attempt, line.token, line.node, at_ms, at_ms),
+                run,
+                int(shard) if shard else -1,
+                line.attempt,
+                line.token,
+                line.node,
+                at_ms,
+                at_ms,
                 overlapped=key in overlapped,
             )
             attempts.append(latest[key])

@@ -31,7 +31,9 @@ class CorrectRecord:
     def __init__(self, mode: str, nodes: tuple[str, ...] = NODES, misfire: str = "latest") -> None:
         self.nodes, self.tokens = nodes, count(10)
         self.job = Job(
-            *(mode, mode, 1_000),
+            mode,
+            mode,
+            1_000,
             to_ms=LAST_MS,
             paused_ms=LAST_MS + 1,
             misfire=misfire,
@@ -107,7 +109,12 @@ class CorrectRecord:
     def violations(self) -> list[str]:
         name = self.job.name
         record = ClusterRecord(
-            *(self.nodes, 1_500, self.phases, [self.job], {name: "u"}, {name: self.rows}),
+            self.nodes,
+            1_500,
+            self.phases,
+            [self.job],
+            {name: "u"},
+            {name: self.rows},
             attempts=self.attempts,
             shards=self.shards,
             hung=self.hung,

@@ -84,7 +84,7 @@ def test_attempts_run_as_the_settings_say(
     monkeypatch.setattr(injected_dependencies, "Supervisor", lambda config, *_: config)
     ignore: Any = None
     assert NodeDependencies(settings).executor(ignore, ignore) == ExecutionConfig(
-        *(tmp_path, "n1", ("shop",), ("SHOP_*",), tmp_path / "ca.pem", running_max, 70_000_000), proxy=settings.proxy
+        tmp_path, "n1", ("shop",), ("SHOP_*",), tmp_path / "ca.pem", running_max, 70_000_000, proxy=settings.proxy
     )
 
 

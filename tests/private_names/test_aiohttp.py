@@ -187,12 +187,17 @@ async def test_the_names_that_the_subclasses_add_are_free() -> None:
     async def check(outer: web.Request) -> None:
         own = {*vars(InnerRequest), *(vars(inner_request(outer)).keys() - vars(outer).keys())}
         assert {name for name in own & set(dir(outer)) if name[:2] != "__"} - {"_abc_impl"} == {
-            *("app", "match_info", "transport", "read")
+            "app",
+            "match_info",
+            "transport",
+            "read",
         }
         assert not {"is_abandoned", "on_accepted"} & set(dir(outer))
         own = {*vars(Connection), "request", "is_idle", "served", "heard_s", "head_since_s"}
         assert {name for name in own & set(dir(outer.protocol)) if name[:2] != "__"} == {
-            *("connection_made", "connection_lost", "data_received")
+            "connection_made",
+            "connection_lost",
+            "data_received",
         }
 
     await during_a_request(check)

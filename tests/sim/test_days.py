@@ -41,16 +41,25 @@ def test_a_day_with_both_releases_has_an_upgrade_and_is_repeatable() -> None:
 MUTANTS = {
     "has no default patience": ("core.reconciler.lost_after.DEFAULT_MS", 0, "stall_host", 3, "run started twice"),
     "counts a lease when alone": (
-        *("node.member_sessions.NodeSessions._needs_no_lease", lambda _: False),
-        *("stall_host", 1, "run started twice"),
+        "node.member_sessions.NodeSessions._needs_no_lease",
+        lambda _: False,
+        "stall_host",
+        1,
+        "run started twice",
     ),
     "frees a granted attempt": (
-        *("core.apply.disconnected_attempts._may_have_started", lambda *_: False),
-        *("cut", 3, "lost while alive"),
+        "core.apply.disconnected_attempts._may_have_started",
+        lambda *_: False,
+        "cut",
+        3,
+        "lost while alive",
     ),
     "overlooks a time that is ahead": (
-        *("consensus.clock_offsets.ClockOffsets.time_ahead_ms", lambda *_: 0),
-        *("jump_most_clocks", 1, "healthy without planning"),
+        "consensus.clock_offsets.ClockOffsets.time_ahead_ms",
+        lambda *_: 0,
+        "jump_most_clocks",
+        1,
+        "healthy without planning",
     ),
 }
 QUICK_MUTANTS = ("has no default patience", "overlooks a time that is ahead")

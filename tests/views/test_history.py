@@ -12,7 +12,20 @@ from peercron.views.json_rows import instant
 from tests.core.builders import NOW
 
 ROW = HistoryRow(
-    *("1/1", "1", "default/job", NOW, False, "failed", "exit code 1", 2, "a,b", NOW + 5, NOW + 9, 1, "1/1", "boom"),
+    "1/1",
+    "1",
+    "default/job",
+    NOW,
+    False,
+    "failed",
+    "exit code 1",
+    2,
+    "a,b",
+    NOW + 5,
+    NOW + 9,
+    1,
+    "1/1",
+    "boom",
     cpu_ms=7,
     peak_bytes=8,
 )
@@ -55,7 +68,13 @@ def test_a_run_that_was_started_alone_belongs_to_no_flow() -> None:
 
 def test_a_dropped_run_is_restored_from_its_row_without_its_attempts() -> None:
     assert run_of_row(ROW) == Run(
-        *("1/1", "1", "default/job", NOW, False, RunState.FAILED, NOW),
+        "1/1",
+        "1",
+        "default/job",
+        NOW,
+        False,
+        RunState.FAILED,
+        NOW,
         finished_ms=NOW + 9,
         reason="exit code 1",
         flow="1/1",

@@ -29,9 +29,13 @@ Examples:
     "--secret-file", type=PATH, metavar="FILE", help="Derive the authority from the secret of the nodes; ask no node."
 )
 @click.option(
-    "--cluster", default="peercron", envvar="PEERCRON_CLUSTER", metavar="NAME", show_default=True,
+    "--cluster",
+    default="peercron",
+    envvar="PEERCRON_CLUSTER",
+    metavar="NAME",
+    show_default=True,
     help="Name of the cluster. Needed only with --secret-file.",
-)  # fmt: skip
+)
 @common()
 def authority(pin: bool, secret_file: str | None, cluster: str) -> None:
     """Print the certificate or the pin of --tls auto.

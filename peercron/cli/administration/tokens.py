@@ -37,9 +37,13 @@ def root_options(command: Command) -> Command:
         help="Use the secret of the nodes instead of a token; see `token create --help`.",
     )
     cluster = click.option(
-        "--cluster", default="peercron", envvar="PEERCRON_CLUSTER", metavar="NAME", show_default=True,
+        "--cluster",
+        default="peercron",
+        envvar="PEERCRON_CLUSTER",
+        metavar="NAME",
+        show_default=True,
         help="Name of the cluster. Needed only with --secret-file.",
-    )  # fmt: skip
+    )
     return secret(cluster(command))
 
 
@@ -89,9 +93,15 @@ Examples:
 @root_options
 @common()
 def create(
-    name: str, scopes: tuple[str, ...], group: str | None, namespace: str | None, expires: str | None,
-    out: str | None, secret_file: str | None, cluster: str,
-) -> None:  # fmt: skip
+    name: str,
+    scopes: tuple[str, ...],
+    group: str | None,
+    namespace: str | None,
+    expires: str | None,
+    out: str | None,
+    secret_file: str | None,
+    cluster: str,
+) -> None:
     """Create an access token and print it. It cannot be shown again.
 
     The first token must have the scope admin. Once it exists, requests need a token. The token is generated locally:

@@ -211,11 +211,15 @@ def _print_simulation(options: Options, happenings: list[Any]) -> None:
 
     rows = [
         {
-            "at": instant(row.at_ms), "job": row.job, "scheduled_for": instant(row.slot_ms), "what": row.what,
-            "node": row.node or None, "reason": row.reason,
+            "at": instant(row.at_ms),
+            "job": row.job,
+            "scheduled_for": instant(row.slot_ms),
+            "what": row.what,
+            "node": row.node or None,
+            "reason": row.reason,
         }
         for row in happenings
-    ]  # fmt: skip
+    ]
     columns: tuple[Column[Row], ...] = (
         Column("AT", lambda row: options.zone.word(row["at"], "milliseconds")),
         Column("JOB", lambda row: short_name(row["job"])),

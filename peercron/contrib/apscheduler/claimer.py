@@ -471,7 +471,8 @@ class Claimer:
             log.warning(
                 "jobs of peercron.apscheduler still run, because no job here has their ids: %s (%d in all); "
                 "give your jobs these ids, or delete the old ones with `peercron job rm NAME`",
-                *(", ".join(job["name"] for job in found["jobs"]), found["total"]),
+                ", ".join(job["name"] for job in found["jobs"]),
+                found["total"],
             )
 
 

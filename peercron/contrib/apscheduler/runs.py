@@ -66,7 +66,9 @@ def _submit(scheduler: Any, claimer: Claimer, run_id: str, job: Any, at: Any) ->
 def _tell_max_instances(scheduler: Any, job: Any, at: Any) -> None:
     scheduler._logger.warning(
         'Execution of job "%s" (id: %s) skipped: maximum number of running instances reached (%d)',
-        *(job, job.id, job.max_instances),
+        job,
+        job.id,
+        job.max_instances,
     )
     event = events.JobSubmissionEvent(events.EVENT_JOB_MAX_INSTANCES, job.id, job._jobstore_alias, [at])
     scheduler._dispatch_event(event)

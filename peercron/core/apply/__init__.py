@@ -150,7 +150,9 @@ def apply_proposal(state: ClusterState, proposal: Proposal, now_ms: int) -> Verd
         return in_level(_too_many_answers(state), state.level)
     command = proposal.command
     verdict = apply_for(
-        *(state, proposal.by, command),
+        state,
+        proposal.by,
+        command,
         lambda: answer_once(state, proposal.once, command, lambda: apply(state, command, now_ms)),
     )
     results[proposal.seq] = verdict

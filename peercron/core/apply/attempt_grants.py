@@ -91,7 +91,12 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
     token, holder = state.index, member.info.id
     assert token > state.last_token, "each attempt needs a new token"
     attempt = Attempt(
-        *(len(run.attempts) + 1, holder, member.session, token, AttemptState.ASSIGNED, state.now_ms),
+        n=len(run.attempts) + 1,
+        member=holder,
+        session=member.session,
+        token=token,
+        state=AttemptState.ASSIGNED,
+        assigned_ms=state.now_ms,
         why=stored(state.level, why) if state.level in rules.PLACEMENT_REASONS else "",
     )
     granted = replace(

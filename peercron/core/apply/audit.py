@@ -30,8 +30,19 @@ from peercron.units import counted
 DATA_CHANGES: Final = frozenset(kind for kind in COMMANDS if kind.is_data)
 #: Fields that name what a command acts on. The audit log uses the first of them that is not empty.
 _NAMES: Final = (
-    *("name", "key", "run_id", "flow_id", "address", "member", "restore_id", "pattern"),
-    *("group", "label", "client", "file_id", "upload"),
+    "name",
+    "key",
+    "run_id",
+    "flow_id",
+    "address",
+    "member",
+    "restore_id",
+    "pattern",
+    "group",
+    "label",
+    "client",
+    "file_id",
+    "upload",
 )
 
 

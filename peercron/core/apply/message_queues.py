@@ -295,7 +295,12 @@ def put_queue(state: ClusterState, command: PutQueue) -> Verdict:
     if refused is not None:
         return refused
     queue = Queue(
-        *(command.namespace, command.name, command.visibility_ms, command.max_attempts, command.dead_letters), revision
+        namespace=command.namespace,
+        name=command.name,
+        visibility_ms=command.visibility_ms,
+        max_attempts=command.max_attempts,
+        dead_letters=command.dead_letters,
+        revision=revision,
     )
     if queue != present:
         state.queues[key] = replace(queue, revision=state.index)

@@ -115,7 +115,11 @@ def _add_nodes(
         names.add(info.name)
         if isinstance(old, Worker):
             restored.workers[node_id] = Worker(
-                *(info, old.session, False, old.opened_ms, restored.now_ms),
+                info=info,
+                session=old.session,
+                open=False,
+                opened_ms=old.opened_ms,
+                expired_ms=restored.now_ms,
                 group=old.group,
                 key_digest=old.key_digest,
                 token_name=old.token_name,

@@ -75,7 +75,12 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
     replayed_ms = slot_of_item(state, job.uid, item) if state.level in rules.REPAIRS else None
     slot_ms = state.now_ms if replayed_ms is None else replayed_ms
     run = Run(
-        *(run_id, job.uid, job.key, slot_ms, False, RunState.QUEUED),
+        id=run_id,
+        job_uid=job.uid,
+        job_key=job.key,
+        slot_ms=slot_ms,
+        manual=False,
+        state=RunState.QUEUED,
         created_ms=state.now_ms,
         params=job.definition.params,
         delivery=token,

@@ -225,7 +225,12 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
         flow = begin_flow(state, job, request.run_id, request.slot_ms, params, at_once=request.flows_at_once)
     due_ms = state.now_ms if request.flow else request.slot_ms
     run = Run(
-        *(request.run_id, job.uid, job.key, request.slot_ms, request.manual, RunState.QUEUED),
+        id=request.run_id,
+        job_uid=job.uid,
+        job_key=job.key,
+        slot_ms=request.slot_ms,
+        manual=request.manual,
+        state=RunState.QUEUED,
         created_ms=state.now_ms,
         reason=stored(state.level, coded("waits_for_run", live[0])) if live else "",
         params=merged(job.definition.params, params),

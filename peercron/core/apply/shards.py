@@ -140,7 +140,12 @@ def add_shard(state: ClusterState, parent: Run, n: int, member_id: str) -> None:
     """Add a queued shard. With an empty `member_id`, any eligible member may run it."""
     name = shard_id(parent.id, n)
     state.runs[name] = Run(
-        *(name, parent.job_uid, parent.job_key, parent.slot_ms, parent.manual, RunState.QUEUED),
+        id=name,
+        job_uid=parent.job_uid,
+        job_key=parent.job_key,
+        slot_ms=parent.slot_ms,
+        manual=parent.manual,
+        state=RunState.QUEUED,
         created_ms=state.now_ms,
         definition=parent.definition,
         revision_number=parent.revision_number,

@@ -69,8 +69,14 @@ OF_NODES: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "
 OF_GROUPS: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "group")
 #: Problems that open only when a node reports them.
 REPORTED: Final = frozenset(ProblemKind) - {
-    *(ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.NODE_LOST, *OUTAGES),
-    *(ProblemKind.FLAPPING, ProblemKind.UNFINISHED, *OF_GROUPS),
+    ProblemKind.FAILED,
+    ProblemKind.MISSED,
+    ProblemKind.FLOW,
+    ProblemKind.NODE_LOST,
+    *OUTAGES,
+    ProblemKind.FLAPPING,
+    ProblemKind.UNFINISHED,
+    *OF_GROUPS,
 }
 #: Problems whose `count` is the number of times that they happened. For the others it measures how bad they are.
 COUNTED: Final = frozenset({ProblemKind.FAILED, ProblemKind.MISSED, ProblemKind.FLOW, ProblemKind.UNFINISHED})

@@ -417,9 +417,7 @@ def _queued(live: Sequence[Run]) -> tuple[Run, ...]:
 
 
 def _running(live: Sequence[Run], reason: str) -> tuple[tuple[Run, str], ...]:
-    return tuple([
-        (shard, reason) for shard in live if shard.state is RunState.RUNNING and not shard.cancel_requested
-    ])  # fmt: skip
+    return tuple([(shard, reason) for shard in live if shard.state is RunState.RUNNING and not shard.cancel_requested])
 
 
 def _each_with(queued: Sequence[Run], outcome: RunState, reason: str) -> tuple[tuple[Run, RunState, str], ...]:

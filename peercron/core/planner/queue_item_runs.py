@@ -74,7 +74,9 @@ class QueuePlanner:
         self._pending.pop(uid, None)
         self.examine(uid)
         if isinstance(verdict, Refused) and verdict.code not in (
-            *(Refusal.NOT_READY, Refusal.STALE_SESSION, Refusal.NOT_FOUND),
+            Refusal.NOT_READY,
+            Refusal.STALE_SESSION,
+            Refusal.NOT_FOUND,
         ):
             self._due.put(uid, now_ms + REST_MS)
 

@@ -97,9 +97,7 @@ class _Search:
             return ""
         path: dict[str, str] = {}  # owner -> the reason that describes its wait
         while owner not in path:
-            wait, blocker = next(
-                (wait, name) for wait in self._waits[owner] for name in wait.blockers if name in stuck
-            )  # fmt: skip
+            wait, blocker = next((wait, name) for wait in self._waits[owner] for name in wait.blockers if name in stuck)
             path[owner], owner = self._reason(owner, wait.key, blocker), blocker
         links = list(path.values())[list(path).index(owner) :]
         more: list[str] = (

@@ -81,7 +81,13 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
     results = results_of_night(state, flow.job_uid, flow.slot_ms)
     results |= {earlier: each.result for earlier, each in steps.items() if each.result}
     return UpstreamEnd(
-        *(key, flow.slot_ms, step.run_id, step.state, step.reason, step.ended_ms, flow.id),
+        job_key=key,
+        slot_ms=flow.slot_ms,
+        run_id=step.run_id,
+        state=step.state,
+        reason=step.reason,
+        ended_ms=step.ended_ms,
+        flow=flow.id,
         failed=step.failed,
         needless=step.needless,
         results=tuple(results.items()),
@@ -139,7 +145,12 @@ def end_of_entry(state: ClusterState, key: str, entry: LedgerEntry) -> UpstreamE
     if known is not None:
         return end_of_step(state, known.flow, known.steps, key)
     return UpstreamEnd(
-        *(key, entry.slot_ms, entry.run_id, entry.outcome, entry.reason, entry.decided_ms),
+        job_key=key,
+        slot_ms=entry.slot_ms,
+        run_id=entry.run_id,
+        state=entry.outcome,
+        reason=entry.reason,
+        ended_ms=entry.decided_ms,
         failed=entry.outcome not in (RunState.SUCCEEDED, RunState.SKIPPED, RunState.MISSED),
         needless=entry.reason == NOT_NEEDED,
         unscheduled=not has_schedule(state, key),

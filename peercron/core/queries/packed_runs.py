@@ -135,7 +135,13 @@ def _unpack_run(job_uid: str, job_key: str, packed: bytes) -> Run:
     ended = tuple([_unpack_shard(*fields) for fields in given.pop("ended", ())])
     later: dict[str, Any] = {name: _frozen(value) for name, value in given.items()} | {"ended": ended}
     return Run(
-        *(f"{job_uid}/{named or slot_ms}", job_uid, job_key, slot_ms, _is_manual(named), RunState(state), created_ms),
+        id=f"{job_uid}/{named or slot_ms}",
+        job_uid=job_uid,
+        job_key=job_key,
+        slot_ms=slot_ms,
+        manual=_is_manual(named),
+        state=RunState(state),
+        created_ms=created_ms,
         attempts=tuple([_unpack_attempt(fields) for fields in attempts]),
         finished_ms=finished_ms,
         reason=reason,

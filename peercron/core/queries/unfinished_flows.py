@@ -17,8 +17,13 @@ _NOT_DUE: Final = frozenset(
 )
 _STOPPED: Final = frozenset(
     {
-        *("job_paused", "cluster_paused", "flow_cancelled", "cancelled_on_request"),
-        *("job_deleted", "flow_edited", "ended_for_restore"),
+        "job_paused",
+        "cluster_paused",
+        "flow_cancelled",
+        "cancelled_on_request",
+        "job_deleted",
+        "flow_edited",
+        "ended_for_restore",
     }
 )
 #: Maximum number of cached results of `cause_of`.

@@ -16,8 +16,18 @@ from peercron.core.reasons import coded
 #: The fields that such a job may set. The others decide when, where and how a node runs a job.
 FIELDS_OF_APPLICATION_JOBS: Final = frozenset(
     {
-        *("name", "namespace", "task", "owner", "description", "tags"),
-        *("notify", "expect", "keep", "ping", "ping_reference", "ping_also"),
+        "name",
+        "namespace",
+        "task",
+        "owner",
+        "description",
+        "tags",
+        "notify",
+        "expect",
+        "keep",
+        "ping",
+        "ping_reference",
+        "ping_also",
     }
 )
 

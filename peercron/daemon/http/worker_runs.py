@@ -37,12 +37,34 @@ Endpoints = frozenset[Endpoint[Any, Any]]
 #: Routes with the parameter `namespace` in their path.
 IN_NAMESPACE: Final[Endpoints] = frozenset(
     {
-        *(shared_state.LIST, shared_state.GET, shared_state.PUT, shared_state.CAS, shared_state.INCR),
-        *(shared_state.DELETE, locks.GET, locks.ACQUIRE, locks.RENEW, locks.RELEASE),
-        *(queues.GET, queues.PUT, queues.DELETE, queues.PUT_ITEM, queues.PEEK, queues.PURGE, queues.GET_ITEM),
-        *(queues.RECEIVE, queues.REPLAY, queues.ACK, queues.NACK, queues.EXTEND),
-        *(queues.ACK_ITEM, queues.NACK_ITEM, queues.EXTEND_ITEM, queues.GET_CALL),
-        *(queues.CANCEL_ITEM, queues.RESCHEDULE_ITEM),
+        shared_state.LIST,
+        shared_state.GET,
+        shared_state.PUT,
+        shared_state.CAS,
+        shared_state.INCR,
+        shared_state.DELETE,
+        locks.GET,
+        locks.ACQUIRE,
+        locks.RENEW,
+        locks.RELEASE,
+        queues.GET,
+        queues.PUT,
+        queues.DELETE,
+        queues.PUT_ITEM,
+        queues.PEEK,
+        queues.PURGE,
+        queues.GET_ITEM,
+        queues.RECEIVE,
+        queues.REPLAY,
+        queues.ACK,
+        queues.NACK,
+        queues.EXTEND,
+        queues.ACK_ITEM,
+        queues.NACK_ITEM,
+        queues.EXTEND_ITEM,
+        queues.GET_CALL,
+        queues.CANCEL_ITEM,
+        queues.RESCHEDULE_ITEM,
     }
 )
 #: Routes whose parameter `name` may begin with a namespace.
@@ -56,8 +78,13 @@ CHECKED_LATER: Final[Endpoints] = frozenset(
 #: Routes for the token of an application. Their handlers call `check_namespace` or `check_client_session`.
 OF_APPLICATION: Final[Endpoints] = frozenset(
     {
-        *(workers.IMPORT, application_jobs.OPEN, application_jobs.CHANGES, application_jobs.DECLARE),
-        *(application_jobs.WITHDRAW, application_jobs.CLAIM, application_jobs.FINISH),
+        workers.IMPORT,
+        application_jobs.OPEN,
+        application_jobs.CHANGES,
+        application_jobs.DECLARE,
+        application_jobs.WITHDRAW,
+        application_jobs.CLAIM,
+        application_jobs.FINISH,
     }
 )
 

@@ -113,7 +113,12 @@ class OtherMembers:
 
     async def _run_once(self, options: list[str]) -> int:
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", "peercron", "node", *options),
+            sys.executable,
+            "-P",
+            "-m",
+            "peercron",
+            "node",
+            *options,
             stderr=asyncio.subprocess.PIPE,
             env=os.environ | {parent_process.VARIABLE: str(os.getpid())},
         )

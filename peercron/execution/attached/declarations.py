@@ -7,9 +7,18 @@ from typing import Final, TypedDict
 #: Servers and service managers give each process of one deployment another value of these variables.
 _OF_ONE_PROCESS: Final = frozenset(
     {
-        *("APP_WORKER_ID", "NODE_APP_INSTANCE", "SUPERVISOR_PROCESS_NAME", "PORT", "pm_id"),
-        *("INVOCATION_ID", "JOURNAL_STREAM", "SYSTEMD_EXEC_PID", "MEMORY_PRESSURE_WATCH"),
-        *("_", "OLDPWD", "SHLVL"),
+        "APP_WORKER_ID",
+        "NODE_APP_INSTANCE",
+        "SUPERVISOR_PROCESS_NAME",
+        "PORT",
+        "pm_id",
+        "INVOCATION_ID",
+        "JOURNAL_STREAM",
+        "SYSTEMD_EXEC_PID",
+        "MEMORY_PRESSURE_WATCH",
+        "_",
+        "OLDPWD",
+        "SHLVL",
     }
 )
 

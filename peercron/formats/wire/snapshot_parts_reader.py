@@ -15,7 +15,13 @@ from peercron.formats.wire.snapshot_file import decompress_chunk
 PARTS_PER_ARRIVAL: Final = 2
 #: Errors that malformed bytes can cause while they are read.
 _UNREADABLE: Final = (
-    *(SnapshotUnreadable, ValueError, TypeError, LookupError, AttributeError, RecursionError, OverflowError),
+    SnapshotUnreadable,
+    ValueError,
+    TypeError,
+    LookupError,
+    AttributeError,
+    RecursionError,
+    OverflowError,
 )
 
 

@@ -264,18 +264,24 @@ class HistoryFile:
     def _values(self, connection: sqlite3.Connection, row: HistoryRow) -> tuple[Any, ...]:
         name = row.run_id.partition("/")[2]
         return (
-            *(self._number_of_job(connection, row.job_uid, row.job_key), row.slot_ms),
-            *("" if name == str(row.slot_ms) else name, row.manual, _number_of_outcome(row), row.ended_ms),
-            *(row.started_ms, row.attempts, row.exit_code, row.cpu_ms, row.peak_bytes),
-            *(
-                _utf8(row.nodes),
-                _utf8(row.reason),
-                OWN_FLOW if row.flow == row.run_id else row.flow,
-                _utf8(row.last_line),
-                row.token,
-                row.revision_number,
-                row.is_repeated,
-            ),
+            self._number_of_job(connection, row.job_uid, row.job_key),
+            row.slot_ms,
+            "" if name == str(row.slot_ms) else name,
+            row.manual,
+            _number_of_outcome(row),
+            row.ended_ms,
+            row.started_ms,
+            row.attempts,
+            row.exit_code,
+            row.cpu_ms,
+            row.peak_bytes,
+            _utf8(row.nodes),
+            _utf8(row.reason),
+            OWN_FLOW if row.flow == row.run_id else row.flow,
+            _utf8(row.last_line),
+            row.token,
+            row.revision_number,
+            row.is_repeated,
         )
 
     def _move(self, connection: sqlite3.Connection, move: JobMove) -> None:

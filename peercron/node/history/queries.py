@@ -120,7 +120,14 @@ def _row(
     started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated = rest
     run_id = f"{uid}/{name or slot_ms}"
     return HistoryRow(
-        *(run_id, uid, key, slot_ms, bool(manual), OUTCOMES[outcome].value, reason, attempts),
+        run_id=run_id,
+        job_uid=uid,
+        job_key=key,
+        slot_ms=slot_ms,
+        manual=bool(manual),
+        outcome=OUTCOMES[outcome].value,
+        reason=reason,
+        attempts=attempts,
         nodes=nodes,
         started_ms=started_ms,
         ended_ms=ended_ms,

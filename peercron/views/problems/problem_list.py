@@ -188,7 +188,11 @@ def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> Problem:
     if kind is ProblemKind.WORKERS_FAULTY:
         reason = ". ".join(fault_lines(state, alert.subject))
     return Problem(
-        *(kind.value, alert.subject, alert.since_ms, alert.last_ms, reason),
+        kind=kind.value,
+        subject=alert.subject,
+        since_ms=alert.since_ms,
+        last_ms=alert.last_ms,
+        reason=reason,
         times=times,
         run_id=alert.run_id,
         covered_by=_covering(state, alert, known),

@@ -43,7 +43,9 @@ def test_programs_find_the_key_job_in_each_row(shell: Shell) -> None:
     assert shell.ok("plan", "-f", "-", "-o", "name", stdin=SHARED + JOBS) == "default/noon\n"
     rows = json.loads(shell.ok("apply", "-f", "-", "-o", "json", stdin=SHARED + JOBS))
     assert [(row["job"], row.get("kind")) for row in rows] == [
-        *(("", "calendar"), ("", "pool"), ("", "channel")),
+        ("", "calendar"),
+        ("", "pool"),
+        ("", "channel"),
         ("default/noon", None),
     ]
     again = shell.ok("apply", "-f", "-", "-o", "json", stdin=shell.ok("job", "export", "-o", "json"))

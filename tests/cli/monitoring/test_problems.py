@@ -255,9 +255,13 @@ def views_without(cluster: TroubledCluster, note: str, *more: str) -> list[str]:
 @pytest.mark.parametrize(("failing", "repeated"), [("load", ["each"]), ("rates", [])])
 def test_all_views_name_the_successes_that_a_repair_repeats(cluster: TroubledCluster, failing, repeated) -> None:
     cluster.add(
-        *(definition("extract", trigger=HOURLY), step("load", "extract"), definition("rates", trigger=HOURLY)),
-        *(step("mail", "load", require=Require.ALL_DONE), step("file", "mail")),
-        *(step("undo", "load", require=Require.ANY_FAILED), step("tell", "undo")),
+        definition("extract", trigger=HOURLY),
+        step("load", "extract"),
+        definition("rates", trigger=HOURLY),
+        step("mail", "load", require=Require.ALL_DONE),
+        step("file", "mail"),
+        step("undo", "load", require=Require.ANY_FAILED),
+        step("tell", "undo"),
         step("invoice", "extract", "rates", require=Require.ALL_DONE),
         step("each", "extract", "load", require=Require.ANY_SUCCEEDED),
     )

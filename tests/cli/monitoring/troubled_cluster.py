@@ -42,7 +42,9 @@ JOBS = {
     "shards": [definition("patch", trigger=HOURLY, **ON_HOSTS)],
     "flows": [
         definition("extract", trigger=HOURLY),
-        *(step("spread", "extract", **ON_HOSTS), step("rates", "extract"), step("load", "spread", "rates")),
+        step("spread", "extract", **ON_HOSTS),
+        step("rates", "extract"),
+        step("load", "spread", "rates"),
     ],
     "items": [step("mail", queue="default/mails", **QUEUE)],
     "posted runs": [definition("render", trigger=HOURLY, mode=Mode.QUEUE, queue="default/renders", **QUEUE)],

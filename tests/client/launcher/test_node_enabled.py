@@ -34,8 +34,14 @@ def test_servers_and_programs_get_a_node(command: str) -> None:
 @pytest.mark.parametrize(
     "command",
     [
-        *("manage.py migrate", "manage.py test", "manage.py shell", "manage.py", "django-admin collectstatic"),
-        *("django check", "flask shell", "flask --app shop db upgrade"),
+        "manage.py migrate",
+        "manage.py test",
+        "manage.py shell",
+        "manage.py",
+        "django-admin collectstatic",
+        "django check",
+        "flask shell",
+        "flask --app shop db upgrade",
     ],
 )
 def test_management_commands_get_no_node(command: str) -> None:

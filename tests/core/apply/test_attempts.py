@@ -71,7 +71,13 @@ def test_an_ended_attempt_has_all_that_its_node_has_reported() -> None:
     state, run = running()
     token = attempt_of(run).token
     report = AttemptFinished(
-        *(run.id, token, AttemptState.FAILED, NOW + 9, 3, "why", "said"),
+        run.id,
+        token,
+        AttemptState.FAILED,
+        NOW + 9,
+        3,
+        "why",
+        "said",
         started_ms=NOW + 1,
         result="7",
         cpu_ms=5,
@@ -80,7 +86,17 @@ def test_an_ended_attempt_has_all_that_its_node_has_reported() -> None:
     assert done(state, report, LATER).value == token
     (ended,) = run_row(state, run.id).attempts
     assert ended == Attempt(
-        *(1, "id-a", 1, token, AttemptState.FAILED, NOW, NOW + 1, NOW + 9, 3, "why", "said"),
+        1,
+        "id-a",
+        1,
+        token,
+        AttemptState.FAILED,
+        NOW,
+        NOW + 1,
+        NOW + 9,
+        3,
+        "why",
+        "said",
         why=ended.why,
         result="7",
         cpu_ms=5,

@@ -62,7 +62,9 @@ def test_each_step_of_a_run_is_an_event() -> None:
         ("run", "retrying", "default/job", {"run": run_id, "attempt": 1, "reason": why}),
         ("run", "cancelled", "default/job", {"run": run_id, "reason": coded("cancelled_on_request"), "flow": run_id}),
         (
-            *("run", "skipped", "default/next"),
+            "run",
+            "skipped",
+            "default/next",
             {"run": next_run, "reason": coded("upstream", "job cancelled", "all_succeeded")},
         ),
     ]
@@ -117,14 +119,17 @@ def test_changes_of_the_cluster_and_its_shared_objects_are_events() -> None:
     state = observed("a")
     put(state, trigger=EventTrigger("default", "deploy"))
     for command in (
-        *(
-            SetPool("db", 3),
-            DeletePool("db"),
-            SetCalendar("days", ("2026-12-24", "2026-12-25")),
-            DeleteCalendar("days"),
-        ),
-        *(PauseCluster(), ResumeCluster(), DrainMember("id-a", drained=True), DrainMember("id-a", drained=False)),
-        *(Invite("b:7400", Role.VOTER, "b"), Invite("c:7400", Role.VOTER), EmitEvent("default", "deploy")),
+        SetPool("db", 3),
+        DeletePool("db"),
+        SetCalendar("days", ("2026-12-24", "2026-12-25")),
+        DeleteCalendar("days"),
+        PauseCluster(),
+        ResumeCluster(),
+        DrainMember("id-a", drained=True),
+        DrainMember("id-a", drained=False),
+        Invite("b:7400", Role.VOTER, "b"),
+        Invite("c:7400", Role.VOTER),
+        EmitEvent("default", "deploy"),
     ):
         done(state, command)
     assert events(state, "pool", "calendar", "cluster", "member", "event") == [

@@ -85,7 +85,14 @@ def test_the_run_of_an_item_has_the_parameters_of_its_job() -> None:
     put(state)
     (run,) = apply_plans(Planner(state), state)
     assert run == Run(
-        *(run.id, run.job_uid, "default/mailer", NOW, False, RunState.RUNNING, NOW, run.attempts),
+        run.id,
+        run.job_uid,
+        "default/mailer",
+        NOW,
+        False,
+        RunState.RUNNING,
+        NOW,
+        run.attempts,
         definition=job(state, "mailer").definition,
         params=(("who", "me"),),
         delivery=state.last_token,

@@ -83,9 +83,16 @@ def stage() -> ClusterState:
     put(state, "standby", mode=Mode.STANDBY, failback=Failback.NEVER)
     put(state, "pooled", pool="db", trigger=ManualTrigger())
     for command in (
-        *(SetPool("db", 1), SetPool("full", 1), SetCalendar("c", ("sat",)), Invite("c:7400", Role.VOTER, "c")),
-        *(PutItem("default", "queue", b"1"), PutItem("default", "queue", b"2"), ReceiveItems("default", "queue", 1)),
-        *(PutKey("default", "k", b"x"), PutKey("default", "n", b"5"), lock(owner="A")),
+        SetPool("db", 1),
+        SetPool("full", 1),
+        SetCalendar("c", ("sat",)),
+        Invite("c:7400", Role.VOTER, "c"),
+        PutItem("default", "queue", b"1"),
+        PutItem("default", "queue", b"2"),
+        ReceiveItems("default", "queue", 1),
+        PutKey("default", "k", b"x"),
+        PutKey("default", "n", b"5"),
+        lock(owner="A"),
         CreateToken("admin", bytes(32), (Scope.ADMIN,)),
     ):
         done(state, command)

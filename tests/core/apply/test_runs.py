@@ -295,7 +295,13 @@ def test_a_run_and_its_ledger_entry_record_who_has_done_the_work() -> None:
     state = running()
     run = only_run(state)
     assert run == Run(
-        *(run.id, job(state).uid, "default/job", SLOT, False, RunState.RUNNING, SLOT),
+        run.id,
+        job(state).uid,
+        "default/job",
+        SLOT,
+        False,
+        RunState.RUNNING,
+        SLOT,
         attempts=run.attempts,
         definition=job(state).definition,
         revision_number=1,
@@ -314,7 +320,7 @@ def test_a_run_and_its_ledger_entry_record_who_has_done_the_work() -> None:
     )
     token = attempt_of(run).token
     assert entries(state)[SLOT] == LedgerEntry(
-        *(run.id, SLOT, False, RunState.CANCELLED, why, 1, "id-a", token, SLOT + 5), revision_number=1
+        run.id, SLOT, False, RunState.CANCELLED, why, 1, "id-a", token, SLOT + 5, revision_number=1
     )
 
 
@@ -325,7 +331,7 @@ def test_the_ledger_entry_of_a_run_without_an_attempt_names_no_node() -> None:
     run = only_run(state)
     done(state, CancelRun(run.id))
     why = coded("cancelled_on_request")
-    assert entries(state)[SLOT] == LedgerEntry(*(run.id, SLOT, False, RunState.CANCELLED, why, 0, "", 0, SLOT))
+    assert entries(state)[SLOT] == LedgerEntry(run.id, SLOT, False, RunState.CANCELLED, why, 0, "", 0, SLOT)
 
 
 def test_jitter_delays_scheduled_runs_and_no_others() -> None:

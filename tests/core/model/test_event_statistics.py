@@ -306,10 +306,30 @@ def test_the_buckets_of_the_histograms_are_those_of_release_0_2_0() -> None:
     """Users have written these buckets into their queries."""
     numbers = Statistics()
     assert numbers.lateness_ms.bounds == (
-        *(10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000),
-        *(60_000, 300_000, 3_600_000),
+        10,
+        25,
+        50,
+        100,
+        250,
+        500,
+        1_000,
+        2_500,
+        5_000,
+        10_000,
+        30_000,
+        60_000,
+        300_000,
+        3_600_000,
     )
     assert numbers.duration_ms.bounds == (
-        *(50, 250, 1_000, 5_000, 15_000),
-        *(60_000, 300_000, 900_000, 3_600_000, 14_400_000),
+        50,
+        250,
+        1_000,
+        5_000,
+        15_000,
+        60_000,
+        300_000,
+        900_000,
+        3_600_000,
+        14_400_000,
     )

@@ -45,8 +45,17 @@ def test_a_check_changes_its_status_after_enough_results_in_a_row() -> None:
         status = after_result(status, check, well=result)
         seen.append((status.well, status.streak))
     assert seen == [
-        *((True, 0), (True, 1), (True, 2), (True, 0), (True, 1), (True, 2), (False, 0)),
-        *((False, 1), (False, 0), (False, 1), (True, 0)),
+        (True, 0),
+        (True, 1),
+        (True, 2),
+        (True, 0),
+        (True, 1),
+        (True, 2),
+        (False, 0),
+        (False, 1),
+        (False, 0),
+        (False, 1),
+        (True, 0),
     ]
     assert after_result(CheckProgress(), check, well=False) == CheckProgress(False)
 

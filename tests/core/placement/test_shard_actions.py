@@ -47,7 +47,11 @@ def live_shard(definition_: Definition, n: int, name: str, state: str, of: int) 
         "ready": (attempt(name, AttemptState.READY),),
     }.get(state, (attempt(name, AttemptState.STARTED),))
     return Run(
-        *(f"{PARENT}#{n}", "1", "default/job", 1, False),
+        f"{PARENT}#{n}",
+        "1",
+        "default/job",
+        1,
+        False,
         RunState.QUEUED if state in {"queued", "retried"} else RunState.RUNNING,
         NOW,
         attempts=attempts,
@@ -76,7 +80,13 @@ def scene(shards: dict[str, str], run: dict[str, Any] | None = None, **changes: 
     made = definition(**wanted)
     numbered = [(n, name, shards[name]) for n, name in enumerate(shards)]
     parent = Run(
-        *(PARENT, "1", "default/job", 1, False, RunState.RUNNING, NOW),
+        PARENT,
+        "1",
+        "default/job",
+        1,
+        False,
+        RunState.RUNNING,
+        NOW,
         definition=made,
         shards=len(shards),
         ended=tuple([ended_shard(*each) for each in numbered if each[2] in ENDED]),

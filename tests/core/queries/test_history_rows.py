@@ -28,7 +28,12 @@ SECOND_ONE = Attempt(
     2, "id-b", 1, 6, AttemptState.FAILED, NOW + 3, started_ms=NOW + 4, finished_ms=NOW + 9, exit_code=2
 )
 LAST = Attempt(
-    *(3, "id-a", 1, 7, AttemptState.FAILED, NOW + 10),
+    3,
+    "id-a",
+    1,
+    7,
+    AttemptState.FAILED,
+    NOW + 10,
     started_ms=NOW + 11,
     finished_ms=NOW + 20,
     exit_code=3,
@@ -38,7 +43,13 @@ LAST = Attempt(
 )
 SUCCESS: dict[str, Any] = {"token": 8, "state": AttemptState.SUCCEEDED, "exit_code": 0, "output_tail": "all is well"}
 RUN = Run(
-    *("1/1", "1", "default/job", 1, False, RunState.FAILED, NOW),
+    "1/1",
+    "1",
+    "default/job",
+    1,
+    False,
+    RunState.FAILED,
+    NOW,
     attempts=(FIRST, SECOND_ONE, LAST),
     finished_ms=NOW + 20,
     reason="exit code 3",
@@ -99,7 +110,7 @@ def test_the_row_of_a_run_sums_up_its_attempts(run: dict[str, Any], row: dict[st
 def test_the_row_of_a_slot_says_why_it_got_no_run(member: str, nodes: str) -> None:
     entry = LedgerEntry("1/5", 5, False, RunState.SKIPPED, "paused", 0, member, 0, NOW + 7)
     assert row_of_entry(cluster("a"), "1", "default/job", entry, "1/1") == HistoryRow(
-        *("1/5", "1", "default/job", 5, False, "skipped", "paused", 0, nodes, None, NOW + 7), flow="1/1"
+        "1/5", "1", "default/job", 5, False, "skipped", "paused", 0, nodes, None, NOW + 7, flow="1/1"
     )
 
 

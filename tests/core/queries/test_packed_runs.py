@@ -197,7 +197,16 @@ def test_the_ended_shards_of_a_run_are_found_as_runs() -> None:
     state = ClusterState(deleted_jobs={"1": KEY}, ended_runs={"1": (packed_runs.pack_run(parent),)})
     assert run_queries.find_run(state, "1/5") == parent
     assert run_queries.find_run(state, "1/5#1") == Run(
-        *("1/5#1", "1", KEY, 5, False, RunState.LOST, NOW, (lost,), NOW + 9, "gone"),
+        "1/5#1",
+        "1",
+        KEY,
+        5,
+        False,
+        RunState.LOST,
+        NOW,
+        (lost,),
+        NOW + 9,
+        "gone",
         parent="1/5",
         shard=1,
         member="id-b",

@@ -381,7 +381,13 @@ def test_a_lost_shard_waits_for_its_node_through_the_remaining_pauses(
 ) -> None:
     lost = Attempt(1, "id-a", 1, 1, AttemptState.LOST, NOW, started_ms=NOW, finished_ms=NOW)
     shard = Run(
-        *("1/1#0", "1", "default/job", 1, False, RunState.QUEUED, NOW),
+        "1/1#0",
+        "1",
+        "default/job",
+        1,
+        False,
+        RunState.QUEUED,
+        NOW,
         attempts=(lost,) * losses,
         definition=definition(retry=retry),
     )

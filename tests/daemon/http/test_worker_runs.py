@@ -80,8 +80,11 @@ async def test_a_run_on_a_worker_uses_only_its_own_run_and_namespace(site, worke
     listed = {" ".join(route.split()) for route in OPEN_TO_RUNS.split("|")}
     assert await routes_not_refused(site, worker.credential, run=worker.run) == listed
     assert await routes_not_refused(site, worker.credential, "default") == {
-        *("GET /v1/frames", "POST /v1/batch", "POST /v1/clients"),
-        *("POST /v1/clients/{id}:renew", "DELETE /v1/clients/{id}"),
+        "GET /v1/frames",
+        "POST /v1/batch",
+        "POST /v1/clients",
+        "POST /v1/clients/{id}:renew",
+        "DELETE /v1/clients/{id}",
     }
 
 

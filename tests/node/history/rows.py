@@ -19,8 +19,18 @@ MONDAY = 1_799_625_600_000
 def row(slot_ms: int, job: str = "a", **changes: Any) -> HistoryRow:
     """Return a run that started at its slot and succeeded after a minute."""
     whole = HistoryRow(
-        *(f"uid-{job}/{slot_ms}", f"uid-{job}", f"default/{job}", slot_ms, False, "succeeded", "", 1, "n1"),
-        *(slot_ms, slot_ms + MINUTE, 0),
+        f"uid-{job}/{slot_ms}",
+        f"uid-{job}",
+        f"default/{job}",
+        slot_ms,
+        False,
+        "succeeded",
+        "",
+        1,
+        "n1",
+        slot_ms,
+        slot_ms + MINUTE,
+        0,
     )
     return replace(whole, **changes)
 

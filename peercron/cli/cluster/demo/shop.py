@@ -154,8 +154,17 @@ def disk_space() -> None:
 PROGRAMS: dict[str, Callable[[], None]] = {
     program.__name__: program
     for program in (
-        *(export_orders, clean_orders, clean_users, fx_rates, revenue, publish),
-        *(bill, check_database, reindex, best_seller, disk_space),
+        export_orders,
+        clean_orders,
+        clean_users,
+        fx_rates,
+        revenue,
+        publish,
+        bill,
+        check_database,
+        reindex,
+        best_seller,
+        disk_space,
     )
 }
 

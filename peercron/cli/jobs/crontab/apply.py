@@ -180,7 +180,8 @@ class Import:
         lines = [line.number for line in report.lines if line.job]
         path = PurePath(source.path)
         command = disabling_command(
-            *(path, self.crontab.kind),
+            path,
+            self.crontab.kind,
             user=source.user,
             lines=lines,
             all_lines=not report.cannot,

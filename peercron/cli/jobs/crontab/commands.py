@@ -153,9 +153,16 @@ def check(file: str, explain: bool, **about: Any) -> int:
 @yes_option
 @common()
 def import_(
-    file: str, apply_jobs: bool, dry_run: bool, paused: bool, prune: bool, owner: str | None, skip: bool, yes: bool,
+    file: str,
+    apply_jobs: bool,
+    dry_run: bool,
+    paused: bool,
+    prune: bool,
+    owner: str | None,
+    skip: bool,
+    yes: bool,
     **about: Any,
-) -> int:  # fmt: skip
+) -> int:
     """Convert FILE to a jobs.toml and print it, or apply its jobs. Notes on the lines of FILE go to stderr."""
     from peercron.cli.jobs.crontab.apply import Import
     from peercron.cli.jobs.crontab.read import read_crontab

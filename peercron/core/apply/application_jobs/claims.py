@@ -143,13 +143,25 @@ def _decision(state: ClusterState, job: Job, command: ClaimRun) -> tuple[ClaimOu
 def _start(state: ClusterState, job: Job, run_id: str, command: ClaimRun) -> None:
     process, now_ms = state.leases[command.scheduler].name, state.now_ms
     attempt = Attempt(
-        *(1, process, command.scheduler, state.index, AttemptState.STARTED, now_ms),
+        n=1,
+        member=process,
+        session=command.scheduler,
+        token=state.index,
+        state=AttemptState.STARTED,
+        assigned_ms=now_ms,
         started_ms=now_ms,
         why=stored(state.level, coded("claimed_first")),
         scheduler=command.scheduler,
     )
     run = state.runs[run_id] = Run(
-        *(run_id, job.uid, job.key, command.slot_ms, False, RunState.RUNNING, now_ms, (attempt,)),
+        id=run_id,
+        job_uid=job.uid,
+        job_key=job.key,
+        slot_ms=command.slot_ms,
+        manual=False,
+        state=RunState.RUNNING,
+        created_ms=now_ms,
+        attempts=(attempt,),
         definition=job.definition,
         revision_number=job.revision_number,
         flow=begin_flow(state, job, run_id, command.slot_ms, ()),

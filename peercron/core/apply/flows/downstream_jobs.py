@@ -161,7 +161,12 @@ def _tell_joins(state: ClusterState, end: End, first: End, events: Counter[str])
     for job in [state.jobs[uid] for uid in state.followers.get(end.job_key, ())]:
         if _pairs_by_night(state, job):
             told = UpstreamEnd(
-                *(end.job_key, end.slot_ms, end.run_id, end.state, end.reason, state.now_ms),
+                job_key=end.job_key,
+                slot_ms=end.slot_ms,
+                run_id=end.run_id,
+                state=end.state,
+                reason=end.reason,
+                ended_ms=state.now_ms,
                 failed=end.has_run and end.state is not RunState.SUCCEEDED,
                 unscheduled=is_unscheduled(state, end.job_key, first.run_id, end.slot_ms, end.slot_ms),
             )

@@ -131,7 +131,12 @@ def _record_entry(state: ClusterState, command: RecordSlices, entry: SliceEntry)
         return
     member = next((id_ for id_, row in state.members.items() if row.info.name == command.node), command.node)
     attempt = Attempt(
-        *(1, member, NO_SESSION, _token(state, uid, entry.slot_ms), AttemptState(entry.outcome.value), entry.slot_ms),
+        n=1,
+        member=member,
+        session=NO_SESSION,
+        token=_token(state, uid, entry.slot_ms),
+        state=AttemptState(entry.outcome.value),
+        assigned_ms=entry.slot_ms,
         started_ms=entry.started_ms,
         finished_ms=entry.finished_ms,
         exit_code=entry.exit_code,

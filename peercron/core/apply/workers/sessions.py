@@ -42,7 +42,10 @@ def open_worker_session(state: ClusterState, command: OpenWorkerSession) -> Verd
     group, token_name = (known.group, known.token_name) if known else (token.group, token.name) if token else ("", "")
     _take_name(state, command)
     opened = Worker(
-        *(info, command.session, True, state.now_ms),
+        info=info,
+        session=command.session,
+        open=True,
+        opened_ms=state.now_ms,
         group=group,
         key_digest=command.key_digest,
         token_name=token_name,

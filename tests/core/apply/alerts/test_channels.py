@@ -45,7 +45,9 @@ def test_new_settings_replace_the_old_ones_and_keep_the_record() -> None:
     state.channels["ops"] = replace(state.channels["ops"], **record)
     done(state, SetChannel("ops", ChannelKind.SLACK, "x", "/run/slack", "07:00", "22:00-06:00", "Europe/Berlin"))
     assert state.channels["ops"] == Channel(
-        *(ChannelKind.SLACK, "x", "/run/slack"),
+        ChannelKind.SLACK,
+        "x",
+        "/run/slack",
         **record,
         digest="07:00",
         digest_ms=NOW,

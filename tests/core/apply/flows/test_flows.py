@@ -574,7 +574,7 @@ def test_a_flow_shows_the_outcome_of_each_step() -> None:
     done(state, finished(clean_b))
     known = newest_flow(state)
     extract = job(state, "extract")
-    assert known.flow == Flow(*(first.id, extract.uid, extract.key, MONDAY, MONDAY), ended_ms=TUESDAY, results_length=3)
+    assert known.flow == Flow(first.id, extract.uid, extract.key, MONDAY, MONDAY, ended_ms=TUESDAY, results_length=3)
     tidy, load = known.steps["default/tidy"], known.steps["default/load"]
     assert known.steps == {
         "default/extract": Step(first.id, (), RunState.SUCCEEDED, TUESDAY, result="[1]"),

@@ -305,8 +305,18 @@ class Week:
 
 
 ACTS = (
-    *(Week.pause_or_resume, Week.pause_or_resume, Week.cancel, Week.cancel, Week.retry, Week.retry, Week.backfill),
-    *(Week.edit_schedule, Week.edit_after, Week.lose_leader, Week.follow_report, Week.follow_report),
+    Week.pause_or_resume,
+    Week.pause_or_resume,
+    Week.cancel,
+    Week.cancel,
+    Week.retry,
+    Week.retry,
+    Week.backfill,
+    Week.edit_schedule,
+    Week.edit_after,
+    Week.lose_leader,
+    Week.follow_report,
+    Week.follow_report,
 )
 
 
@@ -332,17 +342,20 @@ def day_before(partner_slot):
 BROKEN = {
     "the partner is of the same night": (join_planner, "partner_slot", day_before, "saw two nights|lacks night"),
     "a retry completes its night": (
-        *(joins, "_update_night"),
+        joins,
+        "_update_night",
         lambda update: lambda state, job, night, *rest: None if night.ends else update(state, job, night, *rest),
         "never ran|ran in night .* without",
     ),
     "the leader wakes up for a join": (
-        *(join_planner.JoinPlanner, "examine"),
+        join_planner.JoinPlanner,
+        "examine",
         lambda _: lambda *_: None,
         "would make progress|lacks night",
     ),
     "a join runs once in a night": (
-        *(joins, "_start"),
+        joins,
+        "_start",
         lambda start: (
             lambda state, job, slot_ms, _, events, __: [start(state, job, slot_ms, 1, events, None) for _ in range(2)]
         ),

@@ -27,11 +27,21 @@ def test_a_reported_slot_becomes_an_ended_run_with_one_attempt() -> None:
     done(state, RecordSlices("a", uid, (FAILED,), SLOT), LATER)
     run_id = f"{uid}/{SLOT}"
     attempt = Attempt(
-        *(1, "id-a", 0, SLOT, AttemptState.FAILED, SLOT, SLOT + 5, SLOT + 9, 2, "exit code 2", "said"),
+        1,
+        "id-a",
+        0,
+        SLOT,
+        AttemptState.FAILED,
+        SLOT,
+        SLOT + 5,
+        SLOT + 9,
+        2,
+        "exit code 2",
+        "said",
         why=coded("own_slice"),
     )
     assert run_row(state, run_id) == Run(
-        *(run_id, uid, "default/job", SLOT, False, RunState.FAILED, SLOT + 5, (attempt,), SLOT + 9, "exit code 2")
+        run_id, uid, "default/job", SLOT, False, RunState.FAILED, SLOT + 5, (attempt,), SLOT + 9, "exit code 2"
     )
     assert entries(state) == {
         SLOT: LedgerEntry(run_id, SLOT, False, RunState.FAILED, "exit code 2", 1, "id-a", SLOT, LATER)

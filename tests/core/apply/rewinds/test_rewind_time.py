@@ -24,9 +24,19 @@ DURATIONS = {"ttl_ms", "delay_ms", "lease_ms", "cpu_ms", "lost_after_ms", "slice
 DURATIONS |= {"awaited_grace_ms", "token_offset_ms", "lost_after_max_ms"}
 #: The modules `deadlines` and `slots` handle these.
 MOVED = {
-    *("ClusterState.pause_end_ms", "Job.pause_end_ms", "Token.expires_ms", "CallResult.expires_ms", "Grant.free_ms"),
-    *("Silence.until_ms", "Run.barrier_by_ms", "Run.not_before_ms", "Item.not_before_ms", "Share.since_ms"),
-    *("Cursor.next_ms", "Cursor.last_slot_ms", "Cursor.last_origin_ms"),
+    "ClusterState.pause_end_ms",
+    "Job.pause_end_ms",
+    "Token.expires_ms",
+    "CallResult.expires_ms",
+    "Grant.free_ms",
+    "Silence.until_ms",
+    "Run.barrier_by_ms",
+    "Run.not_before_ms",
+    "Item.not_before_ms",
+    "Share.since_ms",
+    "Cursor.next_ms",
+    "Cursor.last_slot_ms",
+    "Cursor.last_origin_ms",
 }
 DATES = {"Run.slot_ms", "Flow.slot_ms", "Night.slot_ms", "UpstreamEnd.slot_ms", "Rewind.from_ms", "Rewind.to_ms"}
 DATES |= {"Pause.end_ms"}

@@ -119,8 +119,13 @@ def test_each_shard_succeeds_once_whichever_nodes_come_and_go(seed):
 @pytest.mark.parametrize(
     "changes",
     [
-        *({"mode": Mode.SINGLE}, {"shards": SHARDS_MAX + 1}, {"shards": -1}),
-        *({"count": 2}, {"order": ("a",)}, {"sync": True}, {"overlap": Overlap.ALLOW}),
+        {"mode": Mode.SINGLE},
+        {"shards": SHARDS_MAX + 1},
+        {"shards": -1},
+        {"count": 2},
+        {"order": ("a",)},
+        {"sync": True},
+        {"overlap": Overlap.ALLOW},
     ],
 )
 def test_shards_that_cannot_work_are_refused(changes):

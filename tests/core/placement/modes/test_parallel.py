@@ -556,7 +556,13 @@ def test_a_shard_has_the_parameters_and_the_definition_of_its_run() -> None:
     state, run_id = running(order=("a", "b"), params=(("day", "today"),))
     run, waiting = run_row(state, run_id), shard(state, "b")
     assert waiting == Run(
-        *(f"{run_id}#1", run.job_uid, run.job_key, run.slot_ms, True, RunState.QUEUED, NOW),
+        f"{run_id}#1",
+        run.job_uid,
+        run.job_key,
+        run.slot_ms,
+        True,
+        RunState.QUEUED,
+        NOW,
         reason=waiting.reason,
         definition=job(state).definition,
         params=(("day", "today"),),

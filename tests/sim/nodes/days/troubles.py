@@ -85,8 +85,15 @@ def boot_with_wrong_clock(day: DaysWork) -> None:
 
 
 TROUBLES = (
-    *(stall_node, stall_host, slow_syncs, cut, crash_node, crash_host),
-    *(jump_one_clock, jump_most_clocks, boot_with_wrong_clock),
+    stall_node,
+    stall_host,
+    slow_syncs,
+    cut,
+    crash_node,
+    crash_host,
+    jump_one_clock,
+    jump_most_clocks,
+    boot_with_wrong_clock,
 )
 
 

@@ -18,7 +18,7 @@ _SHOCKS = frozenset({"kill", "power", "start", "stop", "halted", "would not star
 _CONNECTIONS = frozenset({"break", "forget"})
 #: Faults that last until an event says that they are over.
 _STORMS = frozenset({
-    *("burst", "clock far off", "part", "cut", "cut one way", "late packets", "pause", "slow disk", "disk fault")
+    "burst", "clock far off", "part", "cut", "cut one way", "late packets", "pause", "slow disk", "disk fault"
 })  # fmt: skip
 #: Faults that last until the node starts again.
 _DOWN = frozenset({"kill", "power", "stop", "halted", "would not start"})

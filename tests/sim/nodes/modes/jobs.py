@@ -111,7 +111,10 @@ def slices(rng: random.Random, names: Names) -> list[Definition]:
 def standby(rng: random.Random, names: Names) -> list[Definition]:
     shared = {"mode": Mode.STANDBY, "nodes": shuffled(rng, names), "failback_after_ms": 1_000}
     plain = job(
-        *(rng, "standby", every(rng, 2, 3), chance(0.01, 0.8)),
+        rng,
+        "standby",
+        every(rng, 2, 3),
+        chance(0.01, 0.8),
         **shared,
         failback=rng.choice((Failback.AUTO, Failback.AUTO, Failback.NEVER)),
     )
@@ -158,13 +161,19 @@ def chain(rng: random.Random, names: Names) -> list[Definition]:
     follow = {"overlap": Overlap.ALLOW}
     trigger = ManualTrigger()
     one = job(
-        *(rng, "after-one", trigger, chance(0.01, 1.0)),
+        rng,
+        "after-one",
+        trigger,
+        chance(0.01, 1.0),
         after=both[:1],
         require=rng.choice(list(Require)),
         **follow,
     )
     two = job(
-        *(rng, "after-two", trigger, chance(0.01, 1.0)),
+        rng,
+        "after-two",
+        trigger,
+        chance(0.01, 1.0),
         after=both,
         require=rng.choice((Require.ALL_SUCCEEDED, Require.ALL_DONE)),
         **follow,

@@ -35,7 +35,8 @@ async def nightly(site: Site) -> Site:
         [
             *(night(SLOT - n * DAY, 48) for n in (1, 2)),
             *(night(SLOT - 3 * WEEK_MS - n * DAY, 36) for n in (0, 1)),
-            *(missed, night(SLOT + DAY, 48)),
+            missed,
+            night(SLOT + DAY, 48),
             Incident(SLOT - MINUTE, "member", "down", "n3"),
             Incident(SLOT + 7 * MINUTE, "member", "up", "n3"),
         ]
