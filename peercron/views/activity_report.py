@@ -17,8 +17,8 @@ from peercron.views.history import nodes_in_words
 from peercron.views.json_rows import instant
 from peercron.views.long_runs import LONG_MS_MIN, Usual, started_ms
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.problem import Problem, error_of, wording_of
-from peercron.views.problems.repairs import Look, Repair, repair_view
+from peercron.views.problems.problem import ListedProblem, error_of, wording_of
+from peercron.views.problems.repairs import Look, SuggestedRepair, repair_view
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import ReportTrouble
@@ -38,7 +38,7 @@ class ReportLine:
     name: str
     at_ms: int
     why: str
-    repair: Repair | None
+    repair: SuggestedRepair | None
     #: False: the line does not count for the exit code.
     is_wrong: bool = True
     run_id: str = ""
@@ -66,7 +66,7 @@ class ReportLine:
         return view
 
 
-def problem_line(state: ClusterState, problem: Problem, since_ms: int) -> ReportLine:
+def problem_line(state: ClusterState, problem: ListedProblem, since_ms: int) -> ReportLine:
     """Return the line of a problem. `since_ms`: the start of the report's period."""
     row = problem.row
     why = ": ".join(filter(None, [problem.reason, error_of(state, problem, LAST_LINE_LENGTH_MAX).text]))

@@ -13,6 +13,13 @@ from typing import Any
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import default_of, late_fields
 
+#: Class of a row -> its name in earlier releases. Digests and golden files keep that name; no stored byte has it.
+_FIRST_NAMES = {"Alert": "Problem", "JoinSlot": "Night"}
+
+
+def first_name(kind: type) -> str:
+    return _FIRST_NAMES.get(kind.__name__, kind.__name__)
+
 
 def digest_rows(state: ClusterState) -> Iterator[tuple[Any, ...]]:
     """Yield each row of each replicated table as (table name, *keys, row as `plain` returns it).
@@ -76,7 +83,7 @@ def _plain_of(kind: type) -> Callable[[Any], Any]:
 
 
 def _plain_row(kind: type) -> Callable[[Any], Any]:
-    name, columns = kind.__name__, tuple(field.name for field in fields(kind))
+    name, columns = first_name(kind), tuple(field.name for field in fields(kind))
     late = [(field.name, default_of(field)) for field in late_fields(kind)]
 
     def plain_row(row: Any) -> Any:

@@ -9,12 +9,12 @@ from peercron.node.history.failed_slots import Trouble
 from peercron.views.activity_report import ReportLine, problem_line
 from peercron.views.doctor.finding import Finding
 from peercron.views.doctor.problems import check_of, finding_of
-from peercron.views.problems.problem import Problem
+from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.problem_list import Past, list_problems
 from tests.core.builders import NOW, SECOND, done, finished, fired, job, place
 
 
-def listed(state: ClusterState, now_ms: int = NOW, **past) -> list[Problem]:
+def listed(state: ClusterState, now_ms: int = NOW, **past) -> list[ListedProblem]:
     return list(filter(None, list_problems(state, Past(**past), now_ms)))
 
 

@@ -28,7 +28,7 @@ from peercron.node.history_queries import missing, unknown_lines, unknown_period
 from peercron.node.port import NodePort
 from peercron.views.activity_report import RUNNING_NAMED, problem_line, repeat_lines, running_lines
 from peercron.views.json_rows import instant
-from peercron.views.problems.problem import Problem
+from peercron.views.problems.problem import ListedProblem
 
 #: Of the problems that the history does not give, the report has at most this many of each kind, the oldest first.
 PROBLEMS_NAMED: Final = 100
@@ -75,9 +75,9 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     }
 
 
-async def _named(problems: Iterable[Problem]) -> list[Problem]:
+async def _named(problems: Iterable[ListedProblem]) -> list[ListedProblem]:
     """Return the problems that get a line. Critical ones come first, then those of the period's slots."""
-    of_slots, others = list[Problem](), dict[str, list[Problem]]()
+    of_slots, others = list[ListedProblem](), dict[str, list[ListedProblem]]()
     async for part in iterate_cooperatively(in_parts(problems)):
         for problem in part:
             if not _is_slow_run(problem):
@@ -87,7 +87,7 @@ async def _named(problems: Iterable[Problem]) -> list[Problem]:
     return [*critical, *of_slots, *(problem for each in others.values() for problem in each)]
 
 
-def _is_slow_run(problem: Problem) -> bool:
+def _is_slow_run(problem: ListedProblem) -> bool:
     return problem.kind == ProblemKind.LONG and problem.alert is None
 
 

@@ -18,7 +18,7 @@ from peercron.core.names import matches
 from peercron.core.queries.packed_flows import has_flow
 from peercron.core.queries.runs import find_run
 from peercron.node.cooperative_iteration import iterate_cooperatively
-from peercron.views.problems.problem import Problem, error_of
+from peercron.views.problems.problem import ListedProblem, error_of
 
 
 class Cause(NamedTuple):
@@ -43,12 +43,12 @@ class Cause(NamedTuple):
 class Groups:
     """Problems by their cause, and the numbers of the groups. Each group counts for one of the three."""
 
-    by_cause: dict[Cause, list[Problem]] = field(default_factory=dict)
+    by_cause: dict[Cause, list[ListedProblem]] = field(default_factory=dict)
     open: int = 0
     recovered: int = 0
     silenced: int = 0
 
-    def add(self, cause: Cause, problem: Problem) -> None:
+    def add(self, cause: Cause, problem: ListedProblem) -> None:
         if cause not in self.by_cause:
             self.silenced += bool(cause.silenced_until_ms)
             self.recovered += cause.is_recovered and not cause.silenced_until_ms
@@ -56,7 +56,7 @@ class Groups:
         self.by_cause.setdefault(cause, []).append(problem)
 
 
-async def group_problems(state: ClusterState, problems: Iterable[Problem], now_ms: int) -> Groups:
+async def group_problems(state: ClusterState, problems: Iterable[ListedProblem], now_ms: int) -> Groups:
     """Group the problems that all views show."""
     groups = Groups()
     async for problem in iterate_cooperatively(problems):
@@ -73,7 +73,7 @@ async def group_problems(state: ClusterState, problems: Iterable[Problem], now_m
     return groups
 
 
-def _cause(state: ClusterState, problem: Problem) -> Cause:
+def _cause(state: ClusterState, problem: ListedProblem) -> Cause:
     if problem.kind == ProblemKind.MISSED and problem.reason:
         return Cause(problem.kind, True, problem.reason, is_shared=True)
     if problem.kind not in (ProblemKind.FAILED, ProblemKind.FLOW):

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.errors import Refused
-from peercron.formats.api.repairs import Verdict
+from peercron.formats.api.repairs import ClusterVerdict
 from peercron.node.cluster_status import HEALTHY
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.node.history.failed_slots import open_troubles
@@ -17,7 +17,7 @@ from peercron.node.history.queries import incidents
 from peercron.node.history.unfinished_slots import unfinished_slots
 from peercron.node.port import NodePort
 from peercron.views.doctor.members import lacks_spare
-from peercron.views.problems.problem import Problem, verdict_of
+from peercron.views.problems.problem import ListedProblem, verdict_of
 from peercron.views.problems.problem_list import (
     Past,
     list_problems,
@@ -34,7 +34,7 @@ INCIDENTS_MAX: Final = 1_000
 
 
 class ProblemList(NamedTuple):
-    problems: list[Problem]
+    problems: list[ListedProblem]
     #: The start of the period whose slots the list has. Open alerts are in the list however old they are.
     since_ms: int
     #: True: the history has more than TROUBLES_MAX.
@@ -77,7 +77,7 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
     return ProblemList(problems, since_ms, is_cut, history_error)
 
 
-async def verdict_for(node: NodePort, found: ProblemList) -> Verdict:
+async def verdict_for(node: NodePort, found: ProblemList) -> ClusterVerdict:
     """Return how the cluster is doing, as this node sees it."""
     samples = {each.kind: each async for each in iterate_cooperatively(found.problems) if each.is_open}
     status = node.status()

@@ -38,7 +38,7 @@ from peercron.node.history.queries import count_outcomes
 from peercron.node.port import NodePort
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
-from peercron.views.problems.problem import AWAY, DISCONNECTED, Problem, Standing, error_of, wording_of
+from peercron.views.problems.problem import AWAY, DISCONNECTED, ListedProblem, Standing, error_of, wording_of
 from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
 from peercron.views.problems.repairs import repair_view
 from peercron.views.recent_slots import recent_slots
@@ -91,7 +91,7 @@ async def _counts(node: NodePort, since_ms: int, now_ms: int) -> dict[str, int]:
     return counts | {"running": len(running)}
 
 
-def _has_ended(state: ClusterState, problem: Problem) -> bool:
+def _has_ended(state: ClusterState, problem: ListedProblem) -> bool:
     if problem.covered_by is not None:
         return False
     if problem.standing is not Standing.OVER or problem.kind not in (ProblemKind.FAILED, ProblemKind.MISSED):
@@ -99,11 +99,11 @@ def _has_ended(state: ClusterState, problem: Problem) -> bool:
     return problem.subject in state.job_uids
 
 
-def _slot_or_start_ms(problem: Problem) -> int:
+def _slot_or_start_ms(problem: ListedProblem) -> int:
     return problem.row.slot_ms if problem.row is not None else problem.since_ms
 
 
-def _ended_view(state: ClusterState, problem: Problem) -> api.EndedProblem:
+def _ended_view(state: ClusterState, problem: ListedProblem) -> api.EndedProblem:
     return {
         "kind": problem.kind,
         "subject": problem.subject,
@@ -131,15 +131,20 @@ async def _first_causes(groups: Groups, query: api.ProblemsQuery) -> list[Cause]
     return first
 
 
-async def _first_problems(problems: Sequence[Problem], limit: int) -> list[Problem]:
-    first: list[Problem] = []
+async def _first_problems(problems: Sequence[ListedProblem], limit: int) -> list[ListedProblem]:
+    first: list[ListedProblem] = []
     async for part in iterate_cooperatively(in_parts(problems, 2 * JOBS_OF_ONE_MAX)):
         first = heapq.nsmallest(limit, first + part, key=attrgetter("subject"))
     return first
 
 
 async def _group_view(
-    state: ClusterState, cause: Cause, group: Sequence[Problem], limit: int, usual: Mapping[str, Usual], since_ms: int
+    state: ClusterState,
+    cause: Cause,
+    group: Sequence[ListedProblem],
+    limit: int,
+    usual: Mapping[str, Usual],
+    since_ms: int,
 ) -> api.ProblemGroup:
     """Return the JSON of a group, with at most `limit` of its jobs."""
     named = await _first_problems(group, limit)
@@ -177,20 +182,20 @@ async def _group_view(
     return view
 
 
-def _held_jobs(state: ClusterState, problem: Problem) -> list[Problem]:
+def _held_jobs(state: ClusterState, problem: ListedProblem) -> list[ListedProblem]:
     """Return the problem of a node with disconnected attempts once for each job that has one of them."""
     ids = [node_id for node_id in state.live_attempts if name_of(state, node_id) == problem.subject]
     runs = {run.job_key: run.parent or run.id for node_id in ids for run, _ in disconnected_on(state, node_id)}
     return [problem._replace(subject=key, run_id=runs[key]) for key in sorted(runs)]
 
 
-def _with_jobs(state: ClusterState, problems: Iterable[Problem]) -> Iterator[tuple[Job, Problem]]:
+def _with_jobs(state: ClusterState, problems: Iterable[ListedProblem]) -> Iterator[tuple[Job, ListedProblem]]:
     found = ((state.jobs.get(state.job_uids.get(problem.subject, "")), problem) for problem in problems)
     return ((job, problem) for job, problem in found if job is not None)
 
 
 def _job_view(
-    state: ClusterState, job: Job, problem: Problem, usual: Mapping[str, Usual], advice: Advice
+    state: ClusterState, job: Job, problem: ListedProblem, usual: Mapping[str, Usual], advice: Advice
 ) -> api.AffectedJob:
     run = find_run(state, problem.run_id) if problem.run_id else None
     row = row_of_run(state, run) if run is not None else problem.row
@@ -220,7 +225,7 @@ def _job_view(
     return view
 
 
-def _preceding_change(state: ClusterState, problems: Iterable[Problem]) -> api.PrecedingChange | None:
+def _preceding_change(state: ClusterState, problems: Iterable[ListedProblem]) -> api.PrecedingChange | None:
     """Return the first edit among these jobs that came after the job's last success, and before its first failure."""
     for job, problem in _with_jobs(state, problems):
         change = last_change(job)

@@ -6,7 +6,7 @@ from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, InputInstant, Instant, JsonObject, Query, ValueOf
 from peercron.formats.api.members import MemberView
-from peercron.formats.api.repairs import RepairView, Verdict
+from peercron.formats.api.repairs import ClusterVerdict, RepairView
 from peercron.formats.api.workers import WorkerSummary
 
 PLAIN: Final = "text/plain"
@@ -96,7 +96,7 @@ class Diagnosis(TypedDict):
     """
 
     node: str
-    verdict: NotRequired[Verdict]
+    verdict: NotRequired[ClusterVerdict]
     leader: str | None
     term: Count
     index: Count

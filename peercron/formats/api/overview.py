@@ -16,7 +16,7 @@ from peercron.formats.api.jobs import PauseView
 from peercron.formats.api.locks import LockView
 from peercron.formats.api.parameters import OnlyNamespace
 from peercron.formats.api.queues import QueueView
-from peercron.formats.api.repairs import Verdict
+from peercron.formats.api.repairs import ClusterVerdict
 from peercron.formats.api.streams import EventView
 
 #: Maximum number of rows in each table of the overview.
@@ -275,7 +275,7 @@ class Navigation(TypedDict):
     more_namespaces: number of the namespaces that are left out
     """
 
-    verdict: NotRequired[Verdict]
+    verdict: NotRequired[ClusterVerdict]
     problems: Count
     silenced: Count
     jobs: Count

@@ -10,7 +10,7 @@ from peercron.formats.api.field_types import Count, Instant, Key, Query
 from peercron.formats.api.history import SINCE, MissingTime, RepeatedRuns, Since
 from peercron.formats.api.overview import ComingSlot, RecentSlot, polled
 from peercron.formats.api.parameters import QueryDuration
-from peercron.formats.api.repairs import RepairView, Verdict, Wording
+from peercron.formats.api.repairs import ClusterVerdict, RepairView, Wording
 
 #: Maximum number of steps in the period of the activity.
 STEPS_MAX: Final = 400
@@ -144,7 +144,7 @@ class Problems(TypedDict):
     history_error: why this node cannot read its history; empty: it can
     """
 
-    verdict: NotRequired[Verdict]
+    verdict: NotRequired[ClusterVerdict]
     problems: list[ProblemGroup]
     total: Count
     recovered: NotRequired[Count]

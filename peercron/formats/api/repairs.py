@@ -6,7 +6,7 @@ from peercron.core.model.problem_kinds import Gravity, Subject
 from peercron.formats.api.field_types import Count, Instant, Key
 
 #: How a cluster is doing. "attention": only jobs and queues have problems; "degraded": a member or a worker has one.
-Verdict = Literal["healthy", "attention", "degraded", "no_leader", "not_planning"]
+ClusterVerdict = Literal["healthy", "attention", "degraded", "no_leader", "not_planning"]
 RepairKind = Literal[
     "retry_run",
     "retry_failed_parts",

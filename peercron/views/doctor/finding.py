@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from peercron.core.struct_rows import as_struct
-from peercron.views.problems.repairs import Repair, repair_view
+from peercron.views.problems.repairs import SuggestedRepair, repair_view
 
 if TYPE_CHECKING:
     from peercron.formats.api.cluster import FindingView
@@ -34,7 +34,7 @@ class Finding:
     advice: str
     #: These two are set only for an entry of the list of problems.
     last_line: str = ""
-    repair: Repair | None = None
+    repair: SuggestedRepair | None = None
 
     @property
     def view(self) -> FindingView:

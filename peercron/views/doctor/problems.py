@@ -14,8 +14,8 @@ from peercron.core.queries.stalled_jobs import is_by_calendar
 from peercron.units import span
 from peercron.views.doctor.finding import Finding, Severity
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.problem import Problem, error_of
-from peercron.views.problems.repairs import ConfirmDown, Repair, repair_view
+from peercron.views.problems.problem import ListedProblem, error_of
+from peercron.views.problems.repairs import ConfirmDown, SuggestedRepair, repair_view
 from peercron.views.repair_texts import repair_text
 
 #: The check of all problems whose job has succeeded since. They are notes.
@@ -25,7 +25,7 @@ _OF_HOSTS: Final = (ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE
 _VERBS: Final = {RunState.TIMED_OUT: "timed out", RunState.LOST: "was lost"}
 
 
-def check_of(problem: Problem, here: str) -> str:
+def check_of(problem: ListedProblem, here: str) -> str:
     """Return the check of a problem, or "" if it gets no finding. `here`: the name of the answering node.
 
     The doctor examines its own host, the quorum and calendars by itself, and finds those problems sooner.
@@ -38,7 +38,7 @@ def check_of(problem: Problem, here: str) -> str:
     return check if problem.is_open else UNDONE
 
 
-def finding_of(state: ClusterState, problem: Problem, since_ms: int, now_ms: int) -> Finding:
+def finding_of(state: ClusterState, problem: ListedProblem, since_ms: int, now_ms: int) -> Finding:
     """Return the finding of a problem that has a check. `since_ms`: the start of the list's period."""
     kind = KINDS[problem.kind]
     repair = advice_for(state, problem, since_ms).repair
@@ -54,7 +54,7 @@ def finding_of(state: ClusterState, problem: Problem, since_ms: int, now_ms: int
     )
 
 
-def _what(state: ClusterState, problem: Problem, now_ms: int) -> str:
+def _what(state: ClusterState, problem: ListedProblem, now_ms: int) -> str:
     ago, times, reason = span(max(0, now_ms - problem.since_ms)), problem.times, problem.reason
     if problem.kind == ProblemKind.FAILED:
         entry = find_entry(state, problem.run_id)
@@ -72,7 +72,7 @@ def _what(state: ClusterState, problem: Problem, now_ms: int) -> str:
     return f"{step * (problem.kind == ProblemKind.FLOW)}{reason}, first noticed {ago} ago"
 
 
-def _advice(problem: Problem, repair: Repair | None) -> str:
+def _advice(problem: ListedProblem, repair: SuggestedRepair | None) -> str:
     if repair is None:
         return "wait for the run that repairs it"
     if problem.kind in _OF_HOSTS:

@@ -20,10 +20,10 @@ from peercron.views.error_lines import FAILURES
 from peercron.views.job_nodes import lacks_node
 from peercron.views.json_rows import instant
 from peercron.views.problems.open_slots import recent_slots
-from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, Problem, Standing
+from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.problem_list import problem_of_alert, problem_of_time, with_time_ahead
 from peercron.views.problems.repair_notes import with_note
-from peercron.views.problems.repairs import Backfill, Look, Repair, ReplayQueue, RestoreRevision
+from peercron.views.problems.repairs import Backfill, Look, ReplayQueue, RestoreRevision, SuggestedRepair
 from peercron.views.problems.repeating_nodes import repair_of_node
 from peercron.views.problems.run_repairs import (
     allows_backfill,
@@ -42,12 +42,12 @@ PERIOD_MS: Final = 24 * 3_600_000
 
 class Advice(NamedTuple):
     #: None: nothing is left to do, or the repair is under way.
-    repair: Repair | None = None
+    repair: SuggestedRepair | None = None
     #: Number of the slots whose work is undone, as far as the ledger has them.
     open_slots: int = 0
 
 
-def advice_for(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
+def advice_for(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advice:
     """Return the next step for a problem, as the state is now. `since_ms`: the start of the list's period."""
     if problem.covered_by is not None:
         return advice_for(state, problem.covered_by, since_ms)
@@ -55,7 +55,7 @@ def advice_for(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
     return Advice(repair and with_note(state, repair), open_slots)
 
 
-def _advice(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
+def _advice(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advice:
     if problem.standing is Standing.OVER or problem.known_repair is not None:
         return Advice(problem.known_repair)
     if problem.kind == ProblemKind.REPEATS:
@@ -76,7 +76,7 @@ def _advice(state: ClusterState, problem: Problem, since_ms: int) -> Advice:
     return Advice(Look(job=job.key))
 
 
-def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms: int) -> Repair | None:
+def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms: int) -> SuggestedRepair | None:
     """Return the repair that the list has for an alert. None: the alert has ended, or its repair is under way."""
     alert = problem_of(state, kind, subject)
     if alert is None or (kind is ProblemKind.DEAD_LETTERS and not dead_letters_of(state, subject)):
@@ -91,7 +91,7 @@ def _job(state: ClusterState, key: str) -> Job | None:
     return state.jobs.get(state.job_uids.get(key, ""))
 
 
-def _repair_without_job(problem: Problem) -> Repair:
+def _repair_without_job(problem: ListedProblem) -> SuggestedRepair:
     if problem.kind == ProblemKind.DEAD_LETTERS:
         return ReplayQueue(problem.subject)
     if problem.kind == ProblemKind.WORKERS_LOST:
@@ -101,7 +101,7 @@ def _repair_without_job(problem: Problem) -> Repair:
     return Look(node=problem.subject) if problem.kind == ProblemKind.NODE_LOST else Look()
 
 
-def _advice_for_slots(state: ClusterState, job: Job, problem: Problem, since_ms: int) -> Advice:
+def _advice_for_slots(state: ClusterState, job: Job, problem: ListedProblem, since_ms: int) -> Advice:
     slots = recent_slots(state, job, since_ms)
     is_missed = problem.kind == ProblemKind.MISSED
     entry = find_entry(state, problem.run_id)
@@ -123,14 +123,16 @@ def _advice_for_slots(state: ClusterState, job: Job, problem: Problem, since_ms:
     return Advice(repair_of_run(state, job, _run_of_newest_slot(state, job, problem)) if problem.is_open else None)
 
 
-def _run_of_newest_slot(state: ClusterState, job: Job, problem: Problem) -> str:
+def _run_of_newest_slot(state: ClusterState, job: Job, problem: ListedProblem) -> str:
     """Return the run whose retry can end the problem. An alert names its last failure, but ends with this slot."""
     slot_ms = problem.alert.slot_ms if problem.alert is not None and problem.kind == ProblemKind.FAILED else 0
     entries = [unpack_entry(job.uid, each) for each in state.ledger.get(job.uid, ()) if slot_ms_of(each) == slot_ms]
     return next((each.run_id for each in reversed(entries) if each.outcome in FAILURES), problem.run_id)
 
 
-def _repair_beyond_ledger(state: ClusterState, job: Job, problem: Problem, slot_ms: int) -> Repair | None:
+def _repair_beyond_ledger(
+    state: ClusterState, job: Job, problem: ListedProblem, slot_ms: int
+) -> SuggestedRepair | None:
     """Return the repair of slots that only the history still has."""
     if job.definition.mode is Mode.PARALLEL and problem.kind == ProblemKind.FAILED:
         return Look(run=problem.run_id)  # the history does not know which shards have succeeded
@@ -144,7 +146,7 @@ def _repair_beyond_ledger(state: ClusterState, job: Job, problem: Problem, slot_
     return None if problem.is_open else Look(run=problem.run_id)
 
 
-def _repair_of_flow(state: ClusterState, job: Job, problem: Problem) -> Repair | None:
+def _repair_of_flow(state: ClusterState, job: Job, problem: ListedProblem) -> SuggestedRepair | None:
     """Return the repair of a flow that has not reached its end, or None if its step runs again now."""
     if RUNS_AGAIN in problem.notes:
         return None
@@ -163,7 +165,7 @@ def _repair_of_flow(state: ClusterState, job: Job, problem: Problem) -> Repair |
     return repair_of_step(state, step.key, slot_ms) if slot_ms else Look(job=job.key)
 
 
-def repair_of_ended_run(state: ClusterState, run_id: str) -> Repair | None:
+def repair_of_ended_run(state: ClusterState, run_id: str) -> SuggestedRepair | None:
     """Return the repair of one run, for its page. None: it has left no work undone, or its slot runs again now."""
     job = state.jobs.get(run_id.partition("/")[0])
     entry = find_entry(state, run_id) if job is not None else None
@@ -174,7 +176,7 @@ def repair_of_ended_run(state: ClusterState, run_id: str) -> Repair | None:
     return with_note(state, repair_of_open_slots(state, job, slots, wanted)) if wanted else None
 
 
-def repair_of_kept_flow(state: ClusterState, known: KnownFlow) -> Repair:
+def repair_of_kept_flow(state: ClusterState, known: KnownFlow) -> SuggestedRepair:
     """Return the repair of a flow that has steps to retry, for its own views."""
     return with_note(state, repair_of_flow(state, known))
 

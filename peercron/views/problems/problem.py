@@ -8,17 +8,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.model.alerts import Problem as Alert
-from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.alerts import Alert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.queries.runs import find_run
 from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, FAILURES, error_line, error_line_of
-from peercron.views.problems.repairs import Repair
+from peercron.views.problems.repairs import SuggestedRepair
 
 if TYPE_CHECKING:
-    from peercron.formats.api.repairs import Verdict, Wording
+    from peercron.formats.api.repairs import ClusterVerdict, Wording
 
 # The kinds that send no alert. All others are the values of `ProblemKind`.
 #: No online node may run a job.
@@ -52,7 +51,7 @@ class PlanningStop(NamedTuple):
     lasts_ms: int
 
 
-class Problem(NamedTuple):
+class ListedProblem(NamedTuple):
     """One entry of the list. It is cheap to make: `error_of` and `repair_of` run only for those that are shown."""
 
     kind: str
@@ -68,12 +67,12 @@ class Problem(NamedTuple):
     #: Why the problem is not, or not only, what its reason says.
     notes: tuple[str, ...] = ()
     #: The problem that says it all. Views show that one instead.
-    covered_by: Problem | None = None
+    covered_by: ListedProblem | None = None
     alert: Alert | None = None
     #: The newest slot with the problem, from the history. None: the problem is known from the state alone.
     row: HistoryRow | None = None
     #: The repair, if the search for the problem has found it too. Views call `repair_of`.
-    known_repair: Repair | None = None
+    known_repair: SuggestedRepair | None = None
 
     @property
     def is_open(self) -> bool:
@@ -98,7 +97,7 @@ def wording_of(kind: str) -> Wording:
     return {"of": declared.subject, "words": declared.words, "gravity": declared.gravity}
 
 
-def error_of(state: ClusterState, problem: Problem, chars_max: int = ERROR_LINE_LENGTH_MAX) -> ErrorLine:
+def error_of(state: ClusterState, problem: ListedProblem, chars_max: int = ERROR_LINE_LENGTH_MAX) -> ErrorLine:
     """Return the error line of a problem's run. Problems share a cause only if equal lines have `is_error`."""
     if problem.kind not in _WITH_ERROR or not problem.run_id:
         return ErrorLine()
@@ -118,7 +117,7 @@ def error_of(state: ClusterState, problem: Problem, chars_max: int = ERROR_LINE_
     return line if outcome is RunState.FAILED else line._replace(is_error=False)
 
 
-def verdict_of(problems: Iterable[Problem], *, has_leader: bool, members_are_well: bool) -> Verdict:
+def verdict_of(problems: Iterable[ListedProblem], *, has_leader: bool, members_are_well: bool) -> ClusterVerdict:
     """Return how the cluster is doing. The consensus notices a lost member before the state has its problem."""
     if not has_leader:
         return "no_leader"

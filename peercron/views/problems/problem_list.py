@@ -7,8 +7,7 @@ from itertools import chain, islice
 from typing import Final, Protocol
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import COUNTED, ProblemKind
-from peercron.core.model.alerts import Problem as Alert
+from peercron.core.model.alerts import COUNTED, Alert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import Run
 from peercron.core.queries.disconnected_attempts import disconnected_on
@@ -32,8 +31,8 @@ from peercron.views.problems.problem import (
     LATER_SUCCESS,
     RUNS_AGAIN,
     WAITING,
+    ListedProblem,
     PlanningStop,
-    Problem,
     Standing,
 )
 from peercron.views.problems.repairs import ConfirmDown, Look, Rewind
@@ -51,7 +50,7 @@ WAITING_MS_MIN: Final = 60_000
 FOLLOW_FROM_FAILURES: Final = (ProblemKind.FLAPPING, ProblemKind.NO_SUCCESS)
 
 #: (kind, subject) -> an open problem.
-Open = Mapping[tuple[str, str], Problem]
+Open = Mapping[tuple[str, str], ListedProblem]
 
 
 class Trouble(Protocol):
@@ -85,12 +84,12 @@ class Past:
     slow_runs: Sequence[str] = ()
 
 
-def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 0) -> Iterator[Problem | None]:
+def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 0) -> Iterator[ListedProblem | None]:
     """Yield all problems, and None where the caller can let other tasks run. The state may change at each yield.
 
     `ahead_ms`: how far `now_ms` is ahead of most clocks.
     """
-    found: list[Problem] = []
+    found: list[ListedProblem] = []
     for problem in chain(
         (_problem_of_slots(state, trouble, past.failed_in_flows) for trouble in past.troubles),
         unfinished_problems(state, past.unfinished, found),
@@ -114,20 +113,20 @@ def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 
     yield from _absences(past.incidents)
 
 
-def problem_of_planning(cluster: str, stop: PlanningStop, now_ms: int) -> Problem:
+def problem_of_planning(cluster: str, stop: PlanningStop, now_ms: int) -> ListedProblem:
     """Return the problem without the advice of its reason, which the status and the doctor give."""
     reason = stop.reason.rpartition("; ")[0] or stop.reason
-    return Problem(ProblemKind.NOT_PLANNING.value, cluster, now_ms - stop.lasts_ms, now_ms, reason)
+    return ListedProblem(ProblemKind.NOT_PLANNING.value, cluster, now_ms - stop.lasts_ms, now_ms, reason)
 
 
-def problem_of_time(cluster: str, ahead_ms: int, now_ms: int) -> Problem:
+def problem_of_time(cluster: str, ahead_ms: int, now_ms: int) -> ListedProblem:
     """Return the problem of a cluster whose time is ahead of most clocks. Nobody knows when it began."""
     reason = f"the cluster's time is {span(ahead_ms)} ahead of most clocks, so no slot comes due"
     repair = Rewind(note="first check that the clocks are right")
-    return Problem(ProblemKind.TIME_AHEAD.value, cluster, now_ms, now_ms, reason, known_repair=repair)
+    return ListedProblem(ProblemKind.TIME_AHEAD.value, cluster, now_ms, now_ms, reason, known_repair=repair)
 
 
-def with_time_ahead(problem: Problem, of_time: Problem, clock_ms: int) -> Problem:
+def with_time_ahead(problem: ListedProblem, of_time: ListedProblem, clock_ms: int) -> ListedProblem:
     """Return the problem, covered if it is a missed slot or an absence of a false future."""
     is_false = problem.kind in (ProblemKind.MISSED, AWAY) and problem.last_ms > clock_ms
     if problem.covered_by is not None:
@@ -135,14 +134,14 @@ def with_time_ahead(problem: Problem, of_time: Problem, clock_ms: int) -> Proble
     return problem._replace(covered_by=of_time) if is_false else problem
 
 
-def with_running_members(problem: Problem, running: Collection[str]) -> Problem:
+def with_running_members(problem: ListedProblem, running: Collection[str]) -> ListedProblem:
     """Return the problem, reworded if it is about a lost member that runs. `running`: names of those that answer."""
     if problem.kind != ProblemKind.NODE_LOST or problem.subject not in running:
         return problem
     return problem._replace(reason="the node runs, but has no session", known_repair=Look())
 
 
-def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Collection[str]) -> Problem | None:
+def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Collection[str]) -> ListedProblem | None:
     """Return the problem of a job's failed slots, or of its missed slots. None: its dead letters say it all."""
     row, kind = trouble.newest, ProblemKind.MISSED if trouble.is_missed else ProblemKind.FAILED
     job = state.jobs.get(row.job_uid) if state.job_uids.get(row.job_key) == row.job_uid else None
@@ -152,7 +151,7 @@ def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Co
         *[RUNS_AGAIN] * is_live,
         *["the job has been deleted"] * (row.job_key not in state.job_uids or row.job_uid not in state.jobs),
     )
-    problem = Problem(kind.value, row.job_key, trouble.first_slot_ms, row.ended_ms, _reason(row.reason))
+    problem = ListedProblem(kind.value, row.job_key, trouble.first_slot_ms, row.ended_ms, _reason(row.reason))
     problem = problem._replace(times=trouble.slots, run_id=row.run_id, notes=notes, row=row)
     if job is None:
         return problem._replace(standing=Standing.OVER)
@@ -181,13 +180,13 @@ def _is_found_otherwise(alert: Alert, known: Open) -> bool:
     return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.DEAD_LETTERS, ProblemKind.REPEATS)
 
 
-def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> Problem:
+def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> ListedProblem:
     """Return the problem of an open alert. `known`: the open problems that the history has given."""
     kind, times = alert.kind, alert.count if alert.kind in COUNTED else 1
     reason = _lost_workers(state, alert.subject) if kind is ProblemKind.WORKERS_LOST else _reason(alert.reason)
     if kind is ProblemKind.WORKERS_FAULTY:
         reason = ". ".join(fault_lines(state, alert.subject))
-    return Problem(
+    return ListedProblem(
         kind=kind.value,
         subject=alert.subject,
         since_ms=alert.since_ms,
@@ -200,7 +199,7 @@ def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> Problem:
     )
 
 
-def _covering(state: ClusterState, alert: Alert, known: Open) -> Problem | None:
+def _covering(state: ClusterState, alert: Alert, known: Open) -> ListedProblem | None:
     """Return the problem that says all about an alert: the failure of the same job, or the step that ended a flow."""
     if alert.kind is ProblemKind.UNFINISHED:
         return known.get((ProblemKind.UNFINISHED, alert.step))
@@ -221,7 +220,7 @@ def _lost_workers(state: ClusterState, group: str) -> str:
     return f"{len(lost):,} of {counted(total, 'worker')} {'is' if len(lost) == 1 else 'are'} lost: {names}"
 
 
-def _queue_of_failure(state: ClusterState, problem: Problem) -> str:
+def _queue_of_failure(state: ClusterState, problem: ListedProblem) -> str:
     """Return the queue that has the work of a failing job, or "" if the problem is another one."""
     is_failure = problem.kind == ProblemKind.FAILED and problem.is_open
     job = state.jobs.get(state.job_uids.get(problem.subject, "")) if is_failure else None
@@ -231,7 +230,7 @@ def _queue_of_failure(state: ClusterState, problem: Problem) -> str:
     return job.definition.queue if is_repeated_by_queue(job, manual=manual) else ""
 
 
-def _dead_letters(state: ClusterState, queue_key: str, failing: Problem | None) -> Problem | None:
+def _dead_letters(state: ClusterState, queue_key: str, failing: ListedProblem | None) -> ListedProblem | None:
     """Return the problem of a queue with dead letters. `failing`: that of the job that takes its items."""
     dead = dead_letters_of(state, queue_key)
     if not dead:
@@ -240,12 +239,12 @@ def _dead_letters(state: ClusterState, queue_key: str, failing: Problem | None) 
     why = words(dead[-1].reason) or "too many deliveries"
     reason = f"{counted(len(dead), 'item')} in the dead-letter queue; the last one: {why}"
     since_ms, last_ms = (alert.since_ms, alert.last_ms) if alert is not None else (dead[0].put_ms, dead[-1].put_ms)
-    return Problem(
+    return ListedProblem(
         ProblemKind.DEAD_LETTERS.value, queue_key, since_ms, last_ms, reason, covered_by=failing, alert=alert
     )
 
 
-def _waiting(state: ClusterState, now_ms: int) -> Iterator[Problem | None]:
+def _waiting(state: ClusterState, now_ms: int) -> Iterator[ListedProblem | None]:
     """Yield a problem for each job with runs that have waited for WAITING_MS_MIN because no node may run them."""
     waiting: dict[str, list[Run]] = {}
     for run_id in tuple(islice(state.unplaced, WAITING_EXAMINED)):
@@ -256,39 +255,39 @@ def _waiting(state: ClusterState, now_ms: int) -> Iterator[Problem | None]:
     for key, runs in waiting.items():
         oldest = min(runs, key=lambda run: run.slot_ms)
         why = f"not started for {span(now_ms - due_ms(oldest))}: {words(oldest.reason) or 'no eligible node is online'}"
-        yield Problem(WAITING, key, oldest.slot_ms, oldest.slot_ms, why, times=len(runs), run_id=oldest.id)
+        yield ListedProblem(WAITING, key, oldest.slot_ms, oldest.slot_ms, why, times=len(runs), run_id=oldest.id)
 
 
-def _slow(state: ClusterState, run_ids: Iterable[str]) -> Iterator[Problem]:
+def _slow(state: ClusterState, run_ids: Iterable[str]) -> Iterator[ListedProblem]:
     """Yield a problem for the first slow run of each job, unless the job has the alert LONG."""
     seen = set[str]()
     for run in filter(None, map(state.runs.get, run_ids)):
         if run.job_key not in seen and problem_of(state, ProblemKind.LONG, run.job_key) is None:
             seen.add(run.job_key)
             since_ms, reason = started_ms(state, run), "the run takes much longer than usual"
-            yield Problem(ProblemKind.LONG.value, run.job_key, since_ms, since_ms, reason, run_id=run.id)
+            yield ListedProblem(ProblemKind.LONG.value, run.job_key, since_ms, since_ms, reason, run_id=run.id)
 
 
-def _lost_members(state: ClusterState) -> Iterator[Problem]:
+def _lost_members(state: ClusterState) -> Iterator[ListedProblem]:
     kind = ProblemKind.NODE_LOST
     offline = {member.info.name: member for member in joined_members(state).values() if not member.open}
     for name, member in offline.items():
         at_ms = member.expired_ms
         assert at_ms is not None, "the session of an offline member has an end"
-        yield Problem(kind.value, name, at_ms, at_ms, "the node is offline", alert=problem_of(state, kind, name))
+        yield ListedProblem(kind.value, name, at_ms, at_ms, "the node is offline", alert=problem_of(state, kind, name))
 
 
-def _disconnected(state: ClusterState, node_id: str) -> Problem | None:
+def _disconnected(state: ClusterState, node_id: str) -> ListedProblem | None:
     held = disconnected_on(state, node_id)
     if not held:
         return None
     node, run = node_of(state, node_id), held[0][0]
     at_ms = node.opened_ms if node.expired_ms is None else node.expired_ms
-    problem = Problem(DISCONNECTED, node.info.name, at_ms, at_ms, member_disconnection(state, node_id))
+    problem = ListedProblem(DISCONNECTED, node.info.name, at_ms, at_ms, member_disconnection(state, node_id))
     return problem._replace(run_id=run.parent or run.id, known_repair=ConfirmDown.of(state, node_id))
 
 
-def _absences(incidents: Iterable[Incident]) -> Iterator[Problem]:
+def _absences(incidents: Iterable[Incident]) -> Iterator[ListedProblem]:
     """Yield each absence of a node, or of workers of a group, that has ended."""
     ends = {"up": "down", "complete": "incomplete"}
     began_ms: dict[tuple[str, str], int] = {}
@@ -296,7 +295,7 @@ def _absences(incidents: Iterable[Incident]) -> Iterator[Problem]:
         start = ends.get(incident.what, "")
         if (since_ms := began_ms.pop((start, incident.name), None)) is not None:
             reason = _absence(start, incident.at_ms - since_ms)
-            yield Problem(AWAY, incident.name, since_ms, incident.at_ms, reason, Standing.OVER)
+            yield ListedProblem(AWAY, incident.name, since_ms, incident.at_ms, reason, Standing.OVER)
         began_ms[incident.what, incident.name] = incident.at_ms
 
 

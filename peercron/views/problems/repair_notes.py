@@ -26,10 +26,17 @@ from peercron.core.queries.runs import find_entry
 from peercron.core.row_copies import replace
 from peercron.units import parse_instant_ms
 from peercron.views.name_lists import first_names
-from peercron.views.problems.repairs import Backfill, Repair, ReplayQueue, RetryFailedParts, RetryFlow, RetryRun
+from peercron.views.problems.repairs import (
+    Backfill,
+    ReplayQueue,
+    RetryFailedParts,
+    RetryFlow,
+    RetryRun,
+    SuggestedRepair,
+)
 
 
-def with_note(state: ClusterState, repair: Repair) -> Repair:
+def with_note(state: ClusterState, repair: SuggestedRepair) -> SuggestedRepair:
     """Return a repair with its note, if it needs one."""
     started, steps = [], dict[str, Step]()
     if isinstance(repair, RetryFlow) and (known := find_flow(state, repair.flow)) is not None:

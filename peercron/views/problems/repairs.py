@@ -174,7 +174,7 @@ class Look(_Noted):
         return _command("doctor")
 
 
-Repair = (
+SuggestedRepair = (
     RetryRun
     | RetryFailedParts
     | RetryFlow
@@ -188,7 +188,7 @@ Repair = (
 )
 
 
-def repair_view(repair: Repair) -> RepairView:
+def repair_view(repair: SuggestedRepair) -> RepairView:
     """Return a repair as JSON.
 
     >>> repair_view(RetryFailedParts("default/patch", "7/m9"))["command"]

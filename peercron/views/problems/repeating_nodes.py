@@ -14,7 +14,7 @@ from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.units import span
-from peercron.views.problems.problem import Problem
+from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.repairs import Look
 
 #: A node has the problem from this many interruptions on.
@@ -32,7 +32,7 @@ _CAUSES: Final = {
 _OTHER_REMEDY: Final = "find in the log of {node} what ends its processes, such as restarts or a lack of memory"
 
 
-def repeating_nodes(state: ClusterState, now_ms: int) -> Iterator[Problem | None]:
+def repeating_nodes(state: ClusterState, now_ms: int) -> Iterator[ListedProblem | None]:
     """Yield the problem of each node, or None if it has none. The state may change at each yield."""
     return (_problem_of_node(state, node_id, now_ms) for node_id in tuple(state.wellness))
 
@@ -46,7 +46,7 @@ def repair_of_node(state: ClusterState, name: str) -> Look:
     return Look(run=last.run_id, note=_cause_and_remedy(last.reason)[1].format(node=name))
 
 
-def _problem_of_node(state: ClusterState, node_id: str, now_ms: int) -> Problem | None:
+def _problem_of_node(state: ClusterState, node_id: str, now_ms: int) -> ListedProblem | None:
     wellness, node = state.wellness.get(node_id), find_node(state, node_id)
     if node is None or wellness is None or (found := wellness.interruptions) is None:
         return None
@@ -54,7 +54,7 @@ def _problem_of_node(state: ClusterState, node_id: str, now_ms: int) -> Problem 
         return None
     kind, name, period = ProblemKind.REPEATS, node.info.name, span(found.last_ms - found.since_ms)
     reason = f"its runs had to begin again {found.count} times in {period}: {_cause_and_remedy(found.reason)[0]}"
-    return Problem(kind.value, name, found.since_ms, found.last_ms, reason, alert=problem_of(state, kind, name))
+    return ListedProblem(kind.value, name, found.since_ms, found.last_ms, reason, alert=problem_of(state, kind, name))
 
 
 def _cause_and_remedy(reason: str) -> tuple[str, str]:

@@ -47,12 +47,12 @@ from peercron.views.problems.open_slots import OpenSlot, Slots
 from peercron.views.problems.repairs import (
     Backfill,
     Look,
-    Repair,
     ReplayQueue,
     RetryFailedParts,
     RetryFlow,
     RetryRun,
     RunJob,
+    SuggestedRepair,
 )
 
 #: At most this many open slots of a job are tried for one that a request can repair.
@@ -82,7 +82,7 @@ def dead_letters_of(state: ClusterState, queue_key: str) -> list[Item]:
     return [item for item in dead.values() if item.origin == queue_key and not item.token]
 
 
-def repair_of_open_slots(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> Repair:
+def repair_of_open_slots(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> SuggestedRepair:
     """Return the repair of the newest of these slots, and of as many older ones as the same request can do.
 
     A slot that no request can repair does not hide the ones before it.
@@ -94,7 +94,7 @@ def repair_of_open_slots(state: ClusterState, job: Job, slots: Slots, wanted: li
     return next((repair for repair in older if not isinstance(repair, Look)), first)
 
 
-def _repair_of_newest(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> Repair:
+def _repair_of_newest(state: ClusterState, job: Job, slots: Slots, wanted: list[OpenSlot]) -> SuggestedRepair:
     newest = wanted[0]
     is_in_flow = bool(flow_to_repeat(state, job, newest.run_id)) and not newest.is_missed
     if allows_backfill(job) and not is_in_flow and (newest.is_missed or not is_repeated_by_queue(job, manual=False)):
@@ -178,7 +178,7 @@ def _is_in_the_way(state: ClusterState, job: Job) -> bool:
     return (replaces and job.uid in state.live_runs) or bool(overlap_obstacle(state, job, is_retry=True))
 
 
-def repair_of_run(state: ClusterState, job: Job, run_id: str) -> Repair:
+def repair_of_run(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair:
     """Return the repair of an ended run, or of a slot that got no run. In a flow, it takes the flow to its end."""
     run, entry = find_run(state, run_id), find_entry(state, run_id)
     manual = run.manual if run is not None else entry is not None and entry.manual
@@ -193,7 +193,7 @@ def repair_of_run(state: ClusterState, job: Job, run_id: str) -> Repair:
     return (known and _retry_in_flow(state, known)) or _retry(state, job, run_id)
 
 
-def repair_of_flow(state: ClusterState, known: KnownFlow) -> Repair:
+def repair_of_flow(state: ClusterState, known: KnownFlow) -> SuggestedRepair:
     """Return the repair of a flow that has steps to retry."""
     if repair := _retry_in_flow(state, known):
         return repair
@@ -203,7 +203,7 @@ def repair_of_flow(state: ClusterState, known: KnownFlow) -> Repair:
     return Look(flow=known.flow.id)
 
 
-def _retry_in_flow(state: ClusterState, known: KnownFlow) -> Repair | None:
+def _retry_in_flow(state: ClusterState, known: KnownFlow) -> SuggestedRepair | None:
     """Return the next step towards the end of a flow, or None if the cluster would refuse its retry."""
     again = steps_of_retry(state, commands.RetryFlow(known.flow.id))
     if isinstance(again, Refused):
@@ -219,7 +219,7 @@ def _retry_in_flow(state: ClusterState, known: KnownFlow) -> Repair | None:
     return RetryFlow(known.flow.job_key, known.flow.id)
 
 
-def _retry(state: ClusterState, job: Job, run_id: str) -> Repair:
+def _retry(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair:
     """Return the retry of one run, without regard to the other steps of its flow."""
     run_id = _last_tried(state, job, run_id)
     run, entry = find_run(state, run_id), find_entry(state, run_id)
@@ -262,7 +262,7 @@ def _has_refused_params(state: ClusterState, job: Job, run_id: str) -> bool:
     return bool(flaw_of_run(job.definition, given))
 
 
-def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:
+def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> SuggestedRepair:
     """Return the repair that lets the job `key` run for a slot. It repeats the first cause, also before a join."""
     while (end := _cause_before_join(state, key, slot_ms)) is not None:
         if not end.run_id:
@@ -288,7 +288,7 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> Repair:
     return backfill_of_step(state, key, slot_ms, slot_ms)
 
 
-def backfill_of_step(state: ClusterState, key: str, first_ms: int, last_ms: int) -> Repair:
+def backfill_of_step(state: ClusterState, key: str, first_ms: int, last_ms: int) -> SuggestedRepair:
     """Return the backfill of the flows of the job `key`, if their first job allows one."""
     first = job_of(state, first_job(state, key))
     if not allows_backfill(first):

@@ -17,7 +17,7 @@ from peercron.core.queries.runs import live_runs
 from peercron.core.queries.unfinished_flows import Cause, is_merged
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
-from peercron.views.problems.problem import LATER_SUCCESS, RUNS_AGAIN, STOPPED, Problem, Standing
+from peercron.views.problems.problem import LATER_SUCCESS, RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.run_repairs import backfill_of_step, scheduled_slots
 
 
@@ -37,8 +37,8 @@ class Unfinished(Protocol):
 
 
 def unfinished_problems(
-    state: ClusterState, found: Collection[Unfinished], before: Collection[Problem]
-) -> Iterator[Problem | None]:
+    state: ClusterState, found: Collection[Unfinished], before: Collection[ListedProblem]
+) -> Iterator[ListedProblem | None]:
     """Yield a problem for each job that was skipped or cancelled in a flow, and None where the caller can pause.
 
     A step that only follows from an earlier step is covered by the problem of that step. `before`: the problems of
@@ -71,7 +71,7 @@ def _is_orphan(state: ClusterState, found: Unfinished) -> bool:
     return is_new and not scheduled_slots(state, first, row.slot_ms, row.slot_ms)
 
 
-def _problem(state: ClusterState, found: Unfinished) -> Problem:
+def _problem(state: ClusterState, found: Unfinished) -> ListedProblem:
     row = found.newest
     step = state.flow_steps.get(row.flow, {}).get(row.job_key)
     is_retried = row.flow in state.flows and (step is None or not step.ended_ms)
@@ -89,7 +89,7 @@ def _problem(state: ClusterState, found: Unfinished) -> Problem:
     kind, reason = STOPPED if is_stopped else ProblemKind.UNFINISHED.value, f"{row.outcome}: {words(row.reason)}"
     notes: tuple[str, ...] = (RUNS_AGAIN,) if is_live else (LATER_SUCCESS,) if found.recovered else ()
     notes += ("the first job of its flow has been deleted",) * is_orphan
-    return Problem(
+    return ListedProblem(
         kind, row.job_key, row.slot_ms, row.ended_ms, reason, standing, found.slots, row.run_id, notes, row=row
     )
 
@@ -107,7 +107,7 @@ def _upstream_among(state: ClusterState, key: str, keys: Collection[str]) -> str
     return ""
 
 
-def lacking_partner(state: ClusterState, job_uid: str, now_ms: int) -> Problem | None:
+def lacking_partner(state: ClusterState, job_uid: str, now_ms: int) -> ListedProblem | None:
     """Return the problem of a join that waits for a backfill that nobody has started."""
     job = state.jobs.get(job_uid)
     lacking = [
@@ -121,5 +121,5 @@ def lacking_partner(state: ClusterState, job_uid: str, now_ms: int) -> Problem |
     night_ms, key = lacking[-1][0], lacking[-1][1].key
     slots = [partner.slot_ms for _, partner in lacking if partner.key == key]
     why = f"waits for {short_name(key)}, which has no run for the night of {instant(night_ms)}"
-    problem = Problem(ProblemKind.UNFINISHED.value, job.key, night_ms, night_ms, why, times=len(slots))
+    problem = ListedProblem(ProblemKind.UNFINISHED.value, job.key, night_ms, night_ms, why, times=len(slots))
     return problem._replace(known_repair=backfill_of_step(state, key, slots[0], slots[-1]))

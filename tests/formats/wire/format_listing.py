@@ -25,6 +25,7 @@ from peercron.core.feature_level import SINCE
 from peercron.core.model.members import Configuration
 from peercron.core.model.runs import LedgerEntry, Run
 from peercron.core.stored_format import TAGS, level_of_field
+from tests.core.state_digest import first_name
 
 GOLDEN = Path(__file__).parent / "golden" / "format.txt"
 #: The types from which all others can be reached. The state keeps ledger entries and ended runs as bytes, so their
@@ -42,7 +43,7 @@ def replicated_types() -> list[type]:
     kinds: dict[type, None] = {}
     for root in ROOTS:
         _collect(root, kinds)
-    return sorted(kinds, key=lambda kind: kind.__name__)
+    return sorted(kinds, key=first_name)
 
 
 def _collect(annotation: Any, kinds: dict[type, None]) -> None:
@@ -65,7 +66,7 @@ def _any_command() -> Any:
     """Return the union of all commands. Their order has no meaning, so keep that of the golden file, new ones last."""
     lines = [line for line in GOLDEN.read_text().splitlines() if line.startswith("Proposal[4] ")]
     places = {name: place for place, name in enumerate(re.findall(r"\w+", " ".join(lines)))}
-    return reduce(or_, sorted(COMMANDS, key=lambda kind: places.get(kind.__name__, math.inf)))
+    return reduce(or_, sorted(COMMANDS, key=lambda kind: places.get(first_name(kind), math.inf)))
 
 
 def _replicated(row: type) -> list[Field[Any]]:
@@ -74,14 +75,14 @@ def _replicated(row: type) -> list[Field[Any]]:
 
 def _lines(kind: type) -> Iterator[str]:
     if issubclass(kind, StrEnum):
-        yield from (f"{kind.__name__} = {choice.value}{_since(kind, choice.value)}" for choice in kind)
+        yield from (f"{first_name(kind)} = {choice.value}{_since(kind, choice.value)}" for choice in kind)
         return
-    yield f"{kind.__name__}{' ' + repr(TAGS[kind]) if kind in TAGS else ''}{_since(kind)}"
+    yield f"{first_name(kind)}{' ' + repr(TAGS[kind]) if kind in TAGS else ''}{_since(kind)}"
     hints = _hints(kind)
     for place, field in enumerate(_replicated(kind)):
-        word = f"{kind.__name__}[{place}] {field.name}: "
+        word = f"{first_name(kind)}[{place}] {field.name}: "
         yield word + _type(hints[field.name]) + _default(field) + _level(level_of_field(field))
-        yield from (f"{word}or {row.__name__}{_since(row)}" for row in _late_rows(hints[field.name]))
+        yield from (f"{word}or {first_name(row)}{_since(row)}" for row in _late_rows(hints[field.name]))
 
 
 def _late_rows(annotation: Any) -> list[type]:
@@ -96,11 +97,11 @@ def _type(annotation: Any) -> str:
     rows = [option for option in arguments if is_dataclass(option) and option not in SINCE]
     if typing.get_origin(annotation) in {typing.Union, types.UnionType}:
         others = [_type(option) for option in arguments if not is_dataclass(option)]
-        return " | ".join(["one of " + ", ".join(row.__name__ for row in rows)] * bool(rows) + others)
+        return " | ".join(["one of " + ", ".join(first_name(row) for row in rows)] * bool(rows) + others)
     if arguments:
         inner = ", ".join("..." if argument is Ellipsis else _type(argument) for argument in arguments)
         return f"{typing.get_origin(annotation).__name__}[{inner}]"
-    return "None" if annotation is type(None) else str(annotation.__name__)
+    return "None" if annotation is type(None) else first_name(annotation)
 
 
 def _default(field: Field[Any]) -> str:

@@ -15,7 +15,7 @@ from peercron.daemon.http.auth import RUN_SCOPES
 from peercron.daemon.http.errors import title_of
 from peercron.daemon.http.openapi import tags
 from peercron.daemon.http.openapi.docstrings import field_descriptions, sentences
-from peercron.daemon.http.openapi.errors import STATUSES, Problem, refusals_of, response_of
+from peercron.daemon.http.openapi.errors import STATUSES, ProblemDetails, refusals_of, response_of
 from peercron.daemon.http.openapi.job_schemas import complete_job_view, show_references_apart
 from peercron.daemon.http.openapi.operation import body_of, query_of, responses_of
 from peercron.daemon.http.openapi.request_headers import HEADERS, WRITE_HEADERS
@@ -84,10 +84,13 @@ class _DocumentWriter:
 
     @classmethod
     def of(cls, routes: tuple[Route, ...]) -> _DocumentWriter:
-        types = list(dict.fromkeys([Problem, *(s for route in routes for s in _types(route.endpoint))]))
+        types = list(dict.fromkeys([ProblemDetails, *(s for route in routes for s in _types(route.endpoint))]))
         schemas, parts = msgspec.json.schema_components(
             types, schema_hook=_anything, ref_template="#/components/schemas/{name}"
         )
+        # Generated clients know this schema as "Problem". No other schema refers to it.
+        parts["Problem"] = parts.pop(ProblemDetails.__name__) | {"title": "Problem"}
+        references = dict(zip(types, schemas, strict=True)) | {ProblemDetails: {"$ref": "#/components/schemas/Problem"}}
         for part in parts.values():
             if "properties" in part:  # a TypedDict cannot say this itself
                 part.setdefault("additionalProperties", False)
@@ -99,7 +102,7 @@ class _DocumentWriter:
         show_references_apart(parts)
         return cls(
             routes,
-            dict(zip(types, schemas, strict=True)),
+            references,
             {name: _with_field_descriptions(part) for name, part in sorted(parts.items())},
         )
 
@@ -163,7 +166,10 @@ class _DocumentWriter:
 
     def _problem(self, status: int) -> Schema:
         headers = _headers(_ERROR_HEADERS[status]) if status in _ERROR_HEADERS else _headers()
-        return response_of(status) | {"headers": headers, "content": {PROBLEM: {"schema": self.schemas[Problem]}}}
+        return response_of(status) | {
+            "headers": headers,
+            "content": {PROBLEM: {"schema": self.schemas[ProblemDetails]}},
+        }
 
 
 _TOKEN: Final = (

@@ -48,7 +48,7 @@ class ProblemItem(JsonObject):
     message: str
 
 
-class Problem(JsonObject):
+class ProblemDetails(JsonObject):
     """An error (RFC 9457).
 
     title: phrase of the HTTP status

@@ -12,8 +12,7 @@ from peercron.alerts.message import example
 from peercron.alerts.senders import send
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
-from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, ProblemKind
-from peercron.core.model.alerts import Problem as Alert
+from peercron.core.model.alerts import Alert, Channel, ChannelKind, NoticeKind, ProblemKind
 from peercron.core.queries.late_founders import real_problems
 from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
@@ -31,7 +30,7 @@ from peercron.formats.jobspec.resources import ChannelEntry, read_channel
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.problem import Problem, error_of, wording_of
+from peercron.views.problems.problem import ListedProblem, error_of, wording_of
 from peercron.views.problems.repairs import repair_view
 
 
@@ -142,7 +141,7 @@ async def send_test_message(request: web.Request, _: NoQuery) -> api.ChannelTest
 def _alert_view(
     state: ClusterState,
     alert: Alert,
-    found: Problem | None,
+    found: ListedProblem | None,
     untold: Container[tuple[str, ProblemKind, str]],
     since_ms: int,
 ) -> api.Alert:
@@ -168,7 +167,7 @@ def _alert_view(
     return view
 
 
-def _problem_view(state: ClusterState, problem: Problem, since_ms: int) -> api.ProblemWithoutAlert:
+def _problem_view(state: ClusterState, problem: ListedProblem, since_ms: int) -> api.ProblemWithoutAlert:
     view: api.ProblemWithoutAlert = {
         "problem": problem.kind,
         "wording": wording_of(problem.kind),
