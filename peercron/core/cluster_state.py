@@ -21,7 +21,7 @@ from peercron.core.model.idempotency import Answered
 from peercron.core.model.incoming_payloads import Payload, PayloadUpload
 from peercron.core.model.job_file_uploads import StagedFile
 from peercron.core.model.jobs import Cursor, Job
-from peercron.core.model.joins import Night, UpstreamEnd
+from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.leases import Lease
 from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Seat
@@ -259,11 +259,12 @@ class ClusterState:
     pings: dict[str, str] = since(3, default_factory=dict)
     #: Job uid -> its recent outcomes (absent: its slots succeed in time).
     streaks: dict[str, Streak] = since(4, default_factory=Table)
-    #: Uid of a join -> the ends of its upstream jobs that wait for their night, oldest first (absent: none). From level
+    #: Uid of a join -> the ends of its upstream jobs that wait for their slot, oldest first (absent: none). From level
     #: 4 on, this table and `nights` take the place of `joins`; see `model.joins`.
     upstream_ends: dict[str, tuple[UpstreamEnd, ...]] = since(4, default_factory=dict)
-    #: Uid of a join -> the last nights for which it has run or was skipped, in order of their last change.
-    nights: dict[str, tuple[Night, ...]] = since(4, default_factory=Table)
+    #: Uid of a join -> the last slots for which it has run or was skipped, in order of their last change.
+    #: This field and its limits keep the names that they were released with.
+    nights: dict[str, tuple[JoinSlot, ...]] = since(4, default_factory=Table)
     #: When the pause of all schedules ends by itself. 0: never, or they are not paused.
     pause_end_ms: int = since(4, default=0)
     #: As `pings`, for the runs whose start or failure the leader must still report.

@@ -176,16 +176,16 @@ FOLLOWERS_MAX = 1_000
 #: share of this size.
 FLOWS_KEPT_PER_JOB = 50
 FLOWS_KEPT_BYTES = 64 << 20
-#: Decided nights that a join keeps. All joins share JOIN_ENDS_KEPT, the number of upstream ends in these nights.
+#: Decided slots that a join keeps. All joins share JOIN_ENDS_KEPT, the number of upstream ends in these slots.
 NIGHTS_KEPT_PER_JOB = 128
 JOIN_ENDS_KEPT = 200_000
 #: Ends of upstream jobs that can wait at one join. Beyond this, the join is skipped for the slot of the oldest.
 JOIN_ENDS_WAITING_MAX = 2_000
-#: Size of the results in the ends that wait at one join, and also in the nights that it keeps.
+#: Size of the results in the ends that wait at one join, and also in the slots that it keeps.
 JOIN_RESULTS_BYTES_MAX = 4 << 20
-#: How many nights one command decides.
+#: How many slots one command decides.
 NIGHTS_PER_PAIRING_MAX = 16
-#: After a backfill of one upstream job, a night waits this long for a backfill of the others.
+#: After a backfill of one upstream job, a slot waits this long for a backfill of the others.
 PARTNER_WAIT_MS = 600_000
 #: Size of the result that a run can leave for later steps of its flow, and of all results in one flow together.
 RESULT_BYTES_MAX = 16 << 10

@@ -30,7 +30,7 @@ from peercron.core.names import short_name
 from peercron.core.placement import ineligibility
 from peercron.core.placement.missing_job_classes import lacks, target_of
 from peercron.core.placement.shard_actions import live_shards
-from peercron.core.planner.joins import waiting_nights
+from peercron.core.planner.joins import waiting_join_slots
 from peercron.core.queries.application_jobs import is_abandoned
 from peercron.core.queries.capacity import pool_use
 from peercron.core.queries.jobs_of_flow import awaited, steps_behind
@@ -97,7 +97,7 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None, ahead_ms: 
         disconnection=_disconnections(state, job, live, now_ms),
         run=_live_runs(state, job, live),
         capacity=_full_nodes(state, job, live),
-        upstream=chain(_live_flows(state, job), _waiting_nights(state, job)),
+        upstream=chain(_live_flows(state, job), _waiting_join_slots(state, job)),
         trigger=_next_slot(state, job),
         last=_last_slot(state, job),
         resource=_resources(state, job, nodes),
@@ -148,15 +148,15 @@ def _heard(state: ClusterState, job: Job) -> dict[str, str]:
     return {key: result.outcome.value for key, result in state.joins.get(job.uid, {}).items()} | waiting
 
 
-def _waiting_nights(state: ClusterState, job: Job) -> Iterator[str]:
-    for night in waiting_nights(state, job, state.now_ms)[:LIVE_FLOWS_EXPLAINED]:
+def _waiting_join_slots(state: ClusterState, job: Job) -> Iterator[str]:
+    for join_slot in waiting_join_slots(state, job, state.now_ms)[:LIVE_FLOWS_EXPLAINED]:
         left = [
             f"{short_name(each.key)} ({'still to end' if each.is_coming else 'no run'})"
-            for each in night.partners
+            for each in join_slot.partners
             if each.is_coming or not each.has_ended
         ]
         if left:
-            yield f"for the night of {_local_time(job, night.slot_ms)}, the job waits for {', '.join(left)}"
+            yield f"for the slot of {_local_time(job, join_slot.slot_ms)}, the job waits for {', '.join(left)}"
 
 
 def _pauses(state: ClusterState, job: Job) -> Iterator[str]:

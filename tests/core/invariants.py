@@ -418,10 +418,10 @@ def _dependencies(state: ClusterState) -> Iterator[str]:
     for uid, ends in state.upstream_ends.items():
         if not ends or not {end.job_key for end in ends} <= set(after.get(uid, ())):
             yield f"job {uid} waits with the ends {ends}, which must be some of {after.get(uid)}"
-    for uid, nights in state.nights.items():
+    for uid, slots in state.nights.items():
         is_needed = uid in state.jobs or uid in state.live_flows
-        if not is_needed or not nights or len({night.slot_ms for night in nights}) < len(nights):
-            yield f"the nights of job {uid} are empty, repeated, or have outlived the job"
+        if not is_needed or not slots or len({slot.slot_ms for slot in slots}) < len(slots):
+            yield f"the slots of job {uid} are empty, repeated, or have outlived the job"
     if state.ended:
         yield "downstream jobs were not notified of an ended run"
 

@@ -117,7 +117,7 @@ from peercron.core.model.triggers import (
     ProbeTrigger,
     QueueTrigger,
 )
-from peercron.core.planner.joins import Nights
+from peercron.core.planner.joins import JoinSlots
 from peercron.core.queries.jobs_by_topic import CHECKED
 from peercron.core.queries.packed_flows import unpack_flow
 from peercron.core.row_copies import replace
@@ -404,7 +404,7 @@ def _pair(dice: Random, state: ClusterState) -> Command:
     job = state.jobs[dice.choice(list(state.upstream_ends))]
     end = dice.choice(state.upstream_ends[job.uid])
     guess = Pairing(end.slot_ms, tuple([(key, end.slot_ms) for key in job.definition.after]))
-    planned = Nights(state, job, state.now_ms).command()[0] if dice.random() < 0.7 else None
+    planned = JoinSlots(state, job, state.now_ms).command()[0] if dice.random() < 0.7 else None
     return planned or PairEnds(job.uid, job.revision, (guess,), (end.run_id,))
 
 

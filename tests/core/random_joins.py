@@ -1,4 +1,4 @@
-"""Random commands for two scheduled jobs and their join. Unlike with `some_command`, nights often get complete."""
+"""Random commands for two scheduled jobs and their join. Unlike with `some_command`, slots often get complete."""
 
 from __future__ import annotations
 

@@ -48,19 +48,19 @@ async def page(cluster):
 
 async def shows_chosen(page, name):
     await page.says("aside h2", name)
-    await page.wait(f"({SHOWS})('.graph', '[aria-current]') && ({SHOWS})('.nights', '.chosen')")
+    await page.wait(f"({SHOWS})('.graph', '[aria-current]') && ({SHOWS})('.slot-grid', '.chosen')")
 
 
 async def has_steps(page, count):
     await page.wait(f"document.querySelectorAll('.graph .step').length === {count}")
-    assert await page.look("document.querySelectorAll('.nights a > .label').length") == count
+    assert await page.look("document.querySelectorAll('.slot-grid a > .label').length") == count
 
 
 @BY_MOUSE_AND_KEYBOARD
 async def test_it_opens_on_the_failed_step_fits_and_hides_what_has_succeeded(page, by_keyboard):
     page.by_keyboard = by_keyboard
     await shows_chosen(page, "part-25")
-    assert await page.look("document.querySelector('.nights').getBoundingClientRect().bottom <= innerHeight")
+    assert await page.look("document.querySelector('.slot-grid').getBoundingClientRect().bottom <= innerHeight")
     await page.click(".graph-tools button", "Fit")
     await page.wait(f"({SHOWS})('.graph', '.step')")
     await has_steps(page, 200)

@@ -69,7 +69,7 @@ async def test_the_arrows_move_through_the_nights_and_the_steps_of_a_flow(tmp_pa
         await page.click("tbody a", "extract")
         await page.says("aside", "join and 3 later steps")
         await page.says("aside .log", "End of the output")
-        slow = await page.look("[...document.querySelectorAll('.nights a')].map((mark) => mark.ariaLabel)")
+        slow = await page.look("[...document.querySelectorAll('.slot-grid a')].map((mark) => mark.ariaLabel)")
         assert [label.split(" ", 2)[2] for label in slow if label.endswith("Slow")] == ["etl/load-warehouse: Slow"]
         await page.press("ArrowDown")
         await page.says("aside h2", "join")

@@ -48,11 +48,11 @@ class Work:
     #: The instant from which an edit has taken it. It may still come then.
     postponed: int = 0
     is_done: bool = False
-    #: A run that may stand for this slot has succeeded. See `Night`.
+    #: A run that may stand for this slot has succeeded. See `RunSlot`.
     may_be_done: bool = False
 
 
-class Night(NamedTuple):
+class RunSlot(NamedTuple):
     """The slots for which an instant stands, by their origins. Slots that meet at one instant share a run.
 
     The rules do not say whether that run also stands for a slot that had its turn elsewhere, before an edit moved it
@@ -83,13 +83,13 @@ class Job:
     after: tuple[str, ...] = ()
     is_paused: bool = False
     is_deleted: bool = False
-    #: By the instant of their runs: nights that succeeded, that failed or were missed, and that a user has stopped.
+    #: By the instant of their runs: slots that succeeded, that failed or were missed, and that a user has stopped.
     succeeded: set[int] = field(default_factory=set)
     failed: set[int] = field(default_factory=set)
     stopped: set[int] = field(default_factory=set)
     #: Instant -> the newest run that has succeeded.
     last_success: dict[int, Run] = field(default_factory=dict)
-    #: Nights in which a step before this one has been repeated on request, so that this one may follow.
+    #: Slots in which a step before this one has been repeated on request, so that this one may follow.
     may_repeat: Counter[int] = field(default_factory=Counter)
     shards_done: set[tuple[int, str]] = field(default_factory=set)
 
@@ -143,9 +143,9 @@ class Model:
         self.jobs: dict[str, Job] = {}
         self.calendars: dict[str, list[str]] = {}
         #: (family, instant of a run) -> its slots.
-        self.nights: dict[tuple[str, int], Night] = {}
+        self.run_slots: dict[tuple[str, int], RunSlot] = {}
         #: Those that only a deleted first job had. Their flows may still go on.
-        self._former_nights: set[tuple[str, int]] = set()
+        self._former_run_slots: set[tuple[str, int]] = set()
         self.live: dict[str, Run] = {}
         self.ended: list[Run] = []
         #: The request that the cluster is answering.
@@ -212,7 +212,7 @@ class Model:
         """Take a new first job of a flow. Its slots are other slots, so its steps know only their own instants."""
         for (uid, _), work in self.work.items():
             work.is_done &= self.jobs[uid].family != family
-        self._former_nights |= {key for key in self.nights if key[0] == family}
+        self._former_run_slots |= {key for key in self.run_slots if key[0] == family}
 
     def _compute_slots(self, job: Job, *, is_new_trigger: bool) -> None:
         job.slots = slots_of(job.table, self.calendars, self.start - 15 * DAY, self.start + 45 * DAY)
@@ -247,19 +247,19 @@ class Model:
     def _new_run(self, run_id: str, uid: str, at: int, *, has_run: bool) -> Run:
         job, request = self.jobs[uid], self.request
         request = request if request is not None and request.kind in ("backfill", "retry", "run") else None
-        if request is not None and request.kind == "run" and at != self.now:  # it has replaced another night
+        if request is not None and request.kind == "run" and at != self.now:  # it has replaced another slot
             request = None
         if request is not None and request.kind == "run":
-            self.nights[job.family, at] = Night(frozenset({at}), frozenset({at}), True, request.params)
+            self.run_slots[job.family, at] = RunSlot(frozenset({at}), frozenset({at}), True, request.params)
         elif not job.after and (request is None or request.kind == "backfill"):
-            self._find_night(job, at, is_scheduled=request is None, has_run=has_run)
-        self.check((job.family, at) in self.nights, "no run is for a slot that the job does not have", text(at))
+            self._find_run_slot(job, at, is_scheduled=request is None, has_run=has_run)
+        self.check((job.family, at) in self.run_slots, "no run is for a slot that the job does not have", text(at))
         if job.after and request is None:
             before = [run for run in reversed(self.ended) if run.job.family == job.family and run.slot == at]
             return Run(run_id, job, at, before[0].request if before else None, repeats=False)
         return Run(run_id, job, at, request, repeats=request is not None and request.repeats)
 
-    def _find_night(self, job: Job, at: int, *, is_scheduled: bool, has_run: bool) -> None:
+    def _find_run_slot(self, job: Job, at: int, *, is_scheduled: bool, has_run: bool) -> None:
         origins = {o for o, slot in job.slots.items() if slot.at == at and (slot.runs or not has_run)}
         present = at if origins else None
         if not origins:  # an edit has taken the slot from this instant, but it is still the same slot
@@ -280,25 +280,25 @@ class Model:
         sure = sure or {o for o, work in works.items() if work.turn is None}  # it stands for no other slot
         for origin in sure:
             works[origin].turn = works[origin].turn or at
-        known = self.nights.get((job.family, at), Night(frozenset(sure), frozenset()))
-        self.nights[job.family, at] = Night(known.sure & sure, known.maybe | origins)
+        known = self.run_slots.get((job.family, at), RunSlot(frozenset(sure), frozenset()))
+        self.run_slots[job.family, at] = RunSlot(known.sure & sure, known.maybe | origins)
         if not job.is_deleted:
-            self._former_nights.discard((job.family, at))
+            self._former_run_slots.discard((job.family, at))
 
-    def night(self, run: Run) -> Night:
-        return self.nights[run.job.family, run.slot]
+    def run_slot(self, run: Run) -> RunSlot:
+        return self.run_slots[run.job.family, run.slot]
 
     def is_done(self, job: Job, at: int) -> bool:
-        origins = () if (job.family, at) in self._former_nights else self.nights[job.family, at].maybe
+        origins = () if (job.family, at) in self._former_run_slots else self.run_slots[job.family, at].maybe
         return at in job.succeeded or (bool(origins) and all(self.work[job.uid, o].is_done for o in origins))
 
     def may_be_done(self, job: Job, at: int) -> bool:
-        origins = self.nights[job.family, at].maybe
+        origins = self.run_slots[job.family, at].maybe
         return at in job.succeeded or any(self.work[job.uid, origin].may_be_done for origin in origins)
 
     def _of_same_slot(self, run: Run) -> list[Run]:
-        origins, others = self.night(run).maybe, [each for each in self.runs_of(run.job) if each is not run]
-        return [each for each in others if each.slot == run.slot or (origins and origins <= self.night(each).sure)]
+        origins, others = self.run_slot(run).maybe, [each for each in self.runs_of(run.job) if each is not run]
+        return [each for each in others if each.slot == run.slot or (origins and origins <= self.run_slot(each).sure)]
 
     def runs_of(self, job: Job) -> list[Run]:
         return [run for run in self.live.values() if run.job is job]
@@ -343,13 +343,13 @@ class Model:
         self.seen["an attempt runs an earlier task"] += task != job.table["command"][-1]
 
     def _check_inputs(self, run: Run, spec) -> None:
-        night, results = self.night(run), json.loads(spec.results or "{}").values()
+        run_slot, results = self.run_slot(run), json.loads(spec.results or "{}").values()
         for result in results:
-            other = self.nights[result["family"], result["slot"]]
-            is_own = result["family"] == run.job.family and (other is night or other.maybe & night.maybe)
-            self.check(is_own, "no step sees two nights", f"{run} sees {result}")
+            other = self.run_slots[result["family"], result["slot"]]
+            is_own = result["family"] == run.job.family and (other is run_slot or other.maybe & run_slot.maybe)
+            self.check(is_own, "no step sees two slots", f"{run} sees {result}")
         self.check(
-            spec.params == night.params, "a step keeps the params and results of its flow", f"{run}: {spec.params}"
+            spec.params == run_slot.params, "a step keeps the params and results of its flow", f"{run}: {spec.params}"
         )
         ends = {each.job.uid: each.outcome for each in self.ended if each.slot == run.slot and each.has_begun}
         before = [uid for uid in run.job.after if ends.get(uid) == "succeeded"]  # only a success leaves a result
@@ -370,16 +370,16 @@ class Model:
     def _end(self, row) -> Run:
         had_run = row.run_id in self.live
         run = self.live.pop(row.run_id, None) or self._new_run(row.run_id, row.job_uid, row.slot_ms, has_run=False)
-        job, night, run.outcome = run.job, self.night(run), row.outcome
+        job, run_slot, run.outcome = run.job, self.run_slot(run), row.outcome
         self.note(f"    {row.outcome} {run} {row.reason!r}")
         self.seen[f"a {'run' if had_run else 'slot'} ends as {row.outcome}"] += 1
         if row.outcome == "succeeded":
             job.succeeded.add(run.slot)
             job.last_success[run.slot] = run
-            is_former = (job.family, run.slot) in self._former_nights
-            for origin in night.maybe:
+            is_former = (job.family, run.slot) in self._former_run_slots
+            for origin in run_slot.maybe:
                 self.work[job.uid, origin].may_be_done = True
-                self.work[job.uid, origin].is_done |= origin in night.sure and not is_former
+                self.work[job.uid, origin].is_done |= origin in run_slot.sure and not is_former
             if run.repeats and not (run.request and run.request.alone):
                 for step in self.jobs.values():
                     step.may_repeat += Counter([run.slot] * (job.uid in step.after))
@@ -402,8 +402,8 @@ class Model:
             before = [self.jobs[uid].last_success.get(run.slot) for uid in job.after]
             could_run = all(before) and not any(run.slot in each.stopped or each.is_deleted for each in family)
         else:
-            slots = [job.slots.get(origin) for origin in self.night(run).sure]
-            is_first = all(self.work[job.uid, origin].turn == run.slot for origin in self.night(run).sure)
+            slots = [job.slots.get(origin) for origin in self.run_slot(run).sure]
+            is_first = all(self.work[job.uid, origin].turn == run.slot for origin in self.run_slot(run).sure)
             could_run = had_run or (
                 self.now - run.slot <= JITTER_MAX and is_first and any(slot and slot.runs for slot in slots)
             )
@@ -470,7 +470,7 @@ class Model:
         return found
 
     def undone(self) -> list[str]:
-        """Return the nights that failed or were missed and have not succeeded since, and flows that have not ended."""
+        """Return the slots that failed or were missed and have not succeeded since, and flows that have not ended."""
         found, excused = [], self.beyond_repair()
         for job in [job for job in self.jobs.values() if job.family not in excused]:
             family = [each for each in self.jobs.values() if each.family == job.family]
@@ -479,6 +479,6 @@ class Model:
                 is_gone = job.is_deleted or any(
                     each.is_deleted and at in each.succeeded | each.failed for each in family
                 )
-                if not (is_gone or self.nights[job.family, at].by_hand or self.may_be_done(job, at)):
+                if not (is_gone or self.run_slots[job.family, at].by_hand or self.may_be_done(job, at)):
                     found.append(f"{job.name} {text(at)}")
         return found

@@ -96,7 +96,7 @@ MUTANTS = {
         14,
     ),
     "6: a step finds its results by the job alone": Mutant(
-        flow_step_results.earlier_results, _results_of_oldest_flow, "no step sees two nights", 9
+        flow_step_results.earlier_results, _results_of_oldest_flow, "no step sees two slots", 9
     ),
     "7: an old task follows the new hosts": Mutant(
         placement.keeps_own_hosts,

@@ -319,7 +319,7 @@ class Story:
             self.did("cancel a run")
 
     def run_by_hand(self) -> None:
-        self.cluster.wait(1)  # the instant is the name of its night
+        self.cluster.wait(1)  # the instant is the name of its slot
         request = Request("run", params=(("ticket", str(next(self._names))),))
         path = f"jobs/{self.scheduled_job().name}:run"
         if self.send(request, "POST", path, {"params": dict(request.params)}, may_be_refused=True):

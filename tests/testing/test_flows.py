@@ -45,25 +45,25 @@ class Tidy(Job):
 
 def test_a_flow_is_tested_in_three_lines() -> None:
     with LocalCluster(Extract, Clean, Load, Tidy) as cluster:
-        night = cluster.flow("extract")
-        assert (night.state, night.steps["load"].runs) == ("succeeded", 1)
-        assert night.steps["clean"].result == {"rows": 4}
-        assert Load.seen.pop() == (night.slot, 4)
-        assert list(night.steps) == ["extract", "clean", "load", "tidy"]
-        assert (night.steps["tidy"].state, night.steps["tidy"].runs) == ("not_needed", 0)
+        flow = cluster.flow("extract")
+        assert (flow.state, flow.steps["load"].runs) == ("succeeded", 1)
+        assert flow.steps["clean"].result == {"rows": 4}
+        assert Load.seen.pop() == (flow.slot, 4)
+        assert list(flow.steps) == ["extract", "clean", "load", "tidy"]
+        assert (flow.steps["tidy"].state, flow.steps["tidy"].runs) == ("not_needed", 0)
 
 
 def test_a_failed_step_says_why_later_ones_did_not_run() -> None:
     with LocalCluster(Extract, Clean, Load, Tidy) as cluster:
-        night = cluster.flow("extract", day="sun")
-        assert (night.state, night.reason) == ("failed", "clean failed: ValueError: the table is locked")
-        assert [step.state for step in night.steps.values()] == ["succeeded", "failed", "skipped", "succeeded"]
+        flow = cluster.flow("extract", day="sun")
+        assert (flow.state, flow.reason) == ("failed", "clean failed: ValueError: the table is locked")
+        assert [step.state for step in flow.steps.values()] == ["succeeded", "failed", "skipped", "succeeded"]
 
 
 def test_scheduled_flows_are_listed() -> None:
     with LocalCluster(Extract, Clean, Load) as cluster:
         cluster.advance("3d")
-        assert [(night.slot.day, night.state) for night in cluster.flows("extract")] == [
+        assert [(flow.slot.day, flow.state) for flow in cluster.flows("extract")] == [
             (1, "succeeded"),
             (2, "succeeded"),
             (3, "succeeded"),

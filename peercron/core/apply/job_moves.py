@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 
 from peercron.core import rules
 from peercron.core.apply.alerts.edited_jobs import move_alerts
-from peercron.core.apply.flows.edited_jobs import move_in_nights
+from peercron.core.apply.flows.edited_jobs import move_in_join_slots
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Definition, Job
@@ -73,7 +73,7 @@ def move_keys(state: ClusterState, moves: Moves) -> None:
     state.flow_graph = None
     if state.level in rules.FOLLOW_UIDS:
         move_alerts(state, jobs)
-        move_in_nights(state, moves)
+        move_in_join_slots(state, moves)
         state.rewired.extend(jobs)  # a live flow may have a step of a deleted job with such a key
 
 

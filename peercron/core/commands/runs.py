@@ -94,16 +94,16 @@ class PlaceRun(Command):
 
 @command("pair_ends", since=4)
 class PairEnds(Command):
-    """Run or skip a join for some nights; see `model.joins`. The planner proposes this.
+    """Run or skip a join for some slots; see `model.joins`. The planner proposes this.
 
     Refused (stale_plan) if the job's revision has changed since the plan was made.
     """
 
     job_uid: str
     revision: int
-    #: The nights, oldest first.
+    #: The slots, oldest first.
     nights: tuple[Pairing, ...]
-    #: Run ids of the waiting ends that belong to no further night.
+    #: Run ids of the waiting ends that belong to no further slot.
     done: tuple[str, ...]
 
 

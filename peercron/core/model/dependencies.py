@@ -1,7 +1,7 @@
 """Dependencies: jobs that run after other jobs.
 
 Within a flow, `queries.next_flow_steps` decides whether a job runs. The rules here are for a job whose upstream jobs
-belong to no flow, or to different flows in a cluster that does not pair them by night yet; see `model.joins`.
+belong to no flow, or to different flows in a cluster that does not pair them by slot yet; see `model.joins`.
 
 Such a job waits until each upstream job has an outcome, and then runs or is
 skipped. With require = any_succeeded, the job instead runs after each success of an upstream job, and ignores other

@@ -1,10 +1,10 @@
 """Joins: jobs whose upstream jobs belong to different flows.
 
-A join pairs the ends of its upstream jobs by night. A night is a slot of the rarest schedule before the join. Of each
-other upstream job, the slot that is nearest in time belongs to the night; see `schedule.pairing`. Only the leader can
-read schedules, so an end waits in `ClusterState.upstream_ends` until `planner.joins` has found its nights.
+A join runs once for each *join slot*: a slot of the rarest schedule before the join. Of each other upstream job, the
+slot that is nearest in time belongs to it; see `schedule.pairing`. Only the leader can read schedules, so an end waits
+in `ClusterState.upstream_ends` until `planner.joins` has found its join slots.
 
-Ends that have no schedule behind them need no leader. They form a night as soon as each upstream job has one.
+Ends that have no schedule behind them need no leader. They form a join slot as soon as each upstream job has one.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class UpstreamEnd:
 
     job_key: str
     slot_ms: int
-    #: Id of the run or the ledger entry. Empty: the job has neither for this slot, so the night has no partner.
+    #: Id of the run or the ledger entry. Empty: the job has neither for this slot, so the join slot has no partner.
     run_id: str = ""
     state: RunState = RunState.SKIPPED
     reason: str = ""
@@ -48,27 +48,27 @@ class UpstreamEnd:
 
     @property
     def has_begun(self) -> bool:
-        """Whether the job's flow has begun in this night. If not, no `require` lets the join run."""
+        """Whether the job's flow has begun for this join slot. If not, no `require` lets the join run."""
         return bool(self.flow) or self.failed or self.is_well
 
 
 @as_struct
-class Night:
-    """A night for which a join has run or was skipped."""
+class JoinSlot:
+    """A slot for which a join has run or was skipped."""
 
     slot_ms: int
     #: The newest end of each upstream job.
     ends: tuple[UpstreamEnd, ...]
     #: The upstream jobs that must end again before the join is decided again: those that had not succeeded, or else
-    #: all of them. So a retry completes the night, and a backfill of all upstream jobs repeats it only once.
+    #: all of them. So a retry completes the join slot, and a backfill of all upstream jobs repeats it only once.
     awaited: tuple[str, ...] = ()
-    #: The night is no slot of a schedule. Its slot is the time at which the last upstream job ended.
+    #: No schedule has made the slot. It is the time at which the last upstream job ended.
     unscheduled: bool = False
 
 
 @as_struct
 class Pairing:
-    """The slots that belong to one night."""
+    """The slots that belong to one join slot."""
 
     slot_ms: int
     #: (job key, slot) for each upstream job.

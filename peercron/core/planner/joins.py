@@ -1,4 +1,4 @@
-"""Joins: the leader finds the nights to which the ends of upstream jobs belong; see `model.joins`."""
+"""Joins: the leader finds the join slots to which the ends of upstream jobs belong; see `model.joins`."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Pairing, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.joins import find_night, job_of, outcomes_by_slot, scheduled_jobs
+from peercron.core.queries.joins import find_join_slot, job_of, outcomes_by_slot, scheduled_jobs
 from peercron.core.schedule.pairing import (
     is_slot,
+    join_slots_of,
     nearest_partner_slot,
     nearest_slot,
-    nights_of_slot,
     partner_slot,
     rarest,
-    span_of_night,
+    span_of_join_slot,
 )
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
@@ -35,16 +35,16 @@ ENDS_PER_PAIRING_MAX: Final = 128
 
 
 class Partner(NamedTuple):
-    """The slot of an upstream job in a night."""
+    """The slot of an upstream job for a join slot."""
 
     key: str
     slot_ms: int
-    #: The job has ended for the slot, or it still will. If neither holds, the night has no partner.
+    #: The job has ended for the slot, or it still will. If neither holds, the join slot has no partner.
     has_ended: bool = False
     is_coming: bool = False
 
 
-class Nights:
+class JoinSlots:
     """Pairs the waiting ends of one join, in the state as it is now. Raises ScheduleError."""
 
     def __init__(self, state: ClusterState, job: Job, now_ms: int) -> None:
@@ -59,110 +59,118 @@ class Nights:
         self._under_way = cache(self._slots_under_way)
         self.partners = cache(self._partners)
         self._rarest = self._clock(job.key)
-        #: The upstream jobs whose slots are the nights.
+        #: The upstream jobs whose slots are the join slots.
         self._leading = [key for key in job.definition.after if self._rarest and self._clock(key) is self._rarest]
-        #: (job key, slot) -> the decided nights that have this end.
+        #: (job key, slot) -> the decided join slots that have this end.
         self._decided: dict[tuple[str, int], list[int]] = {}
-        nights = [night for night in state.nights.get(job.uid, ()) if not night.unscheduled]
-        for night in nights:
-            for end in night.ends:
-                self._decided.setdefault((end.job_key, end.slot_ms), []).append(night.slot_ms)
-        #: Slot of the rarest schedule -> the nights that stand for it. They differ only after an edit of a schedule.
+        join_slots = [join_slot for join_slot in state.nights.get(job.uid, ()) if not join_slot.unscheduled]
+        for join_slot in join_slots:
+            for end in join_slot.ends:
+                self._decided.setdefault((end.job_key, end.slot_ms), []).append(join_slot.slot_ms)
+        #: Slot of the rarest schedule -> the join slots that stand for it. They differ only after a schedule edit.
         self._known: dict[int, list[int]] = {}
         begun = [end for end in self._waiting if end.job_key in self._leading and not end.unscheduled]
         slots = [end.slot_ms for end in begun if (end.job_key, end.slot_ms) not in self._decided]
-        for slot_ms in dict.fromkeys([*(night.slot_ms for night in nights), *slots]) if self._rarest else ():
-            self._known.setdefault(self._night_near(slot_ms), []).append(slot_ms)
+        for slot_ms in (
+            dict.fromkeys([*(join_slot.slot_ms for join_slot in join_slots), *slots]) if self._rarest else ()
+        ):
+            self._known.setdefault(self._join_slot_near(slot_ms), []).append(slot_ms)
 
     def command(self) -> tuple[PairEnds | None, int]:
-        """Return the command for the nights that can be decided now, if any, and when to look again."""
+        """Return the command for the join slots that can be decided now, if any, and when to look again."""
         pairings, done, again_ms = dict[int, Pairing](), list[str](), self._now_ms + LOOK_AGAIN_MS
-        for end, nights in self.new_ends():
+        for end, join_slots in self.new_ends():
             ready = 0
-            for night_ms in nights:
-                at_ms = self._ready_ms(end, night_ms)
+            for join_slot_ms in join_slots:
+                at_ms = self._ready_ms(end, join_slot_ms)
                 if at_ms > self._now_ms:
                     again_ms = min(again_ms, at_ms)
                     continue
-                pairing = Pairing(night_ms, tuple([(each.key, each.slot_ms) for each in self.partners(night_ms)]))
+                pairing = Pairing(
+                    join_slot_ms, tuple([(each.key, each.slot_ms) for each in self.partners(join_slot_ms)])
+                )
                 if self._changes(pairing, end):
-                    if night_ms not in pairings and len(pairings) == NIGHTS_PER_PAIRING_MAX:
+                    if join_slot_ms not in pairings and len(pairings) == NIGHTS_PER_PAIRING_MAX:
                         continue
-                    pairings[night_ms] = pairing
+                    pairings[join_slot_ms] = pairing
                 ready += 1
-            if ready == len(nights):
+            if ready == len(join_slots):
                 done.append(end.run_id)
             if len(done) == ENDS_PER_PAIRING_MAX or len(pairings) == NIGHTS_PER_PAIRING_MAX:
                 break
-        ordered = tuple([pairings[night_ms] for night_ms in sorted(pairings)])
+        ordered = tuple([pairings[join_slot_ms] for join_slot_ms in sorted(pairings)])
         return PairEnds(self._job.uid, self._job.revision, ordered, tuple(done)) if ordered or done else None, again_ms
 
     def new_ends(self) -> Iterator[tuple[UpstreamEnd, list[int]]]:
-        """Yield each new end with the nights to which it belongs."""
-        return ((end, self._nights_of(end)) for end in self._waiting if end.is_new)
+        """Yield each new end with the join slots to which it belongs."""
+        return ((end, self._join_slots_of(end)) for end in self._waiting if end.is_new)
 
-    def _night_near(self, at_ms: int) -> int:
-        assert self._rarest is not None, "only a join after a schedule has nights to search"
+    def _join_slot_near(self, at_ms: int) -> int:
+        assert self._rarest is not None, "only a join after a schedule has join slots to search"
         return nearest_slot(self._rarest, at_ms, self._calendars)
 
-    def _nights_of(self, end: UpstreamEnd) -> list[int]:
+    def _join_slots_of(self, end: UpstreamEnd) -> list[int]:
         decided, clock = self._decided.get((end.job_key, end.slot_ms), []), self._clock(end.job_key)
         if self._rarest is None:
             return decided
         if end.job_key in self._leading and not end.unscheduled:
             return decided or [end.slot_ms]
         if clock is None or end.unscheduled:
-            night_ms = self._night_near(end.slot_ms)
-            has_ended = night_ms in self._outcomes(self._leading[0])
-            return decided or self._known.get(night_ms, [night_ms] if has_ended else [])
+            join_slot_ms = self._join_slot_near(end.slot_ms)
+            has_ended = join_slot_ms in self._outcomes(self._leading[0])
+            return decided or self._known.get(join_slot_ms, [join_slot_ms] if has_ended else [])
         own_ms = nearest_partner_slot(clock, end.slot_ms, self._calendars)
-        slots = nights_of_slot(clock, own_ms, self._rarest, self._calendars)
-        return sorted({*decided, *(night_ms for slot_ms in slots for night_ms in self._known.get(slot_ms, [slot_ms]))})
+        slots = join_slots_of(clock, own_ms, self._rarest, self._calendars)
+        return sorted(
+            {*decided, *(join_slot_ms for slot_ms in slots for join_slot_ms in self._known.get(slot_ms, [slot_ms]))}
+        )
 
-    def _ready_ms(self, end: UpstreamEnd, night_ms: int) -> int:
-        """Return when a night can be decided. After a backfill of one job, users get time to backfill the others."""
-        partners = self.partners(night_ms)
+    def _ready_ms(self, end: UpstreamEnd, join_slot_ms: int) -> int:
+        """Return when a join slot can be decided. After a backfill of one job, users get time for the others."""
+        partners = self.partners(join_slot_ms)
         if any(partner.is_coming for partner in partners):
-            last_ms = span_of_night(self._rarest, night_ms, self._calendars).stop if self._rarest is not None else 0
+            last_ms = (
+                span_of_join_slot(self._rarest, join_slot_ms, self._calendars).stop if self._rarest is not None else 0
+            )
             return last_ms if last_ms > self._now_ms else self._now_ms + LOOK_AGAIN_MS
         is_backfill = end.beside and not end.flow.partition("/")[2].isdigit()
         return end.ended_ms + PARTNER_WAIT_MS if is_backfill and not all(each.has_ended for each in partners) else 0
 
     def _changes(self, pairing: Pairing, end: UpstreamEnd) -> bool:
-        """Return whether a night is not decided yet, or would get this end."""
-        night = find_night(self._state, self._job.uid, pairing.slot_ms)
+        """Return whether a join slot is not decided yet, or would get this end."""
+        join_slot = find_join_slot(self._state, self._job.uid, pairing.slot_ms)
         is_used = (end.job_key, end.slot_ms) in pairing.slots
-        return night is None or (is_used and all(each.run_id != end.run_id for each in night.ends))
+        return join_slot is None or (is_used and all(each.run_id != end.run_id for each in join_slot.ends))
 
-    def _partners(self, night_ms: int) -> list[Partner]:
-        night = find_night(self._state, self._job.uid, night_ms)
-        ends = {end.job_key: end for end in (night.ends if night is not None else ()) if end.run_id}
-        return [self._partner(key, night_ms, ends.get(key)) for key in self._job.definition.after]
+    def _partners(self, join_slot_ms: int) -> list[Partner]:
+        join_slot = find_join_slot(self._state, self._job.uid, join_slot_ms)
+        ends = {end.job_key: end for end in (join_slot.ends if join_slot is not None else ()) if end.run_id}
+        return [self._partner(key, join_slot_ms, ends.get(key)) for key in self._job.definition.after]
 
-    def _partner(self, key: str, night_ms: int, before: UpstreamEnd | None) -> Partner:
-        """Return the slot of an upstream job in a night. `before`: its end, if the night was decided with one."""
+    def _partner(self, key: str, join_slot_ms: int, before: UpstreamEnd | None) -> Partner:
+        """Return the slot of an upstream job for a join slot. `before`: its end, if the join was decided with one."""
         clock = self._clock(key)
         if before is not None and (clock is not None or before.is_well or self._rarest is None):
             return Partner(key, before.slot_ms, True, before.slot_ms in self._live(key))
         if self._rarest is None:
-            return Partner(key, night_ms)
+            return Partner(key, join_slot_ms)
         if clock is None:
-            return self._unscheduled_partner(key, night_ms, before)
-        is_own = key in self._leading and (self._has_ended(key, night_ms) or night_ms in self._live(key))
-        slot_ms = night_ms if is_own else partner_slot(clock, night_ms, self._rarest, self._calendars)
+            return self._unscheduled_partner(key, join_slot_ms, before)
+        is_own = key in self._leading and (self._has_ended(key, join_slot_ms) or join_slot_ms in self._live(key))
+        slot_ms = join_slot_ms if is_own else partner_slot(clock, join_slot_ms, self._rarest, self._calendars)
         if self._has_ended(key, slot_ms):
             return Partner(key, slot_ms, True, slot_ms in self._live(key))
         if self._is_coming(key, slot_ms):
             return Partner(key, slot_ms, is_coming=True)
-        # The job may have had a slot for this night before its schedule was edited.
+        # The job may have had a slot for this join slot before its schedule was edited.
         old = self._under_way(key).get(nearest_partner_slot(clock, slot_ms, self._calendars), [])
-        old_ms = min(old, key=lambda other: (abs(other - night_ms), other), default=slot_ms)
+        old_ms = min(old, key=lambda other: (abs(other - join_slot_ms), other), default=slot_ms)
         return Partner(key, old_ms, bool(old), old_ms in self._live(key))
 
-    def _unscheduled_partner(self, key: str, night_ms: int, before: UpstreamEnd | None) -> Partner:
-        """Return the newest run of a job without a schedule that began within the span of a night."""
+    def _unscheduled_partner(self, key: str, join_slot_ms: int, before: UpstreamEnd | None) -> Partner:
+        """Return the newest run of a job without a schedule that began within the span of a join slot."""
         assert self._rarest is not None, "`_partner` handles a join without a schedule"
-        span = span_of_night(self._rarest, self._night_near(night_ms), self._calendars)
+        span = span_of_join_slot(self._rarest, self._join_slot_near(join_slot_ms), self._calendars)
         outcomes = self._outcomes(key)
         ended = [
             slot_ms for slot_ms in outcomes if slot_ms in span and outcomes[slot_ms].outcome is not RunState.SKIPPED
@@ -172,7 +180,7 @@ class Nights:
             slot_ms = max(ended) if before is None else max([*ended, before.slot_ms])
             return Partner(key, slot_ms, True, slot_ms in self._live(key))
         is_live = any(slot_ms in span for slot_ms in self._live(key))
-        return Partner(key, night_ms, is_coming=is_live or self._now_ms < span.stop)
+        return Partner(key, join_slot_ms, is_coming=is_live or self._now_ms < span.stop)
 
     def _slots_under_way(self, key: str) -> dict[int, list[int]]:
         """Return slot of the job's present schedule -> the nearby slots for which the job is live, or its end waits."""
@@ -208,21 +216,21 @@ class Nights:
         return frozenset([slot_ms for slot_ms, step in steps if step is None or not step.ended_ms])
 
 
-class WaitingNight(NamedTuple):
-    """A night for which a join has an end, but is not decided yet."""
+class WaitingJoinSlot(NamedTuple):
+    """A join slot for which a join has an end, but is not decided yet."""
 
     slot_ms: int
     partners: list[Partner]
 
 
-def waiting_nights(state: ClusterState, job: Job, now_ms: int) -> list[WaitingNight]:
-    """Return the nights for which a join waits, oldest first. Empty if this machine cannot read a schedule."""
+def waiting_join_slots(state: ClusterState, job: Job, now_ms: int) -> list[WaitingJoinSlot]:
+    """Return the join slots for which a join waits, oldest first. Empty if this machine cannot read a schedule."""
     if job.uid not in state.upstream_ends:
         return []
     try:
-        nights = Nights(state, job, now_ms)
-        slots = sorted({night_ms for _, found in nights.new_ends() for night_ms in found})
-        return [WaitingNight(night_ms, nights.partners(night_ms)) for night_ms in slots]
+        join_slots = JoinSlots(state, job, now_ms)
+        slots = sorted({join_slot_ms for _, found in join_slots.new_ends() for join_slot_ms in found})
+        return [WaitingJoinSlot(join_slot_ms, join_slots.partners(join_slot_ms)) for join_slot_ms in slots]
     except ScheduleError:
         return []
 
@@ -255,7 +263,7 @@ class JoinPlanner:
         while left > 0 and len(plans) < room and (uid := self._due.pop(now_ms)) is not None:
             left -= len(self._state.jobs[uid].definition.after)
             try:
-                command, again_ms = Nights(self._state, self._state.jobs[uid], now_ms).command()
+                command, again_ms = JoinSlots(self._state, self._state.jobs[uid], now_ms).command()
             except ScheduleError:  # `Planner.problems` has the error for the job with this schedule
                 command, again_ms = None, now_ms + LOOK_AGAIN_MS
             if command is None:

@@ -128,7 +128,7 @@ def is_scheduled(run: Run) -> bool:
 def origin_of(state: ClusterState, first_id: str, *, slot_ms: int, created_ms: int) -> str:
     """Return the `Run.origin` for a repair of a run or a flow. `first_id`: the id of that run or flow."""
     uid, _, name = first_id.partition("/")
-    if name.startswith("e"):  # a join has one run for each night
+    if name.startswith("e"):  # a join has one run for each slot
         return "" if uid in state.jobs and state.jobs[uid].definition.after else first_id
     if not name.startswith("m") or backfill_of(first_id):
         return ""

@@ -13,7 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, RESULT_DROPPED, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import Night
+from peercron.core.model.joins import JoinSlot
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.names import RESULTS_MISSING
@@ -21,7 +21,7 @@ from peercron.core.portable_text import without_deep_parts
 from peercron.core.queries.admission import done_by
 from peercron.core.queries.job_keys import last_key
 from peercron.core.queries.jobs_of_flow import steps_behind
-from peercron.core.queries.joins import find_night, is_join, results_of_night
+from peercron.core.queries.joins import find_join_slot, is_join, results_of_join_slot
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import has_outcome, slot_ms_of, unpack_run
 from peercron.core.queries.runs import find_run, last_ended_run, packed_since
@@ -92,7 +92,7 @@ class EarlierResults:
 def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
     """Return the results of the steps of the run's flow. A shard gets those of its parent's flow.
 
-    A flow that begins with a join also has the results of the flows before the join, in the same night.
+    A flow that begins with a join also has the results of the flows before the join, for the same slot.
 
     A run that repeats a step outside its flow, as with `--alone`, gets the results that the step got. Returns None if
     the run belongs to no flow, and its job runs neither before nor after others.
@@ -105,12 +105,12 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
     results, steps = EarlierResults(run.job_key.partition("/")[0]), state.flow_steps.get(run.flow, {})
     first_uid = run.job_uid if flow is None else flow.job_uid
     first = state.jobs.get(first_uid)
-    if (night := find_night(state, first_uid, run.slot_ms)) is not None:
-        _add_night(results, state, first_uid, night)
+    if (join_slot := find_join_slot(state, first_uid, run.slot_ms)) is not None:
+        _add_join_slot(results, state, first_uid, join_slot)
         after = tuple([key for key in after if first is None or key not in first.definition.after])
     elif first is not None and is_join(state, first) and run.slot_ms < (flow or run).created_ms:
         results.missing.append(
-            "the runs before the join in this night are no longer kept, and neither are their results"
+            "the runs before the join for this slot are no longer kept, and neither are their results"
         )
         after = ()
     if first is not None and first.definition.after:
@@ -172,15 +172,15 @@ def _note_old_success(results: EarlierResults, state: ClusterState, key: str, re
         results.missing.append(_too_old(results, key))
 
 
-def _add_night(results: EarlierResults, state: ClusterState, join_uid: str, night: Night) -> None:
+def _add_join_slot(results: EarlierResults, state: ClusterState, join_uid: str, join_slot: JoinSlot) -> None:
     """Add the results of the flows before a join."""
-    for key, result in results_of_night(state, join_uid, night.slot_ms).items():
+    for key, result in results_of_join_slot(state, join_uid, join_slot.slot_ms).items():
         if result:
             results.found[key] = result
         else:
             why = f"the results before a join are limited to {RESULTS_PER_FLOW_BYTES_MAX} bytes"
             results.missing.append(f"the result of {results.name(key)} was dropped: {why}")
-    for end in night.ends:
+    for end in join_slot.ends:
         results.add(end.job_key, Step(end.run_id, state=end.state, reason=end.reason))
         _note_old_success(results, state, end.job_key, end.reason)
         if not end.flow and end.state is RunState.SUCCEEDED and _leaves_results(state, end.job_key):

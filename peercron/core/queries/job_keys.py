@@ -1,4 +1,4 @@
-"""The key under which a flow or a night lists a job. The id of each run begins with the uid of its job."""
+"""The key under which a flow or a join slot lists a job. The id of each run begins with the uid of its job."""
 
 from __future__ import annotations
 

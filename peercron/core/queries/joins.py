@@ -9,7 +9,7 @@ from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import Night, UpstreamEnd
+from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
@@ -51,19 +51,21 @@ def has_schedule(state: ClusterState, key: str) -> bool:
     return next(scheduled_jobs(state, key), None) is not None
 
 
-def find_night(state: ClusterState, job_uid: str, slot_ms: int) -> Night | None:
-    """Return a night for which the join has run or was skipped, if it is still kept."""
-    return next((night for night in reversed(state.nights.get(job_uid, ())) if night.slot_ms == slot_ms), None)
+def find_join_slot(state: ClusterState, job_uid: str, slot_ms: int) -> JoinSlot | None:
+    """Return a slot for which the join has run or was skipped, if it is still kept."""
+    return next(
+        (join_slot for join_slot in reversed(state.nights.get(job_uid, ())) if join_slot.slot_ms == slot_ms), None
+    )
 
 
-def results_of_night(state: ClusterState, job_uid: str, slot_ms: int) -> dict[str, str]:
-    """Return job key -> result, for the steps before a join in one night. Empty: the job is no join.
+def results_of_join_slot(state: ClusterState, job_uid: str, slot_ms: int) -> dict[str, str]:
+    """Return job key -> result, for the steps before a join for one slot. Empty: the job is no join.
 
     If two flows have a result of the same job, that of a direct upstream job counts. Beyond RESULTS_PER_FLOW_BYTES_MAX,
     a result is an empty text. Those of the direct upstream jobs come first.
     """
-    night = find_night(state, job_uid, slot_ms)
-    ends = night.ends if night is not None else ()
+    join_slot = find_join_slot(state, job_uid, slot_ms)
+    ends = join_slot.ends if join_slot is not None else ()
     direct = {key: result for end in ends for key, result in end.results if key == end.job_key}
     found, left = (
         direct | {key: result for end in ends for key, result in end.results} | direct,
@@ -78,7 +80,7 @@ def results_of_night(state: ClusterState, job_uid: str, slot_ms: int) -> dict[st
 def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: str) -> UpstreamEnd:
     """Return the end of a step, as a join after it sees it."""
     step = steps[key]
-    results = results_of_night(state, flow.job_uid, flow.slot_ms)
+    results = results_of_join_slot(state, flow.job_uid, flow.slot_ms)
     results |= {earlier: each.result for earlier, each in steps.items() if each.result}
     return UpstreamEnd(
         job_key=key,
@@ -106,8 +108,8 @@ def is_unscheduled(state: ClusterState, key: str, first_id: str, slot_ms: int, c
     uid, _, name = first_id.partition("/")
     if not has_schedule(state, key):
         return True
-    if night := find_night(state, uid, slot_ms):
-        return night.unscheduled
+    if join_slot := find_join_slot(state, uid, slot_ms):
+        return join_slot.unscheduled
     if name.startswith("m"):  # a request: only a backfill or a retry has an earlier slot
         return "-" not in name and slot_ms == created_ms and find_entry(state, f"{uid}/{slot_ms}") is None
     return name.startswith("e") and not (uid in state.jobs and state.jobs[uid].definition.after)

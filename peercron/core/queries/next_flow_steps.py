@@ -13,7 +13,7 @@ from peercron.core.model.policies import Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.jobs_of_flow import awaited, has_left, steps_behind
-from peercron.core.queries.joins import find_night, job_of
+from peercron.core.queries.joins import find_join_slot, job_of
 from peercron.core.queries.packed_flows import KnownFlow
 from peercron.core.reasons import code_of, coded, parts_of
 
@@ -130,7 +130,7 @@ def waits_for_repair(state: ClusterState, known: KnownFlow) -> bool:
     """
     step = known.steps.get(known.flow.job_key)
     is_skipped = step is not None and step.state is RunState.SKIPPED and code_of(step.reason).startswith("upstream")
-    return is_skipped and find_night(state, known.flow.job_uid, known.flow.slot_ms) is not None
+    return is_skipped and find_join_slot(state, known.flow.job_uid, known.flow.slot_ms) is not None
 
 
 def _unmet(require: Require, ends: Mapping[str, Step]) -> str:

@@ -3,8 +3,8 @@
 Only distances between instants count. So midnight, time zones and clock changes need no rules of their own. A slot
 that a calendar has moved counts at its new time.
 
-The first and the last date of the rarest schedule limit the nights. Those of a partner do not limit the search for its
-slot: otherwise every later night would be paired with its last run. Such a night has no partner.
+The first and last date of the rarest schedule limit the join slots. Those of a partner do not limit the search for its
+slot: otherwise every later join slot would be paired with its last run. Such a join slot has no partner.
 """
 
 from __future__ import annotations
@@ -55,45 +55,47 @@ def _endless(job: Job, calendars: Calendars) -> Schedule:
     return without_dates(schedule_of(job, calendars))
 
 
-def partner_slot(job: Job, night_ms: int, rarest_job: Job, calendars: Calendars) -> int:
-    """Return the job's slot that belongs to a night of `rarest_job`.
+def partner_slot(job: Job, join_slot_ms: int, rarest_job: Job, calendars: Calendars) -> int:
+    """Return the job's slot that belongs to a join slot of `rarest_job`.
 
     This is the nearest slot. If a calendar excludes it, the nearest included slot takes its place, unless that is half
-    a period of `rarest_job` away or more. So a monthly night on a holiday has a partner, and a daily one has none.
+    a period of `rarest_job` away or more. So a monthly join slot on a holiday has a partner, and a daily one has none.
     """
-    nearest_ms = nearest_partner_slot(job, night_ms, calendars)
+    nearest_ms = nearest_partner_slot(job, join_slot_ms, calendars)
     if not left_out(job, calendars, (nearest_ms,)):
         return nearest_ms
     schedule = _endless(job, calendars)
     reach_ms = mean_period_ms(schedule_of(rarest_job, calendars), rarest_job.uid) // 2
     near = (
-        *latest_slots(schedule, night_ms - reach_ms, night_ms, job.uid, SLOTS_SEARCHED),
-        *slots_between(schedule, night_ms, night_ms + reach_ms - 1, job.uid, SLOTS_SEARCHED),
+        *latest_slots(schedule, join_slot_ms - reach_ms, join_slot_ms, job.uid, SLOTS_SEARCHED),
+        *slots_between(schedule, join_slot_ms, join_slot_ms + reach_ms - 1, job.uid, SLOTS_SEARCHED),
     )
     excluded = dict(left_out(job, calendars, near))
-    return _nearest([slot_ms for slot_ms in near if slot_ms not in excluded], night_ms, default=nearest_ms)
+    return _nearest([slot_ms for slot_ms in near if slot_ms not in excluded], join_slot_ms, default=nearest_ms)
 
 
-def nights_of_slot(job: Job, slot_ms: int, rarest_job: Job, calendars: Calendars) -> list[int]:
-    """Return the nights whose `partner_slot` is this slot of the job. Most slots of a frequent job have none."""
+def join_slots_of(job: Job, slot_ms: int, rarest_job: Job, calendars: Calendars) -> list[int]:
+    """Return the join slots whose `partner_slot` is this slot of the job. Most slots of a frequent job have none."""
     schedule = _endless(job, calendars)
     before_ms = min(_around(schedule, job.uid, slot_ms - 1), default=slot_ms)
     after_ms = max(_around(schedule, job.uid, slot_ms), default=slot_ms)
     between = slots_between(schedule_of(rarest_job, calendars), before_ms, after_ms, rarest_job.uid, SLOTS_SEARCHED)
-    nights = sorted({*between, nearest_slot(rarest_job, slot_ms, calendars)})
-    return [night_ms for night_ms in nights if partner_slot(job, night_ms, rarest_job, calendars) == slot_ms]
+    join_slots = sorted({*between, nearest_slot(rarest_job, slot_ms, calendars)})
+    return [
+        join_slot_ms for join_slot_ms in join_slots if partner_slot(job, join_slot_ms, rarest_job, calendars) == slot_ms
+    ]
 
 
-def span_of_night(rarest_job: Job, night_ms: int, calendars: Calendars) -> range:
-    """Return the instants that are nearer to this night than to any other, and at most half a mean period away.
+def span_of_join_slot(rarest_job: Job, join_slot_ms: int, calendars: Calendars) -> range:
+    """Return the instants that are nearer to this join slot than to any other, and at most half a mean period away.
 
-    So the night of a Monday does not reach back over the weekend.
+    So the join slot of a Monday does not reach back over the weekend.
     """
     schedule, uid = _endless(rarest_job, calendars), rarest_job.uid
     reach_ms = mean_period_ms(schedule, uid) // 2
-    first_ms = (night_ms + min(_around(schedule, uid, night_ms - 1), default=night_ms)) // 2 + 1
-    last_ms = (night_ms + max(_around(schedule, uid, night_ms), default=night_ms)) // 2
-    return range(max(first_ms, night_ms - reach_ms), min(last_ms, night_ms + reach_ms) + 1)
+    first_ms = (join_slot_ms + min(_around(schedule, uid, join_slot_ms - 1), default=join_slot_ms)) // 2 + 1
+    last_ms = (join_slot_ms + max(_around(schedule, uid, join_slot_ms), default=join_slot_ms)) // 2
+    return range(max(first_ms, join_slot_ms - reach_ms), min(last_ms, join_slot_ms + reach_ms) + 1)
 
 
 def _nearest(slots: Iterable[int], at_ms: int, *, default: int) -> int:

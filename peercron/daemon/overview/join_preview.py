@@ -28,14 +28,14 @@ def notes_on_join(
     if definition.require is Require.ANY_SUCCEEDED:
         yield "after: these jobs belong to different flows; the job runs after each success, and nothing is paired"
     elif state.level not in rules.JOINS_BY_SLOT:
-        yield "after: the newest end of each job counts; runs are paired by night once all members run release 0.4.0"
+        yield "after: the newest end of each job counts; runs are paired by slot once all members run release 0.4.0"
     elif leading is None:
         yield "after: none of these jobs has a schedule, so the job runs when each of them has ended since its last run"
     else:
-        yield from _notes_on_nights(graph, definition, leading, now_ms)
+        yield from _notes_on_pairing(graph, definition, leading, now_ms)
 
 
-def _notes_on_nights(graph: ClusterState, definition: Definition, leading: Job, now_ms: int) -> Iterator[str]:
+def _notes_on_pairing(graph: ClusterState, definition: Definition, leading: Job, now_ms: int) -> Iterator[str]:
     clocks = {key: rarest(scheduled_jobs(graph, key), graph.calendars) for key in definition.after}
     others = {key: clock for key, clock in clocks.items() if clock is not None and clock is not leading}
     unscheduled = [short_name(key) for key, clock in clocks.items() if clock is None]
@@ -43,11 +43,11 @@ def _notes_on_nights(graph: ClusterState, definition: Definition, leading: Job, 
     note = f"after: the job runs once for each slot of {name}"
     if others:
         note += f", with the slot of {' and of '.join(map(short_name, others))} that is nearest in time"
-        night_ms = next_included_slot(leading, graph.calendars, now_ms)
-        if night_ms is not None and not any(map(_has_unknown_times, (leading, *others.values()))):
-            slots = {key: partner_slot(clock, night_ms, leading, graph.calendars) for key, clock in others.items()}
+        join_slot_ms = next_included_slot(leading, graph.calendars, now_ms)
+        if join_slot_ms is not None and not any(map(_has_unknown_times, (leading, *others.values()))):
+            slots = {key: partner_slot(clock, join_slot_ms, leading, graph.calendars) for key, clock in others.items()}
             pairs = [f"{short_name(key)} {_local_time(others[key], slot_ms)}" for key, slot_ms in slots.items()]
-            note += f"; next: {name} {_local_time(leading, night_ms)} + {' + '.join(pairs)}"
+            note += f"; next: {name} {_local_time(leading, join_slot_ms)} + {' + '.join(pairs)}"
     yield note
     if unscheduled:
         yield (

@@ -81,7 +81,7 @@ export function grid(data, room) {
     const [heads, rows] = [parts.map((part) => part.head), parts.map((part) => part.rows)];
     return h(
       "div",
-      { class: "nights", key: label, tabindex: 0, role: "group", "aria-label": label },
+      { class: "slot-grid", key: label, tabindex: 0, role: "group", "aria-label": label },
       h("div", { class: "dates" }, chart({ width, height: top, label: "Slots" }, heads)),
       chart({ width, height: steps.length * ROW + 4, label: "Steps" }, band, labels, rows),
     );

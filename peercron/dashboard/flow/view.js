@@ -107,7 +107,7 @@ export function flowView(id) {
       const wanted = [shown()?.step.job, param("fit"), param("hide")].join();
       if (wanted === revealed) return;
       revealed = wanted;
-      for (const box of document.querySelectorAll(".graph, .nights")) revealChosen(box);
+      for (const box of document.querySelectorAll(".graph, .slot-grid")) revealChosen(box);
       const link = document.querySelector(".graph:focus-within [aria-current]");
       if (link instanceof SVGElement) link.focus({ preventScroll: true });
     },

@@ -38,7 +38,7 @@ class Alert(TypedDict):
 
 
 class ProblemWithoutAlert(TypedDict):
-    """A problem of /v1/problems that has no open alert, for example a night of a flow that a later night has passed.
+    """A problem of /v1/problems that has no open alert, for example a slot of a flow that a later slot has passed.
 
     last_line: the error line of its run; empty: there is none
     recovered: true if a later slot has succeeded, but the work of these slots is undone

@@ -91,8 +91,8 @@ def _jobs_that_run(
             seen.add(later.key)
             is_join = first_job(state, later.key) == later.key and require is not Require.ANY_SUCCEEDED
             if is_join and is_done:
-                continue  # a night in which this job has succeeded does not wait for it
-            later_slots = _nights_of(state, later, job.key, own_slots) if is_join else own_slots
+                continue  # a slot in which this job has succeeded does not wait for it
+            later_slots = _join_slots_of(state, later, job.key, own_slots) if is_join else own_slots
             left.append((later, later_slots, is_done or require is not Require.ALL_SUCCEEDED))
 
 
@@ -101,7 +101,9 @@ def _has_succeeded(state: ClusterState, key: str, slots: set[int]) -> bool:
     return any(outcomes[slot_ms].outcome is RunState.SUCCEEDED for slot_ms in slots if slot_ms in outcomes)
 
 
-def _nights_of(state: ClusterState, join: Job, key: str, slots: set[int]) -> set[int]:
-    """Return the nights of a join to which these slots of the job `key` belong."""
-    nights = state.nights.get(join.uid, ())
-    return {each.slot_ms for each in nights if any(end.job_key == key and end.slot_ms in slots for end in each.ends)}
+def _join_slots_of(state: ClusterState, join: Job, key: str, slots: set[int]) -> set[int]:
+    """Return the slots of a join to which these slots of the job `key` belong."""
+    join_slots = state.nights.get(join.uid, ())
+    return {
+        each.slot_ms for each in join_slots if any(end.job_key == key and end.slot_ms in slots for end in each.ends)
+    }

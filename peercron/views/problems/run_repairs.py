@@ -28,7 +28,7 @@ from peercron.core.model.triggers import TIMED
 from peercron.core.placement.shard_actions import SHARED
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.joins import find_night, has_schedule, job_of, outcomes_by_slot
+from peercron.core.queries.joins import find_join_slot, has_schedule, job_of, outcomes_by_slot
 from peercron.core.queries.late_results import has_run_succeeded_late, has_succeeded_late, is_shard_done
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
@@ -303,18 +303,18 @@ def backfill_of_step(state: ClusterState, key: str, first_ms: int, last_ms: int)
 def _cause_before_join(state: ClusterState, key: str, slot_ms: int) -> UpstreamEnd | None:
     """If the flow of the job begins with a skipped join that lacks an upstream job, return that job's end."""
     first = job_of(state, first_job(state, key))
-    night = find_night(state, first.uid, slot_ms)
-    entry = outcomes_by_slot(state, first.key).get(slot_ms) if night is not None else None
-    if night is None or entry is None or entry.outcome is not RunState.SKIPPED:
+    join_slot = find_join_slot(state, first.uid, slot_ms)
+    entry = outcomes_by_slot(state, first.key).get(slot_ms) if join_slot is not None else None
+    if join_slot is None or entry is None or entry.outcome is not RunState.SKIPPED:
         return None
     # The reason of the skip does not decide: a pause hides that an upstream job is missing too.
-    unwell = [end for end in night.ends if not end.is_well and end.job_key in first.definition.after]
+    unwell = [end for end in join_slot.ends if not end.is_well and end.job_key in first.definition.after]
     unwell = [end for end in unwell if not _has_succeeded_since(state, end)]
     needs_all = first.definition.require is Require.ALL_SUCCEEDED
     return next((end for end in unwell if needs_all or not end.has_begun), None)
 
 
 def _has_succeeded_since(state: ClusterState, end: UpstreamEnd) -> bool:
-    """Return whether the job has been repaired, while its night still waits for another job."""
+    """Return whether the job has been repaired, while its slot still waits for another job."""
     entry = outcomes_by_slot(state, end.job_key).get(end.slot_ms)
     return entry is not None and entry.outcome is RunState.SUCCEEDED

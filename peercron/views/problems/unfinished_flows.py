@@ -10,7 +10,7 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.planner.joins import waiting_nights
+from peercron.core.planner.joins import waiting_join_slots
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import has_schedule, job_of
 from peercron.core.queries.runs import live_runs
@@ -59,9 +59,9 @@ def unfinished_problems(
 
 
 def _is_orphan(state: ClusterState, found: Unfinished) -> bool:
-    """Return whether the step belongs to a night of a first job that has been deleted.
+    """Return whether the step belongs to a slot of a first job that has been deleted.
 
-    A night that never began has no flow. A new first job can make up for it, if it has a slot at that instant.
+    A slot that never began has no flow. A new first job can make up for it, if it has a slot at that instant.
     """
     row = found.newest
     if "/" in row.flow:
@@ -111,15 +111,15 @@ def lacking_partner(state: ClusterState, job_uid: str, now_ms: int) -> ListedPro
     """Return the problem of a join that waits for a backfill that nobody has started."""
     job = state.jobs.get(job_uid)
     lacking = [
-        (night.slot_ms, partner)
-        for night in (waiting_nights(state, job, now_ms) if job is not None else ())
-        for partner in night.partners
+        (join_slot.slot_ms, partner)
+        for join_slot in (waiting_join_slots(state, job, now_ms) if job is not None else ())
+        for partner in join_slot.partners
         if not (partner.has_ended or partner.is_coming)
     ]
     if job is None or not lacking:
         return None
-    night_ms, key = lacking[-1][0], lacking[-1][1].key
+    join_slot_ms, key = lacking[-1][0], lacking[-1][1].key
     slots = [partner.slot_ms for _, partner in lacking if partner.key == key]
-    why = f"waits for {short_name(key)}, which has no run for the night of {instant(night_ms)}"
-    problem = ListedProblem(ProblemKind.UNFINISHED.value, job.key, night_ms, night_ms, why, times=len(slots))
+    why = f"waits for {short_name(key)}, which has no run for the slot of {instant(join_slot_ms)}"
+    problem = ListedProblem(ProblemKind.UNFINISHED.value, job.key, join_slot_ms, join_slot_ms, why, times=len(slots))
     return problem._replace(known_repair=backfill_of_step(state, key, slots[0], slots[-1]))

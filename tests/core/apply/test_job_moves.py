@@ -77,7 +77,7 @@ def test_a_join_that_waits_keeps_the_end_of_a_moved_job(c: Cluster) -> None:
     assert c.seen_by("j")[1] == ["a2", "b"]
 
 
-def test_the_retry_of_a_moved_job_completes_its_night(c: Cluster) -> None:
+def test_the_retry_of_a_moved_job_completes_its_slot(c: Cluster) -> None:
     c.apply(a="timed", b="timed", join="a b")
     c.wait()
     c.succeed("a")

@@ -44,7 +44,7 @@ def end(state: ClusterState, outcome: AttemptState = AttemptState.SUCCEEDED, **r
     return run.parent or run.id
 
 
-def night(state: ClusterState, rows: int = 5) -> str:
+def run_flow(state: ClusterState, rows: int = 5) -> str:
     """End the three steps, and return the id of the run of load."""
     ids = [end(state, result=json.dumps({"rows": rows + step})) for step in range(3)]
     return ids[1]
@@ -73,12 +73,12 @@ def test_a_job_outside_all_flows_has_no_results() -> None:
     assert earlier_results(state, running(state)) is None
 
 
-def test_a_step_that_is_repeated_alone_gets_the_earlier_results_of_its_own_night() -> None:
+def test_a_step_that_is_repeated_alone_gets_the_earlier_results_of_its_own_slot() -> None:
     state = chain()
     end(state, result='{"rows":5}')
     run_id = end(state, AttemptState.FAILED)
     done(state, RunJob("default/extract"))
-    night(state, rows=70)
+    run_flow(state, rows=70)
     for _ in range(3):  # each retry repeats the retry before it
         done(state, RunJob("default/load", again=run_id, alone=True))
         assert got(state) == ({"extract": {"rows": 5}}, "")
@@ -115,16 +115,16 @@ def test_a_first_step_that_is_repeated_alone_can_still_write_a_result() -> None:
 def test_a_repeated_step_is_told_if_its_flow_is_no_longer_kept(alone: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "FLOWS_KEPT_BYTES", 1)
     state = chain()
-    run_id = night(state)
+    run_id = run_flow(state)
     done(state, RunJob("default/extract"))
-    night(state)
+    run_flow(state)
     done(state, RunJob("default/load", again=run_id, alone=alone))
     assert got(state) == ({}, "the flow of the repeated run is no longer kept, and neither are its results")
 
 
 def test_a_step_that_is_run_by_hand_is_told_that_the_step_before_has_not_run() -> None:
     state = chain()
-    night(state)
+    run_flow(state)
     done(state, RunJob("default/load"))
     assert got(state) == ({}, "extract has not run in the flow of this run")
 
@@ -193,7 +193,7 @@ def test_the_text_about_missing_results_is_bounded() -> None:
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_says_so(is_kept: bool) -> None:
     state = chain()
-    night(state)
+    run_flow(state)
     done(state, Backfill("default/extract", (1,)))
     end(state, result=ROWS)
     end(state, AttemptState.FAILED)
@@ -206,7 +206,7 @@ def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_says_s
 
 def test_a_run_that_found_its_success_does_not_hide_that_its_job_leaves_results() -> None:
     state = chain()
-    night(state)
+    run_flow(state)
     done(state, Backfill("default/extract", (1,)))
     end(state, result=ROWS)
     end(state, AttemptState.FAILED)
@@ -234,7 +234,7 @@ def test_the_retry_of_a_step_has_its_results_although_a_repetition_before_it_has
 @pytest.mark.parametrize("first", ["extract", "load"])
 def test_the_retry_of_a_skipped_step_has_the_params_of_its_flow(first: str) -> None:
     state = chain()
-    night(state)
+    run_flow(state)
     state.now_ms += 1_000
     done(state, RunJob(f"default/{first}", params=(("ticket", "6"),)))
     end(state, AttemptState.FAILED)

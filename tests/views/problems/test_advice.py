@@ -324,7 +324,7 @@ def test_failed_shards_are_not_retried_on_a_node_that_the_job_has_lost() -> None
     assert repair(state) == Look(run=run_id)
 
 
-def test_the_note_follows_a_night_to_its_join() -> None:
+def test_the_note_follows_a_slot_to_its_join() -> None:
     state = with_job()
     put(state, "rates")
     put(state, "invoice", trigger=ManualTrigger(), after=(KEY, "default/rates"), require=Require.ALL_DONE)

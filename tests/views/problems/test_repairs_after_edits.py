@@ -1,4 +1,4 @@
-"""Whatever users do to the jobs of a flow, the repairs of the list end all problems, and steps keep their night."""
+"""Whatever users do to the jobs of a flow, the repairs of the list end all problems, and steps keep their slot."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_step_that_was_skipped_in_the_flow_of_a_deleted_job_is_not_retried_wit
 
 
 @pytest.mark.parametrize(("every_ms", "is_repaired"), [(SECOND, True), (3 * SECOND, False)])
-def test_a_night_that_never_began_is_left_to_a_new_first_job_only_if_that_has_its_slot(every_ms, is_repaired) -> None:
+def test_a_slot_that_never_began_is_left_to_a_new_first_job_only_if_that_has_its_slot(every_ms, is_repaired) -> None:
     state = cluster("a")
     done(state, ApplyJobs((definition("a", owner="file"), step("b", "default/a"))))
     done(state, PauseJob("default/a"))

@@ -86,8 +86,8 @@ def slot_text(row: FlowView, zone: Zone) -> str:
 def slot_argument(row: FlowView, zone: Zone) -> str:
     """Return the value of --slot for a flow, in the zone of an output. It has an offset where a local time won't do.
 
-    >>> night = {"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"}
-    >>> slot_argument(night, named_zone("Europe/Berlin")), slot_argument(night, named_zone("Asia/Tokyo"))
+    >>> flow = {"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"}
+    >>> slot_argument(flow, named_zone("Europe/Berlin")), slot_argument(flow, named_zone("Asia/Tokyo"))
     ('2026-12-18 02:00', '2026-12-18T10:00:00+09:00')
     """
     if zone != named_zone(row["timezone"]):
@@ -100,15 +100,15 @@ def is_slot(row: FlowView, slot: str) -> bool:
 
     A local time is in the time zone of the schedule, unless it names another, as in the output of `flow list`.
 
-    >>> night = {"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"}
-    >>> [is_slot(night, text) for text in ("2026-12-18", "2026-12-18 02:00", "2026-12-18T01:00:00Z", "2026-12-17")]
+    >>> flow = {"scheduled_for": "2026-12-18T01:00:00.000Z", "timezone": "Europe/Berlin"}
+    >>> [is_slot(flow, text) for text in ("2026-12-18", "2026-12-18 02:00", "2026-12-18T01:00:00Z", "2026-12-17")]
     [True, True, True, False]
-    >>> is_slot(night, "2026-12-18 02:00 Europe/Berlin")
+    >>> is_slot(flow, "2026-12-18 02:00 Europe/Berlin")
     True
 
     A prefix must not end inside a number, because the user could mean another day or hour:
 
-    >>> [is_slot(night, text) for text in ("2026-12-1", "2026-12-18 0", "", "2026-12", "2026-12-18 02")]
+    >>> [is_slot(flow, text) for text in ("2026-12-1", "2026-12-18 0", "", "2026-12", "2026-12-18 02")]
     [False, False, False, True, True]
     """
     zone = named_zone(row["timezone"])

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 
 from peercron.core import rules
-from peercron.core.apply.flows.edited_jobs import update_keys_in_nights
+from peercron.core.apply.flows.edited_jobs import update_keys_in_join_slots
 from peercron.core.apply.flows.lifecycle import adopt_live_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FOLLOWERS_MAX
@@ -45,14 +45,14 @@ def follow_upstreams(state: ClusterState, job: Job, before: Definition | None) -
     `before`: the job's previous definition, or None if the job is new.
 
     If the dependencies differ, the job loses its outcomes in `state.joins`; `joins.follow_new_order` decides about
-    the ends that wait for a night. Live flows that have not reached the job yet follow the new dependencies at once. If
+    the ends that wait for a slot. Live flows that have not reached the job yet follow the new dependencies at once. If
     a new upstream job has already ended in such a flow, its outcome counts toward the job's `require`.
     """
     old, new = before.after if before is not None else (), job.definition.after
     if before is not None and (old, before.require) == (new, job.definition.require):
         return
     state.joins.pop(job.uid, None)
-    update_keys_in_nights(state, job)
+    update_keys_in_join_slots(state, job)
     for upstream in old:
         if upstream not in new:
             _unfollow(state, job, upstream)
@@ -69,7 +69,7 @@ def unfollow_upstreams(state: ClusterState, job: Job) -> None:
         _unfollow(state, job, upstream)
     for table in (state.joins, state.upstream_ends):
         table.pop(job.uid, None)
-    # The steps of a live flow need the results of their nights.
+    # The steps of a live flow need the results of their slots.
     if state.level not in rules.FOLLOW_UIDS or job.uid not in state.live_flows:
         state.nights.pop(job.uid, None)
     state.flow_graph = None

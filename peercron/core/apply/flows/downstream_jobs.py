@@ -70,7 +70,7 @@ def notify_followers(state: ClusterState) -> None:
             elif end.has_run:
                 _tell_joins(state, end, end, events)
                 for job in [state.jobs[uid] for uid in state.followers.get(end.job_key, ())]:
-                    if not _pairs_by_night(state, job):
+                    if not _pairs_by_slot(state, job):
                         _record_outcome(state, job, end, events)
             else:
                 left -= _skip_later_steps(state, end, events, left)
@@ -103,7 +103,7 @@ def _pass_on(state: ClusterState, end: End, events: Counter[str]) -> None:
         job = state.jobs[uid]
         if _belongs_to(state, flow, job):
             start_step(state, flow, job, events)
-        elif _pairs_by_night(state, job):
+        elif _pairs_by_slot(state, job):
             receive_end(state, job, end_of_step(state, flow, state.flow_steps[flow.id], end.job_key), events)
         elif end.has_run or state.flow_steps[flow.id][end.job_key].failed:
             _record_outcome(state, job, end, events)
@@ -152,14 +152,14 @@ def _upstream_steps(state: ClusterState, flow: Flow, job: Job) -> tuple[tuple[st
     return tuple([key for key in upstreams if key not in outside]), ""
 
 
-def _pairs_by_night(state: ClusterState, job: Job) -> bool:
+def _pairs_by_slot(state: ClusterState, job: Job) -> bool:
     return state.level in rules.JOINS_BY_SLOT and is_join(state, job)
 
 
 def _tell_joins(state: ClusterState, end: End, first: End, events: Counter[str]) -> None:
     """Pass an outcome that has no flow to the joins after its job. `first`: the outcome that would begin the flow."""
     for job in [state.jobs[uid] for uid in state.followers.get(end.job_key, ())]:
-        if _pairs_by_night(state, job):
+        if _pairs_by_slot(state, job):
             told = UpstreamEnd(
                 job_key=end.job_key,
                 slot_ms=end.slot_ms,
@@ -188,9 +188,7 @@ def _apply_new_order(
             if job.key in rewired and job.key not in steps and _belongs_to(state, flow, job):
                 touched[flow.id] = None
                 start_step(state, flow, job, events)
-            elif (
-                job.key not in steps and _pairs_by_night(state, job) and (job.key in rewired or steps.keys() & rewired)
-            ):
+            elif job.key not in steps and _pairs_by_slot(state, job) and (job.key in rewired or steps.keys() & rewired):
                 for key in [key for key in job.definition.after if key in steps and steps[key].ended_ms]:
                     receive_end(state, job, end_of_step(state, flow, steps, key), events)
 

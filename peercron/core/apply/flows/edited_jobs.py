@@ -1,4 +1,4 @@
-"""Keeps live flows and nights right when jobs are moved or deleted, or when a new job takes the name of a deleted one.
+"""Keeps live flows and join slots right when jobs are moved or deleted, or a new job takes the name of a deleted one.
 
 Ended flows need no change: `queries.packed_flows` reads them with the current keys.
 """
@@ -12,7 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import STEPS_TOLD_MAX
 from peercron.core.model.flows import End
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import Night, UpstreamEnd
+from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.queries.job_keys import current_key, is_of_deleted_job
 from peercron.core.queries.jobs_of_flow import remaining_steps
 from peercron.core.queries.packed_flows import KnownFlow, with_current_keys
@@ -52,8 +52,8 @@ def note_steps_at_risk(state: ClusterState, leaving: Sequence[Job]) -> None:
                 return
 
 
-def move_in_nights(state: ClusterState, moves: Mapping[str, str]) -> None:
-    """Give the ends and results of moved jobs their new keys, in the nights and the waiting ends of all joins."""
+def move_in_join_slots(state: ClusterState, moves: Mapping[str, str]) -> None:
+    """Give the ends and results of moved jobs their new keys, in the join slots and the waiting ends of all joins."""
 
     def moved(end: UpstreamEnd) -> UpstreamEnd:
         results = tuple([(moves.get(key, key), result) for key, result in end.results])
@@ -62,24 +62,26 @@ def move_in_nights(state: ClusterState, moves: Mapping[str, str]) -> None:
     def has_job(ends: Sequence[UpstreamEnd]) -> bool:
         return any(end.job_key in moves or any(key in moves for key, _ in end.results) for end in ends)
 
-    def is_affected(night: Night) -> bool:
-        return has_job(night.ends) or any(key in moves for key in night.awaited)
+    def is_affected(join_slot: JoinSlot) -> bool:
+        return has_job(join_slot.ends) or any(key in moves for key in join_slot.awaited)
 
-    def moved_night(night: Night) -> Night:
-        awaited = tuple([moves.get(key, key) for key in night.awaited])
-        return replace(night, ends=tuple(map(moved, night.ends)), awaited=awaited)
+    def moved_slot(join_slot: JoinSlot) -> JoinSlot:
+        awaited = tuple([moves.get(key, key) for key in join_slot.awaited])
+        return replace(join_slot, ends=tuple(map(moved, join_slot.ends)), awaited=awaited)
 
-    for uid in [uid for uid, nights in state.nights.items() if any(map(is_affected, nights))]:
-        state.nights[uid] = tuple(map(moved_night, state.nights[uid]))
+    for uid in [uid for uid, join_slots in state.nights.items() if any(map(is_affected, join_slots))]:
+        state.nights[uid] = tuple(map(moved_slot, state.nights[uid]))
     for uid in [uid for uid, ends in state.upstream_ends.items() if has_job(ends)]:
         state.upstream_ends[uid] = tuple(map(moved, state.upstream_ends[uid]))
 
 
-def update_keys_in_nights(state: ClusterState, join: Job) -> None:
-    """Give the ends in a join's nights their current keys, so that no new upstream job inherits one."""
+def update_keys_in_join_slots(state: ClusterState, join: Job) -> None:
+    """Give the ends in a join's join slots their current keys, so that no new upstream job inherits one."""
 
     def current(end: UpstreamEnd) -> UpstreamEnd:
         return replace(end, job_key=current_key(state, end.run_id, end.job_key))
 
-    if state.level in rules.FOLLOW_UIDS and (nights := state.nights.get(join.uid)):
-        state.nights[join.uid] = tuple([replace(night, ends=tuple(map(current, night.ends))) for night in nights])
+    if state.level in rules.FOLLOW_UIDS and (join_slots := state.nights.get(join.uid)):
+        state.nights[join.uid] = tuple(
+            [replace(join_slot, ends=tuple(map(current, join_slot.ends))) for join_slot in join_slots]
+        )

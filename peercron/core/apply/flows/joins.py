@@ -1,4 +1,4 @@
-"""Collects the ends of the upstream jobs of a join, and runs or skips the join once for each night.
+"""Collects the ends of the upstream jobs of a join, and runs or skips the join once for each join slot.
 
 `model.joins` has the rules.
 """
@@ -29,7 +29,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.flows import End, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import Night, UpstreamEnd
+from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import RunState
@@ -37,7 +37,7 @@ from peercron.core.names import short_name
 from peercron.core.queries.admission import done_by
 from peercron.core.queries.joins import (
     end_of_entry,
-    find_night,
+    find_join_slot,
     has_schedule,
     is_join,
     job_of,
@@ -64,18 +64,18 @@ def receive_end(state: ClusterState, job: Job, end: UpstreamEnd, events: Counter
 
 @applies(PairEnds)
 def pair_ends(state: ClusterState, command: PairEnds) -> Verdict:
-    """Run or skip a join for the nights that the leader has found. The same command again changes nothing."""
+    """Run or skip a join for the join slots that the leader has found. The same command again changes nothing."""
     job = state.jobs.get(command.job_uid)
     if job is None:
         return refuse(state.index, Refusal.STALE_PLAN, "plan_job_deleted")
     after, waiting = job.definition.after, state.upstream_ends.get(job.uid, ())
-    fits = all(tuple([key for key, _ in night.slots]) == after for night in command.nights)
+    fits = all(tuple([key for key, _ in join_slot.slots]) == after for join_slot in command.nights)
     if job.revision != command.revision or not waiting or not fits or len(command.nights) > NIGHTS_PER_PAIRING_MAX:
         return refuse(state.index, Refusal.STALE_PLAN, "pairing_outdated", job.key)
     outcomes = cache(lambda key: outcomes_by_slot(state, key))
 
-    def newest_end(key: str, slot_ms: int, night: Night | None) -> UpstreamEnd:
-        for end in (*reversed(waiting), *(night.ends if night is not None else ())):
+    def newest_end(key: str, slot_ms: int, join_slot: JoinSlot | None) -> UpstreamEnd:
+        for end in (*reversed(waiting), *(join_slot.ends if join_slot is not None else ())):
             if (end.job_key, end.slot_ms) == (key, slot_ms) and end.run_id:
                 return end
         entry = outcomes(key).get(slot_ms)
@@ -83,10 +83,10 @@ def pair_ends(state: ClusterState, command: PairEnds) -> Verdict:
 
     events, used = Counter[str](), set[str]()
     for pairing in command.nights:
-        known = find_night(state, job.uid, pairing.slot_ms)
+        known = find_join_slot(state, job.uid, pairing.slot_ms)
         ends = tuple([newest_end(key, slot_ms, known) for key, slot_ms in pairing.slots])
         used.update([end.run_id for end in ends])
-        _update_night(state, job, known or Night(pairing.slot_ms, ()), ends, events)
+        _update_join_slot(state, job, known or JoinSlot(pairing.slot_ms, ()), ends, events)
     done = frozenset(command.done)
     _store_ends(
         state, job, [end for end in waiting if end.run_id not in done and (end.is_new or end.run_id not in used)]
@@ -121,7 +121,7 @@ def follow_new_order(state: ClusterState, events: Counter[str]) -> None:
 
 
 def _adopt_older_ends(state: ClusterState, job: Job) -> None:
-    """Take over the outcomes that the join has collected at an older feature level. They begin no night."""
+    """Take over the outcomes that the join has collected at an older feature level. They begin no join slot."""
     for key, heard in state.joins.pop(job.uid, {}).items():
         if (entry := find_entry(state, heard.run_id)) is not None:
             end = replace(end_of_entry(state, key, entry), is_new=False)
@@ -130,10 +130,10 @@ def _adopt_older_ends(state: ClusterState, job: Job) -> None:
 
 def _run_after_success(state: ClusterState, job: Job, end: UpstreamEnd, events: Counter[str]) -> None:
     """Run a join with require = any_succeeded for the slot of a success."""
-    known = find_night(state, job.uid, end.slot_ms) or Night(end.slot_ms, (), unscheduled=True)
+    known = find_join_slot(state, job.uid, end.slot_ms) or JoinSlot(end.slot_ms, (), unscheduled=True)
     if end.state is RunState.SUCCEEDED and all(each.run_id != end.run_id for each in known.ends):
         others = [each for each in known.ends if each.job_key != end.job_key and each.job_key in job.definition.after]
-        _store_night(state, job, replace(known, ends=(*others, end)))
+        _store_join_slot(state, job, replace(known, ends=(*others, end)))
         repair = Repair(is_forced=not done_by(end.reason)) if end.is_repair else None  # each new success counts
         _start(state, job, end.slot_ms, end.beside, events, repair)
 
@@ -142,27 +142,29 @@ def _pair_unscheduled(state: ClusterState, job: Job, end: UpstreamEnd, events: C
     """Pair an end that no schedule has made with other such ends. Return False if the leader must look at it."""
     if end.state is RunState.SKIPPED and not end.failed:
         return True  # nothing ran and nothing failed, so the join waits for the job's next end
-    key, after, nights = end.job_key, job.definition.after, state.nights.get(job.uid, ())
+    key, after, join_slots = end.job_key, job.definition.after, state.nights.get(job.uid, ())
     is_repeated = _is_repeated(state, end)
-    for night in reversed(nights):
-        own = next((each for each in night.ends if each.job_key == key and each.slot_ms == end.slot_ms), None)
+    for join_slot in reversed(join_slots):
+        own = next((each for each in join_slot.ends if each.job_key == key and each.slot_ms == end.slot_ms), None)
         if own is not None and (is_repeated or own.flow == end.flow):
-            ends = {each.job_key: each for each in (*night.ends, end)}
-            _update_night(state, job, night, tuple([ends[each] for each in after if each in ends]), events)
+            ends = {each.job_key: each for each in (*join_slot.ends, end)}
+            _update_join_slot(state, job, join_slot, tuple([ends[each] for each in after if each in ends]), events)
             return True
     waiting = state.upstream_ends.get(job.uid, ())
     newest = {each.job_key: each for each in waiting if each.unscheduled}
-    has_nights = has_schedule(state, job.key)
+    is_scheduled_join = has_schedule(state, job.key)
     if is_repeated and (key not in newest or newest[key].slot_ms != end.slot_ms):
-        return not has_nights or has_schedule(state, key)  # a retry never counts for a later night
+        return not is_scheduled_join or has_schedule(state, key)  # a retry never counts for a later join slot
     newest[key] = end
     if len(newest) == len(after):
         _store_ends(state, job, [each for each in waiting if not each.unscheduled])
         slot_ms = state.now_ms
-        while find_night(state, job.uid, slot_ms) is not None:
+        while find_join_slot(state, job.uid, slot_ms) is not None:
             slot_ms += 1
-        _update_night(state, job, Night(slot_ms, (), unscheduled=True), tuple([newest[each] for each in after]), events)
-    elif has_nights and not has_schedule(state, key):
+        _update_join_slot(
+            state, job, JoinSlot(slot_ms, (), unscheduled=True), tuple([newest[each] for each in after]), events
+        )
+    elif is_scheduled_join and not has_schedule(state, key):
         return False
     else:
         _keep(state, job, replace(end, is_new=False), events)
@@ -206,65 +208,67 @@ def _store_ends(state: ClusterState, job: Job, ends: Sequence[UpstreamEnd]) -> N
         state.upstream_ends.pop(job.uid, None)
 
 
-def _store_night(state: ClusterState, job: Job, night: Night) -> None:
-    """Store a night, and drop the oldest ones beyond the limits. A night stays while its flow is live."""
-    older = [each for each in state.nights.get(job.uid, ()) if each.slot_ms != night.slot_ms]
+def _store_join_slot(state: ClusterState, job: Job, join_slot: JoinSlot) -> None:
+    """Store a join slot, and drop the oldest ones beyond the limits. A join slot stays while its flow is live."""
+    older = [each for each in state.nights.get(job.uid, ()) if each.slot_ms != join_slot.slot_ms]
     live = {state.flows[flow_id].slot_ms for flow_id in state.live_flows.get(job.uid, ())}
-    share = JOIN_ENDS_KEPT // max(1, len(state.nights)) // max(1, len(night.ends))
+    share = JOIN_ENDS_KEPT // max(1, len(state.nights)) // max(1, len(join_slot.ends))
     excess = len(older) + 1 - min(NIGHTS_KEPT_PER_JOB, share)
-    excess_bytes = sum([_size(each.ends) for each in (*older, night)]) - JOIN_RESULTS_BYTES_MAX
+    excess_bytes = sum([_size(each.ends) for each in (*older, join_slot)]) - JOIN_RESULTS_BYTES_MAX
     kept = []
     for each in older:
         if each.slot_ms in live or (excess <= 0 and excess_bytes <= 0):
             kept.append(each)
         else:
             excess, excess_bytes = excess - 1, excess_bytes - _size(each.ends)
-    state.nights[job.uid] = (*kept, night)
+    state.nights[job.uid] = (*kept, join_slot)
 
 
-def _update_night(
-    state: ClusterState, job: Job, night: Night, ends: tuple[UpstreamEnd, ...], events: Counter[str]
+def _update_join_slot(
+    state: ClusterState, job: Job, join_slot: JoinSlot, ends: tuple[UpstreamEnd, ...], events: Counter[str]
 ) -> None:
-    """Give a night these ends. Run or skip the join if the night is new, or all its `awaited` jobs have ended again."""
-    before = {end.job_key: end.run_id for end in night.ends}
+    """Give a join slot these ends. Run or skip the join if it is new, or all its `awaited` jobs have ended again."""
+    before = {end.job_key: end.run_id for end in join_slot.ends}
     changed = [end.job_key for end in ends if before.get(end.job_key) != end.run_id]
     if not changed:
         return
     if job.definition.require is Require.ALL_SUCCEEDED:
         # If a repeated run fails, a retry of the join still needs the results of the success before it.
-        results = {end.job_key: end.results for end in night.ends}
+        results = {end.job_key: end.results for end in join_slot.ends}
         ends = tuple([end if end.is_well else replace(end, results=results.get(end.job_key, ())) for end in ends])
-    awaited = tuple([key for key in night.awaited if key in job.definition.after and key not in changed])
+    awaited = tuple([key for key in join_slot.awaited if key in job.definition.after and key not in changed])
     if awaited:
-        _store_night(state, job, replace(night, ends=ends, awaited=awaited))
+        _store_join_slot(state, job, replace(join_slot, ends=ends, awaited=awaited))
         return
     unwell = tuple([end.job_key for end in ends if not end.is_well])
-    _store_night(state, job, replace(night, ends=ends, awaited=unwell or job.definition.after))
+    _store_join_slot(state, job, replace(join_slot, ends=ends, awaited=unwell or job.definition.after))
     lack = _lack(state, job, ends)
     if why_not := lack if lack and cause_of(lack) is Cause.NOT_DUE else _pause(state, job) or lack:
-        _skip(state, job, _new_run_id(state, job, events), night.slot_ms, why_not)
+        _skip(state, job, _new_run_id(state, job, events), join_slot.slot_ms, why_not)
         return
     steps = {end.job_key: Step(end.run_id, (), end.state, 1, end.reason, end.failed, end.needless) for end in ends}
     decision = decide(job.definition.require, None, steps, len(steps)) or Decision()
     is_repair = bool(before) or any(not end.unscheduled and "/m" in end.run_id for end in ends)
-    repair = _repair_of_night(state, job, [end for end in ends if end.job_key in changed], is_repair=is_repair)
+    repair = _repair_of_join_slot(state, job, [end for end in ends if end.job_key in changed], is_repair=is_repair)
     if decision.why_not:
         run_id = _new_run_id(state, job, events)
-        flow_id = _reopen_skipped_flow(state, job, night.slot_ms) if before else ""
-        flow_id = flow_id or begin_flow(state, job, run_id, night.slot_ms, ())
+        flow_id = _reopen_skipped_flow(state, job, join_slot.slot_ms) if before else ""
+        flow_id = flow_id or begin_flow(state, job, run_id, join_slot.slot_ms, ())
         if flow_id:
             is_forced = repair is not None and repair.is_forced
             step = Step(run_id, failed=decision.failed, needless=decision.needless, is_forced=is_forced)
             state.flow_steps.setdefault(flow_id, {})[job.key] = step
         if repair is not None:
             mark_as_repair(state, flow_id, repair)
-        ledger.record_slot(state, job.uid, run_id, night.slot_ms, RunState.SKIPPED, decision.why_not, flow=flow_id)
+        ledger.record_slot(state, job.uid, run_id, join_slot.slot_ms, RunState.SKIPPED, decision.why_not, flow=flow_id)
     else:
         at_once = int(is_repair or _follows_at_once(state, job, events))
-        _start(state, job, night.slot_ms, max(at_once, *[end.beside for end in ends]), events, repair)
+        _start(state, job, join_slot.slot_ms, max(at_once, *[end.beside for end in ends]), events, repair)
 
 
-def _repair_of_night(state: ClusterState, job: Job, new_ends: list[UpstreamEnd], *, is_repair: bool) -> Repair | None:
+def _repair_of_join_slot(
+    state: ClusterState, job: Job, new_ends: list[UpstreamEnd], *, is_repair: bool
+) -> Repair | None:
     """Return the repair of which the join's run is a part, or None. With any_failed, it runs for each failure."""
     if state.level not in rules.REPAIRS or not (is_repair or any(end.is_repair for end in new_ends)):
         return None
@@ -272,7 +276,7 @@ def _repair_of_night(state: ClusterState, job: Job, new_ends: list[UpstreamEnd],
 
 
 def _follows_at_once(state: ClusterState, job: Job, events: Counter[str]) -> bool:
-    """Return whether this command has just run the join for another night. `overlap` would lose one of the two."""
+    """Return whether this command has just run the join for another join slot. `overlap` would lose one of the two."""
     newest_id = ledger.run_id_of_event(job.uid, state.index, events[job.uid])
     return bool(events[job.uid]) and newest_id in state.runs and job.definition.overlap is not Overlap.ALLOW
 
@@ -282,7 +286,7 @@ def _pause(state: ClusterState, job: Job) -> str:
 
 
 def _lack(state: ClusterState, job: Job, ends: tuple[UpstreamEnd, ...]) -> str:
-    """Return why a flow before the join has not begun in this night, or "" if all have. No `require` overrides this."""
+    """Return why a flow before the join has not begun for this slot, or "" if all have. No `require` overrides this."""
     require = job.definition.require.value
     for end in ends:
         if end.run_id and not end.has_begun:
@@ -320,12 +324,12 @@ def _start(
 
 
 def _reopen_skipped_flow(state: ClusterState, job: Job, slot_ms: int) -> str:
-    """If the join was skipped in a flow of this slot, reopen that flow and return its id. So a night has one flow."""
+    """If the join was skipped in a flow of this slot, reopen that flow and return its id. So a slot has one flow."""
     for flow, steps in flows_of(state, job.uid):
         step = steps.get(job.key)
         if flow.slot_ms == slot_ms and step is not None and step.state is RunState.SKIPPED and not flow.cancelled:
             reopen_step(state, flow.id, job)
-            # Many nights can be repaired at once, so the later steps wait for their turn, as in a backfill.
+            # Many join slots can be repaired at once, so the later steps wait for their turn, as in a backfill.
             state.flows[flow.id] = replace(state.flows[flow.id], beside=flow.beside or 1)
             return flow.id
     return ""

@@ -1,4 +1,4 @@
-"""Counts the success of `run retry --alone` for the flow and the nights of the repeated run. Starts no later step."""
+"""Counts the success of `run retry --alone` for the flow and join slots of the repeated run. Starts no later step."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, End, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import Night, UpstreamEnd
+from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.joins import end_of_step, outcomes_by_slot
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
@@ -59,18 +59,22 @@ def _store(state: ClusterState, new: KnownFlow) -> None:
 
 
 def _replace_end(state: ClusterState, join: Job, run_id: str, end: UpstreamEnd) -> None:
-    """Give a join `end` instead of the end of the run `run_id`. Nights that are decided stay so."""
+    """Give a join `end` instead of the end of the run `run_id`. Join slots that are decided stay so."""
     if waiting := state.upstream_ends.get(join.uid):
         state.upstream_ends[join.uid] = tuple(
             [replace(end, is_new=each.is_new) if each.run_id == run_id else each for each in waiting]
         )
         state.touch(join.uid)
-    nights = state.nights.get(join.uid, ())
-    changed = {night.slot_ms: _with_end(join, night, run_id, end) for night in nights if _has_end(night, run_id)}
+    join_slots = state.nights.get(join.uid, ())
+    changed = {
+        join_slot.slot_ms: _with_end(join, join_slot, run_id, end)
+        for join_slot in join_slots
+        if _has_end(join_slot, run_id)
+    }
     if not changed:
         return
-    state.nights[join.uid] = tuple([changed.get(night.slot_ms, night) for night in nights])
-    newest = changed.get(max(night.slot_ms for night in nights))
+    state.nights[join.uid] = tuple([changed.get(join_slot.slot_ms, join_slot) for join_slot in join_slots])
+    newest = changed.get(max(join_slot.slot_ms for join_slot in join_slots))
     entry = outcomes_by_slot(state, join.key).get(newest.slot_ms) if newest is not None else None
     if newest is None or entry is None or not all(each.is_well for each in newest.ends):
         return
@@ -79,11 +83,11 @@ def _replace_end(state: ClusterState, join: Job, run_id: str, end: UpstreamEnd) 
         open_unfinished(state, join, skipped)
 
 
-def _has_end(night: Night, run_id: str) -> bool:
-    return any(end.run_id == run_id for end in night.ends)
+def _has_end(join_slot: JoinSlot, run_id: str) -> bool:
+    return any(end.run_id == run_id for end in join_slot.ends)
 
 
-def _with_end(join: Job, night: Night, run_id: str, end: UpstreamEnd) -> Night:
-    ends = tuple([end if each.run_id == run_id else each for each in night.ends])
-    awaited = tuple([key for key in night.awaited if key != end.job_key])
-    return replace(night, ends=ends, awaited=awaited or join.definition.after)
+def _with_end(join: Job, join_slot: JoinSlot, run_id: str, end: UpstreamEnd) -> JoinSlot:
+    ends = tuple([end if each.run_id == run_id else each for each in join_slot.ends])
+    awaited = tuple([key for key in join_slot.awaited if key != end.job_key])
+    return replace(join_slot, ends=ends, awaited=awaited or join.definition.after)

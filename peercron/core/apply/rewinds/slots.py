@@ -83,7 +83,7 @@ def _rewind_join(state: ClusterState, uid: str, to_ms: int) -> None:
         return bool(end.flow) or end.is_well or max(end.ended_ms, end.slot_ms) <= to_ms
 
     _keep(state.upstream_ends, uid, [end for end in state.upstream_ends.get(uid, ()) if stays(end)])
-    _keep(state.nights, uid, [night for night in state.nights.get(uid, ()) if all(map(stays, night.ends))])
+    _keep(state.nights, uid, [join_slot for join_slot in state.nights.get(uid, ()) if all(map(stays, join_slot.ends))])
 
 
 def _keep(table: dict[str, tuple[Row, ...]], uid: str, rows: list[Row]) -> None:

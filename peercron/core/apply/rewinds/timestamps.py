@@ -13,7 +13,7 @@ from peercron.core.model.health_results import Opinion
 from peercron.core.model.incoming_payloads import PayloadUpload
 from peercron.core.model.job_file_uploads import StagedFile
 from peercron.core.model.jobs import Backlog, Cursor, FormerCalendars, Job
-from peercron.core.model.joins import Night, UpstreamEnd
+from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.locks import Grant, Waiter
 from peercron.core.model.members import Invitation, Member
 from peercron.core.model.message_queues import Delivery, Item
@@ -85,7 +85,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
     Item: ("put_ms", "delay_set_ms", "tries"),
     Job: ("created_ms", "updated_ms", "changed_ms", "pause_set_ms", "former_calendars"),
     Member: ("opened_ms", "expired_ms"),
-    Night: ("ends",),
+    JoinSlot: ("ends",),
     Notice: ("at_ms", "problem"),
     Opinion: ("since_ms",),
     PayloadUpload: ("touched_ms",),

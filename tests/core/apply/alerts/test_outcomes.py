@@ -34,7 +34,7 @@ def with_flow(shop: WatchedCluster, first: Notify = OPS, step: Notify = OPS, **k
     shop.put("load", trigger=ManualTrigger(), after=("default/job",), notify=step)
 
 
-def night(shop: WatchedCluster, outcome: AttemptState) -> str:
+def run_flow(shop: WatchedCluster, outcome: AttemptState) -> str:
     """Run the next flow, whose second step has this outcome. Return the id of the flow."""
     flow_id = shop.slot()
     shop.end(outcome, "load")
@@ -116,19 +116,19 @@ def test_a_waiting_all_clear_is_revoked_by_a_problem_that_is_not_told_yet(shop) 
 
 def test_a_cancelled_flow_does_not_end_the_problem_of_a_failed_one(shop) -> None:
     with_flow(shop, step=Notify())
-    night(shop, FAILED)
+    run_flow(shop, FAILED)
     shop.do(CancelFlow(shop.slot()))
     shop.end(AttemptState.CANCELLED, "load")
     assert shop.told() == ["opened flow job"]
     assert "at step load" in shop.message.title
-    night(shop, SUCCEEDED)
+    run_flow(shop, SUCCEEDED)
     assert shop.told() == ["recovered flow job"]
 
 
 def test_a_failed_step_and_its_flow_are_one_incident(shop) -> None:
     with_flow(shop)
     shop.put("mail", trigger=ManualTrigger(), after=("default/load",))
-    flow_id = night(shop, FAILED)
+    flow_id = run_flow(shop, FAILED)
     assert shop.told() == ["opened failed load"]
     shop.do(RetryFlow(flow_id))
     shop.end(SUCCEEDED, "load")
@@ -140,20 +140,20 @@ def test_a_failed_step_and_its_flow_are_one_incident(shop) -> None:
 def test_a_flow_that_was_told_first_covers_its_step(shop) -> None:
     with_flow(shop, step=THIRD)
     for _ in range(4):
-        night(shop, FAILED)
+        run_flow(shop, FAILED)
     assert shop.told() == ["opened flow job"]
 
 
 def test_the_flow_and_the_step_each_reach_their_own_channel(shop) -> None:
     shop.do(SetChannel("chat", ChannelKind.SLACK, "https://example.org"))
     with_flow(shop, first=Notify(("ops", "chat")))
-    night(shop, FAILED)
+    run_flow(shop, FAILED)
     assert (shop.told(), shop.told("chat")) == (["opened failed load"], ["opened flow job"])
 
 
 def test_a_flow_is_told_if_its_step_is_repaired_alone(shop) -> None:
     with_flow(shop)
-    night(shop, FAILED)
+    run_flow(shop, FAILED)
     shop.do(RunJob("default/load", alone=True))
     shop.end(SUCCEEDED, "load")
     shop.look()
@@ -168,7 +168,7 @@ def test_a_failed_first_run_is_one_problem(shop) -> None:
 
 def test_after_holds_for_failed_flows(shop) -> None:
     with_flow(shop, first=THIRD, step=Notify())
-    told = [(night(shop, FAILED), shop.told())[1] for _ in range(3)]
+    told = [(run_flow(shop, FAILED), shop.told())[1] for _ in range(3)]
     assert told == [[], [], ["opened flow job"]]
 
 
@@ -253,7 +253,7 @@ def test_single_failures_of_a_flapping_job_stay_below_after(shop) -> None:
 def test_a_job_that_is_repaired_by_hand_each_morning_is_not_flapping(shop) -> None:
     with_flow(shop)
     for _ in range(6):
-        shop.do(RetryFlow(night(shop, FAILED)))
+        shop.do(RetryFlow(run_flow(shop, FAILED)))
         shop.end(SUCCEEDED, "load")
         assert shop.told() == ["opened failed load", "recovered failed load"]
 
@@ -262,7 +262,7 @@ def test_a_job_that_is_repaired_by_hand_each_morning_is_not_flapping(shop) -> No
 def test_a_flapping_step_is_told_once_through_itself_or_its_flow(shop, step, name) -> None:
     with_flow(shop, step=step)
     for outcome in (FAILED, SUCCEEDED) * 8 + (SUCCEEDED,) * 6:
-        night(shop, outcome)
+        run_flow(shop, outcome)
     assert (shop.told(), shop.open()) == ([f"opened flapping {name}", f"recovered flapping {name}"], [])
 
 
@@ -310,13 +310,13 @@ def test_a_restore_closes_the_incidents_that_the_snapshot_does_not_have(shop) ->
     assert [notice.kind for notice in shop.state.notices["ops"].values()] == [NoticeKind.ENDED]
 
 
-def test_the_problem_of_a_flow_that_a_step_began_by_hand_ends_with_the_next_night(shop) -> None:
+def test_the_problem_of_a_flow_that_a_step_began_by_hand_ends_with_the_next_slot(shop) -> None:
     with_flow(shop)
     shop.put("mail", trigger=ManualTrigger(), after=("default/load",), notify=Notify())
     shop.do(RunJob("default/load"))
     shop.end(SUCCEEDED, "load")
     shop.end(FAILED, "mail")
-    night(shop, SUCCEEDED)
+    run_flow(shop, SUCCEEDED)
     assert shop.told() == ["opened flow load", "recovered flow load"]
 
 

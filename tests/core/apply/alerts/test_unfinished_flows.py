@@ -88,7 +88,7 @@ def test_events_that_share_one_waiting_run_are_no_problem(overlap, problems) -> 
 
 
 @pytest.mark.parametrize(("is_new", "problems"), [(True, []), (False, ["unfinished invoice"])])
-def test_a_night_that_began_before_a_new_join_and_its_upstream_job_is_no_problem(is_new, problems) -> None:
+def test_a_slot_that_began_before_a_new_join_and_its_upstream_job_is_no_problem(is_new, problems) -> None:
     shop = WatchedCluster()
     shop.put("rates", trigger=EveryTrigger(24 * HOUR, NOW + 3 * HOUR))
     if not is_new:
@@ -102,14 +102,14 @@ def test_a_night_that_began_before_a_new_join_and_its_upstream_job_is_no_problem
 
 
 @pytest.mark.parametrize("overlap", [Overlap.FORBID, Overlap.REPLACE])
-def test_nights_that_share_their_last_partner_run_one_after_the_other(overlap) -> None:
+def test_slots_that_share_their_last_partner_run_one_after_the_other(overlap) -> None:
     shop = WatchedCluster()
     shop.now_ms = monday_ms = 1_767_571_200_000  # 5 January 2026
     shop.put("orders", trigger=CronTrigger("0 2 * * 1-5", "UTC"))
     shop.put("rates", trigger=CronTrigger("0 3 * * 2-6", "UTC"))
     shop.put("invoice", trigger=ManualTrigger(), after=("default/orders", "default/rates"), overlap=overlap)
     shop.wait(27, HOUR, each=lambda: end_all(shop, "orders", "rates"))
-    for night_ms in (monday_ms + 2 * HOUR, monday_ms + 26 * HOUR):
-        assert [(run.slot_ms, run.cancel_requested) for run in shop.running("invoice")] == [(night_ms, False)]
+    for slot_ms in (monday_ms + 2 * HOUR, monday_ms + 26 * HOUR):
+        assert [(run.slot_ms, run.cancel_requested) for run in shop.running("invoice")] == [(slot_ms, False)]
         shop.end(SUCCEEDED, "invoice")
     assert shop.told() == []

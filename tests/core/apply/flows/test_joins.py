@@ -1,4 +1,4 @@
-"""A join pairs the runs of its upstream jobs by night."""
+"""A join pairs the runs of its upstream jobs by slot."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from peercron.core.commands.runs import CancelFlow, PairEnds, RetryFlow, RunJob
 from peercron.core.limits import PARTNER_WAIT_MS
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import AttemptState
-from peercron.core.planner.joins import Nights
+from peercron.core.planner.joins import JoinSlots
 from peercron.core.planner.planner import Planner
 from peercron.core.queries import joins as join_queries
 from peercron.core.queries.flow_step_results import earlier_results
@@ -60,7 +60,7 @@ def reasons(cluster, name="invoice"):
 
 
 @pytest.mark.parametrize("repaired_after", [NOON, DAY + 100 * MINUTE, DAY + NOON])
-def test_a_retry_completes_its_own_night_and_never_counts_for_the_next(start, repaired_after):
+def test_a_retry_completes_its_own_slot_and_never_counts_for_the_next(start, repaired_after):
     cluster = start(ORDERS, RATES, INVOICE, MAIL)
     cluster.fail("rates", rates_ms(0))
     cluster.run_until(MONDAY + repaired_after)
@@ -87,7 +87,7 @@ def test_a_retry_of_the_flow_of_a_skipped_join_runs_it_only_if_it_is_named(start
 @pytest.mark.parametrize("has_run", [False, True])
 @pytest.mark.parametrize("together", [False, True])
 @pytest.mark.parametrize("order", [("orders", "rates"), ("rates", "orders")])
-def test_a_backfill_of_both_gives_one_run_for_each_night(start, order, together, has_run):
+def test_a_backfill_of_both_gives_one_run_for_each_slot(start, order, together, has_run):
     cluster = start(ORDERS, RATES, INVOICE, MAIL, start_ms=MONDAY + (0 if has_run else 3 * DAY) - NOON)
     cluster.run_until(MONDAY + 3 * DAY - NOON)
     cluster.seen.clear()
@@ -99,7 +99,7 @@ def test_a_backfill_of_both_gives_one_run_for_each_night(start, order, together,
     assert (len(cluster.runs("mail")), reasons(cluster), cluster.state.problems) == (3, [], {})
 
 
-def test_a_night_without_a_partner_is_a_problem_that_the_named_command_repairs(start):
+def test_a_slot_without_a_partner_is_a_problem_that_the_named_command_repairs(start):
     cluster = start(start_ms=MONDAY + NOON)
     cluster.backfill("orders", MONDAY, cluster.now_ms)
     cluster.settle()
@@ -108,7 +108,7 @@ def test_a_night_without_a_partner_is_a_problem_that_the_named_command_repairs(s
     assert "waits for rates (no run)" in explain(cluster.state, job(cluster.state, "invoice"))["why"][0]
     assert cluster.state.problems == {}, "the backfill of rates may still come"
     cluster.run_until(cluster.now_ms + PARTNER_WAIT_MS)
-    assert reasons(cluster) == ["rates has no run for this night: its slot is 2026-10-19 01:30:00 UTC"]
+    assert reasons(cluster) == ["rates has no run for this slot: its own slot is 2026-10-19 01:30:00 UTC"]
     (finding,) = findings(cluster.state, cluster.now_ms)
     assert (finding.check, finding.advice) == ("flow_unfinished", command)
     assert cluster.lines() == [("unfinished", "invoice", True)]
@@ -138,7 +138,7 @@ def test_each_slot_of_the_rarer_schedule_meets_the_nearest_slot_of_the_other(sta
     assert (cluster.lines(), cluster.state.upstream_ends) == ([], {})
 
 
-def test_a_join_after_a_join_keeps_the_night(start):
+def test_a_join_after_a_join_keeps_the_slot(start):
     stock = scheduled("stock", "0 23 * * *")
     cluster = start(ORDERS, RATES, stock, INVOICE, step("ledger", "stock invoice rates"))
     cluster.fail("orders", orders_ms(0))
@@ -153,7 +153,7 @@ def test_a_join_after_a_join_keeps_the_night(start):
     ("require", "days"),
     [(Require.ALL_SUCCEEDED, [1, 0]), (Require.ALL_DONE, [0, 1]), (Require.ANY_FAILED, [0])],
 )
-def test_each_requirement_is_judged_for_its_night_and_a_retry_repeats_no_success(start, require, days):
+def test_each_requirement_is_judged_for_its_slot_and_a_retry_repeats_no_success(start, require, days):
     cluster = start(ORDERS, RATES, replace(INVOICE, require=require))
     cluster.fail("rates", rates_ms(0))
     cluster.run_until(MONDAY + DAY + NOON)
@@ -167,7 +167,7 @@ def test_with_any_succeeded_each_success_passes_on_its_own_slot(start):
     assert cluster.runs("invoice") == [(rates_ms(0), {"rates": rates_ms(0)}), (orders_ms(0), {"orders": orders_ms(0)})]
 
 
-def test_a_night_that_a_calendar_excludes_is_no_problem(start):
+def test_a_slot_that_a_calendar_excludes_is_no_problem(start):
     cluster = start()
     cluster.must(SetCalendar("closed", ("tue",)))
     cluster.must(PutJob(replace(RATES, exclude=("closed",))))
@@ -175,7 +175,7 @@ def test_a_night_that_a_calendar_excludes_is_no_problem(start):
     assert (cluster.runs("invoice"), cluster.lines()) == (invoices(0, 2), [])
 
 
-def test_a_weekly_night_on_an_excluded_day_meets_the_nearest_included_slot(start):
+def test_a_weekly_slot_on_an_excluded_day_meets_the_nearest_included_slot(start):
     cluster = start(scheduled("orders", "0 2 * * 2"), RATES, INVOICE)
     cluster.must(SetCalendar("closed", ("tue",)))
     cluster.must(PutJob(replace(RATES, exclude=("closed",))))
@@ -183,7 +183,7 @@ def test_a_weekly_night_on_an_excluded_day_meets_the_nearest_included_slot(start
     assert cluster.runs("invoice") == [(orders_ms(1), {"orders": orders_ms(1), "rates": rates_ms(2)})]
 
 
-def test_a_paused_night_is_listed_but_is_no_problem(start):
+def test_a_paused_slot_is_listed_but_is_no_problem(start):
     cluster = start(ORDERS, RATES, INVOICE, MAIL)
     cluster.must(PauseJob("default/rates"))
     cluster.run_until(MONDAY + NOON)
@@ -194,7 +194,7 @@ def test_a_paused_night_is_listed_but_is_no_problem(start):
     assert (cluster.runs("invoice"), cluster.lines()) == (invoices(1, 0), [])
 
 
-def test_runs_by_hand_pair_with_each_other_and_never_with_a_night(start):
+def test_runs_by_hand_pair_with_each_other_and_never_with_a_slot(start):
     cluster = start()
     cluster.run_until(MONDAY + 100 * MINUTE)
     cluster.must(RunJob("default/orders"))
@@ -206,7 +206,7 @@ def test_runs_by_hand_pair_with_each_other_and_never_with_a_night(start):
     assert cluster.runs("invoice")[1][1] == by_hand
 
 
-def test_a_run_without_a_schedule_counts_for_the_nearest_night(start):
+def test_a_run_without_a_schedule_counts_for_the_nearest_slot(start):
     cluster = start(ORDERS, step("rates"), INVOICE)
     slots = []
     for at_ms in (orders_ms(1) - HOUR, orders_ms(2) + 5 * HOUR):
@@ -255,7 +255,7 @@ def test_without_any_schedule_a_retry_completes_its_own_pair(start):
 
 
 @pytest.mark.parametrize("edited", [scheduled("orders", "0 3 * * *"), scheduled("rates", "0 1 * * *")])
-def test_an_edit_of_a_schedule_keeps_the_night_under_way(start, edited):
+def test_an_edit_of_a_schedule_keeps_the_slot_under_way(start, edited):
     cluster = start()
     cluster.run_until(MONDAY + 100 * MINUTE)
     cluster.must(PutJob(edited))
@@ -272,7 +272,7 @@ def test_a_job_that_becomes_a_join_finds_the_run_that_has_ended_before(start):
     assert cluster.runs("invoice") == invoices(0)
 
 
-def test_a_job_that_stops_being_a_join_does_not_lose_its_night_silently(start):
+def test_a_job_that_stops_being_a_join_does_not_lose_its_slot_silently(start):
     cluster = start()
     cluster.run_until(MONDAY + 100 * MINUTE)
     cluster.must(PutJob(step("invoice", "rates")))
@@ -312,7 +312,7 @@ def test_the_same_pairing_from_two_leaders_runs_the_join_once(start):
     cluster.run_until(orders_ms(0))
     cluster.outcome = lambda run: AttemptState.SUCCEEDED
     cluster._end_a_run()
-    command, _ = Nights(cluster.state, job(cluster.state, "invoice"), cluster.now_ms).command()
+    command, _ = JoinSlots(cluster.state, job(cluster.state, "invoice"), cluster.now_ms).command()
     for _ in range(2):
         cluster.do(replace(command, done=()))
     cluster.planner = Planner(cluster.state)
@@ -321,7 +321,7 @@ def test_the_same_pairing_from_two_leaders_runs_the_join_once(start):
     assert not hasattr(cluster.do(PairEnds(command.job_uid, 0, (), ())), "value")
 
 
-def test_the_kept_nights_and_the_waiting_ends_are_limited(start, monkeypatch):
+def test_the_kept_slots_and_the_waiting_ends_are_limited(start, monkeypatch):
     monkeypatch.setattr(joins, "NIGHTS_KEPT_PER_JOB", 2)
     monkeypatch.setattr(joins, "JOIN_ENDS_WAITING_MAX", 2)
     cluster = start(start_ms=MONDAY + 2 * DAY + NOON)
@@ -331,7 +331,7 @@ def test_the_kept_nights_and_the_waiting_ends_are_limited(start, monkeypatch):
     cluster.backfill("rates", MONDAY, cluster.now_ms)
     cluster.run_until(MONDAY + 4 * DAY + NOON)
     assert sorted(cluster.runs("invoice")) == invoices(0, 1, 2, 3, 4)
-    assert [len(nights) for nights in cluster.state.nights.values()] == [2]
+    assert [len(slots) for slots in cluster.state.nights.values()] == [2]
 
 
 def test_a_join_is_told_of_a_result_beyond_the_limit(start, monkeypatch):
@@ -354,7 +354,7 @@ def hang(cluster, name, until_ms):
 
 
 @pytest.mark.parametrize("name", ["extract", "clean", "load"])
-def test_a_night_that_overlap_cuts_short_is_a_problem_until_it_is_repaired(start, name):
+def test_a_slot_that_overlap_cuts_short_is_a_problem_until_it_is_repaired(start, name):
     cluster = start(*CHAIN)
     hang(cluster, name, MONDAY + DAY + NOON)
     cluster.settle()
@@ -365,7 +365,7 @@ def test_a_night_that_overlap_cuts_short_is_a_problem_until_it_is_repaired(start
     assert ([slot for slot, _ in cluster.runs("load")], cluster.lines()) == ([orders_ms(day) for day in (0, 2, 1)], [])
 
 
-def test_a_cancelled_night_is_listed_but_is_no_problem(start):
+def test_a_cancelled_slot_is_listed_but_is_no_problem(start):
     cluster = start(*CHAIN)
     hang(cluster, "clean", MONDAY + NOON)
     cluster.must(CancelFlow(only_run(cluster.state, "clean").flow))
@@ -373,7 +373,7 @@ def test_a_cancelled_night_is_listed_but_is_no_problem(start):
     assert (cluster.lines(), cluster.state.problems) == ([("stopped", "clean", False)], {})
 
 
-def test_a_step_that_is_repaired_alone_leaves_its_night_unfinished(start):
+def test_a_step_that_is_repaired_alone_leaves_its_slot_unfinished(start):
     cluster = start(*CHAIN)
     cluster.fail("clean", orders_ms(0))
     cluster.run_until(MONDAY + NOON)

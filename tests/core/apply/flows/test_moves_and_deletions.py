@@ -330,7 +330,7 @@ def joined(c: Cluster, **more: str) -> None:
     c.succeed("a", "b")
 
 
-def test_the_steps_after_a_deleted_join_keep_the_results_of_its_night(c) -> None:
+def test_the_steps_after_a_deleted_join_keep_the_results_of_its_slot(c) -> None:
     joined(c, clean="join", load="clean")
     c.succeed("join")
     upgrade(c)
@@ -341,7 +341,7 @@ def test_the_steps_after_a_deleted_join_keep_the_results_of_its_night(c) -> None
     assert c.state.nights == {}
 
 
-def test_a_night_knows_a_moved_upstream_job(c) -> None:
+def test_a_slot_knows_a_moved_upstream_job(c) -> None:
     joined(c)
     run_id = c.end(FAILED, "join")
     upgrade(c)
@@ -352,7 +352,7 @@ def test_a_night_knows_a_moved_upstream_job(c) -> None:
     assert c.seen_by("join")[1] == ["a2", "b"]
 
 
-def test_a_night_does_not_take_the_end_of_a_deleted_job_for_that_of_a_new_one(c) -> None:
+def test_a_slot_does_not_take_the_end_of_a_deleted_job_for_that_of_a_new_one(c) -> None:
     c.apply(a="timed", b="timed", join="a b")
     c.wait()
     c.succeed("a")

@@ -11,7 +11,7 @@ from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.joins import results_of_night
+from peercron.core.queries.joins import results_of_join_slot
 from peercron.core.queries.packed_flows import find_flow
 from peercron.views.problems.run_repairs import repair_of_step
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
@@ -61,7 +61,7 @@ def test_later_steps_stay_a_problem_and_a_retry_runs_only_them(name) -> None:
     assert shop.open() == []
 
 
-def test_a_night_before_the_newest_opens_no_problem() -> None:
+def test_a_slot_before_the_newest_opens_no_problem() -> None:
     shop = chain("job", "load")
     monday = shop.slot(FAILED)
     shop.slot()
@@ -108,7 +108,7 @@ def test_a_join_stays_a_problem_and_its_retry_gets_the_new_result() -> None:
     assert (shop.open(), shop.state.runs) == (["unfinished invoice"], {})
     run_id = repair_of_step(shop.state, "default/invoice", NOW + MINUTE).run
     shop.do(RunJob("default/invoice", again=run_id))
-    assert results_of_night(shop.state, job(shop.state, "invoice").uid, NOW + MINUTE) == {
+    assert results_of_join_slot(shop.state, job(shop.state, "invoice").uid, NOW + MINUTE) == {
         "default/rates": '{"usd":"2"}'
     }
     shop.end(SUCCEEDED, "invoice")

@@ -38,7 +38,7 @@ MOVED = {
     "Cursor.last_slot_ms",
     "Cursor.last_origin_ms",
 }
-DATES = {"Run.slot_ms", "Flow.slot_ms", "Night.slot_ms", "UpstreamEnd.slot_ms", "Rewind.from_ms", "Rewind.to_ms"}
+DATES = {"Run.slot_ms", "Flow.slot_ms", "JoinSlot.slot_ms", "UpstreamEnd.slot_ms", "Rewind.from_ms", "Rewind.to_ms"}
 DATES |= {"Pause.end_ms"}
 
 

@@ -11,7 +11,7 @@ from peercron.core.commands.runs import PlaceRun
 from tests.daemon.http.conftest import Site
 
 
-async def put_night(site: Site) -> None:
+async def put_flow(site: Site) -> None:
     """Store the jobs of a flow: extract → clean_a, clean_b → load."""
     await site.put_job("extract", every=None, schedule="0 2 * * *", timezone="Europe/Berlin", flow={"within": "4h"})
     for name, after in (("clean_a", ["extract"]), ("clean_b", ["extract"]), ("load", ["clean_a", "clean_b"])):
@@ -31,9 +31,9 @@ async def place(site: Site) -> None:
         await site.node.do(PlaceRun(run_id))
 
 
-async def failed_night(site: Site) -> Any:
+async def failed_flow(site: Site) -> Any:
     """Let clean_a fail, and return the flow."""
-    await put_night(site)
+    await put_flow(site)
     await site.ask("POST", "/v1/jobs/extract:run", {"params": {"day": "mon"}})
     await end(site, "extract")
     await end(site, "clean_a", exit_code=1)
@@ -51,7 +51,7 @@ def states(flow: Any) -> dict[str, str]:
 
 
 async def test_a_flow_shows_each_step_and_what_a_retry_runs(site: Site) -> None:
-    flow = await failed_night(site)
+    flow = await failed_flow(site)
     assert states(flow) == {"extract": "succeeded", "clean_a": "failed", "clean_b": "succeeded", "load": "skipped"}
     assert (flow["state"], flow["reason"]) == ("failed", "clean_a failed: exit code 1")
     assert (flow["timezone"], flow["within_ms"], flow["params"]) == ("Europe/Berlin", 14_400_000, {"day": "mon"})
@@ -70,7 +70,7 @@ async def test_a_flow_shows_each_step_and_what_a_retry_runs(site: Site) -> None:
 
 
 async def test_a_live_flow_says_what_its_steps_wait_for(site: Site) -> None:
-    await put_night(site)
+    await put_flow(site)
     await site.run_job("extract")
     (flow,) = (await site.get("/v1/flows")).json["flows"]
     assert (flow["state"], flow["reason"], flow["duration_ms"]) == ("running", "extract running", None)
@@ -83,7 +83,7 @@ async def test_a_live_flow_says_what_its_steps_wait_for(site: Site) -> None:
 
 
 async def test_a_retry_runs_what_failed_in_the_same_flow(site: Site) -> None:
-    flow = await failed_night(site)
+    flow = await failed_flow(site)
     dry = await site.ask("POST", url_of(flow, ":retry"), {"dry_run": True})
     assert (dry.status, dry.json["again"]) == (200, ["default/clean_a", "default/load"])
     assert dry.json["kept"] == ["default/extract", "default/clean_b"]
@@ -109,7 +109,7 @@ async def test_a_retry_runs_what_failed_in_the_same_flow(site: Site) -> None:
 
 
 async def test_a_cancelled_flow_starts_no_further_step(site: Site) -> None:
-    await put_night(site)
+    await put_flow(site)
     await site.run_job("extract")
     (flow,) = (await site.get("/v1/flows")).json["flows"]
     assert (await site.ask("POST", url_of(flow, ":cancel"))).status == 202
@@ -120,7 +120,7 @@ async def test_a_cancelled_flow_starts_no_further_step(site: Site) -> None:
 
 
 async def test_a_flow_of_a_deleted_job_can_be_cancelled(site: Site) -> None:
-    await put_night(site)
+    await put_flow(site)
     await site.run_job("extract")
     await end(site, "extract")
     (flow,) = (await site.get("/v1/flows")).json["flows"]
@@ -134,7 +134,7 @@ async def test_a_flow_of_a_deleted_job_can_be_cancelled(site: Site) -> None:
 
 
 async def test_flows_are_filtered_by_job_by_state_and_by_time_and_have_pages(site: Site) -> None:
-    await failed_night(site)
+    await failed_flow(site)
     for _ in range(4):
         await site.run_job("clean_b")
         await end(site, "clean_b")
@@ -172,7 +172,7 @@ async def test_a_flow_that_does_not_exist_is_not_found(site: Site) -> None:
     assert (await site.ask("POST", "/v1/flows/x%2F1:retry", {"dry_run": True})).status == 404
 
 
-async def night_of(site: Site, error: str) -> None:
+async def flow_with_error(site: Site, error: str) -> None:
     """Run a flow in which clean_a fails if there is an error line."""
     await site.ask("POST", "/v1/jobs/extract:run")
     for name in ("extract", "clean_b", "clean_a", *["load"] * (not error)):
@@ -184,9 +184,9 @@ async def night_of(site: Site, error: str) -> None:
 
 
 async def test_a_flow_is_compared_with_the_others_of_its_job(site: Site) -> None:
-    await put_night(site)
+    await put_flow(site)
     for error in ["disk full", "refused", *[""] * 11, "disk full"]:
-        await night_of(site, error)
+        await flow_with_error(site, error)
     flows = (await site.get("/v1/flows")).json["flows"]
     assert (await site.get("/v1/flows?newest=1")).json["flows"] == flows[:1]
     newest, oldest = [(await site.get(url_of(flow, ":compare"))).json for flow in (flows[0], flows[-1])]
