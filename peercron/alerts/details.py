@@ -10,7 +10,7 @@ from urllib.parse import quote
 from peercron.alerts.wording import OVER, local_time, sentence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_NODES, Alert, Notice, ProblemKind
+from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_NODES, Notice, OpenAlert, ProblemKind
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.jobs import Job
@@ -152,7 +152,7 @@ def _run_and_row(state: ClusterState, context: Context, run_id: str) -> tuple[Ru
 
 
 def _timing(
-    state: ClusterState, now_ms: int, problem: Alert, run: Run | None, row: HistoryRow | None, success_ms: int
+    state: ClusterState, now_ms: int, problem: OpenAlert, run: Run | None, row: HistoryRow | None, success_ms: int
 ) -> Timing | None:
     """Return how long the problem's run or flow has taken, or its job has lacked a success. None: unknown."""
     job = state.jobs.get(state.job_uids.get(problem.subject, ""))
@@ -196,7 +196,9 @@ def _timing_of_run(state: ClusterState, now_ms: int, run: Run | None, row: Histo
     return Timing(ms, text + ", and has no timeout" * (is_live and not limit_ms), limit_ms, "timeout")
 
 
-def _run_lines(state: ClusterState, problem: Alert, run: Run | None, row: HistoryRow, timezone: str) -> Iterator[str]:
+def _run_lines(
+    state: ClusterState, problem: OpenAlert, run: Run | None, row: HistoryRow, timezone: str
+) -> Iterator[str]:
     job = state.jobs.get(row.job_uid)
     trigger = job.definition.trigger if job is not None else None
     if trigger is not None and (isinstance(trigger, CronTrigger) or timezone_of(trigger) != "UTC"):
@@ -240,7 +242,7 @@ def _live_steps(state: ClusterState, flow_id: str) -> Iterator[str]:
         yield clipped(f"not ended: {', '.join(names)}", ERROR_CHARS_MAX)
 
 
-def _lost_node_lines(state: ClusterState, context: Context, problem: Alert, timezone: str) -> Iterator[str]:
+def _lost_node_lines(state: ClusterState, context: Context, problem: OpenAlert, timezone: str) -> Iterator[str]:
     """Yield the runs that the loss of a node has hit and what became of them, then those that may be alive there."""
     member_id = next((id_ for id_, member in state.members.items() if member.info.name == problem.subject), "")
     alive = disconnected_on(state, member_id)
@@ -282,7 +284,7 @@ def _fate(state: ClusterState, context: Context, run_id: str) -> str:
     return f"{short_name(row.job_key)}, run {run_id}: {fate}{where}"
 
 
-def _last_success_ms(state: ClusterState, job: Job, problem: Alert) -> int:
+def _last_success_ms(state: ClusterState, job: Job, problem: OpenAlert) -> int:
     """Return when a job last succeeded before this problem began, or 0 if the ledger has no such success."""
     if problem.kind in _OF_FLOWS or problem.kind is ProblemKind.FLAPPING:
         return 0  # the success of a first step says nothing about its flow, and a flapping job succeeds often
@@ -293,7 +295,7 @@ def _last_success_ms(state: ClusterState, job: Job, problem: Alert) -> int:
 
 
 def _next_steps(
-    context: Context, problem: Alert, row: HistoryRow | None, repair: SuggestedRepair | None
+    context: Context, problem: OpenAlert, row: HistoryRow | None, repair: SuggestedRepair | None
 ) -> tuple[tuple[str, ...], str]:
     """Return the lines with the repair and with the place to read on, and the link in the last of them."""
     more, url = _read_on(context, problem, row)
@@ -304,7 +306,7 @@ def _next_steps(
     return (*lines, f"more: {more.command}", *([url] if url else [])), url
 
 
-def _read_on(context: Context, problem: Alert, row: HistoryRow | None) -> tuple[Look, str]:
+def _read_on(context: Context, problem: OpenAlert, row: HistoryRow | None) -> tuple[Look, str]:
     """Return the command and the link that show what has happened."""
     if problem.kind is ProblemKind.FLOW_LATE and problem.run_id:
         return Look(flow=problem.run_id), context.link("flow", problem.run_id)

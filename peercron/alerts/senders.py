@@ -26,7 +26,7 @@ from peercron.alerts.services import discord, ntfy, pagerduty, slack, teams, web
 from peercron.alerts.smtp import Receipt
 from peercron.alerts.wording import OVER
 from peercron.clock import SystemClock
-from peercron.core.model.alerts import Alert, Channel, ChannelKind, Notice
+from peercron.core.model.alerts import Channel, ChannelKind, Notice, OpenAlert
 from peercron.system.host.file_status import is_file
 from peercron.system.host.references import Unresolved, resolve_reference
 
@@ -60,7 +60,7 @@ StatusIn = Callable[[str], int]
 
 
 #: Identifies a notice however it is worded: its problem, its time, and whether it ends the problem.
-NoticeId = tuple[Alert, int, bool]
+NoticeId = tuple[OpenAlert, int, bool]
 
 
 def notice_id(notice: Notice) -> NoticeId:

@@ -8,7 +8,7 @@ from typing import Final
 from peercron.core.command_result import Verdict
 from peercron.core.copy_on_write_table import Table
 from peercron.core.expressions.patterns import Matcher
-from peercron.core.model.alerts import Alert, Channel, Notice, Silence, Streak
+from peercron.core.model.alerts import Channel, Notice, OpenAlert, Silence, Streak
 from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.call_results import CallResult, CallResultIndex
 from peercron.core.model.dependencies import Heard
@@ -244,8 +244,8 @@ class ClusterState:
     #: waits). A run can wait for several members. See `apply.node_capacity_queues`.
     room_queues: dict[str, dict[str, int]] = since(3, default_factory=dict)
 
-    #: Alert id -> open problem. See `apply.alerts.problems.problem_id`.
-    problems: dict[str, Alert] = since(3, default_factory=dict)
+    #: Problem id -> open problem. See `apply.alerts.problems.problem_id`.
+    problems: dict[str, OpenAlert] = since(3, default_factory=dict)
     #: Name -> alert channel.
     channels: dict[str, Channel] = since(3, default_factory=dict)
     #: Name of a channel -> number of a notice -> notice that was not sent yet. The oldest notice comes first. Channels

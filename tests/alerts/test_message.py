@@ -13,7 +13,7 @@ from peercron.alerts.wording import title_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.runs import RunJob
-from peercron.core.model.alerts import Alert, ChannelKind, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.model.policies import Expect, Notify
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.triggers import ManualTrigger
@@ -37,7 +37,7 @@ def running(**definition) -> tuple[ClusterState, Run]:
 
 
 def notice(what: str, kind: str, why: str = "", subject: str = KEY, **more) -> Notice:
-    return Notice(NoticeKind(what), replace(Alert(ProblemKind(kind), subject, NOW, NOW, 1), **more), NOW, why)
+    return Notice(NoticeKind(what), replace(OpenAlert(ProblemKind(kind), subject, NOW, NOW, 1), **more), NOW, why)
 
 
 def told(state: ClusterState, *notices: Notice, after_ms: int = 0) -> Message:

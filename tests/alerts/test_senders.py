@@ -27,7 +27,7 @@ from peercron.alerts.run_command import run_command
 from peercron.alerts.senders import NotSent, Outbox, send
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.runs import RunJob
-from peercron.core.model.alerts import Alert, Channel, ChannelKind, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.model.policies import Mode, Notify
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
@@ -100,7 +100,7 @@ def test_the_title_names_a_lost_node_before_the_jobs_that_failed_with_it() -> No
     done(state, SetChannel("ops", ChannelKind.MAIL, "ops@example.org"))
     over = replace(failed, kind=NoticeKind.RECOVERED)
     reminder = replace(failed, kind=NoticeKind.REMINDER, problem=replace(failed.problem, subject="default/old"))
-    lost = replace(failed, problem=Alert(ProblemKind.NODE_LOST, "b", NOW, NOW, 1))
+    lost = replace(failed, problem=OpenAlert(ProblemKind.NODE_LOST, "b", NOW, NOW, 1))
     found = message_of(state, "prod", "ops", dict(enumerate((reminder, over, failed, lost))))
     assert found.title == "[prod] node b is lost, and 2 more"
     ended = replace(over, kind=NoticeKind.ENDED, why=coded("over_gone"))

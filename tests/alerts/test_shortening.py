@@ -15,7 +15,7 @@ from peercron.alerts.senders import send
 from peercron.alerts.shortening import shortened
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.runs import RunJob
-from peercron.core.model.alerts import Alert, Channel, ChannelKind, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.model.policies import Notify
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
@@ -44,7 +44,7 @@ def failures(count: int, filler: str = "x", *, digest: bool = False) -> Message:
         ended = finished(only_run(state, f"import-{n}"), AttemptState.FAILED)
         done(state, replace(ended, exit_code=1, output_tail=f"{frames}OSError: no route to db{n % 3}\n"))
     notices = [*state.notices["ops"].values()]
-    more = [Alert(ProblemKind.FAILED, f"default/import-{n}", NOW, NOW, 1) for n in range(20, count)]
+    more = [OpenAlert(ProblemKind.FAILED, f"default/import-{n}", NOW, NOW, 1) for n in range(20, count)]
     notices += [Notice(NoticeKind.OPENED, problem, NOW) for problem in more]
     report = Digest(7, REPORT | {"troubles": REPORT["troubles"] * 200}) if digest else None
     return message_of(state, "prod", "ops", dict(enumerate(notices)), report, Context("https://cron.example"))

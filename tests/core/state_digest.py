@@ -14,7 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import default_of, late_fields
 
 #: Class of a row -> its name in earlier releases. Digests and golden files keep that name; no stored byte has it.
-_FIRST_NAMES = {"Alert": "Problem", "JoinSlot": "Night"}
+_FIRST_NAMES = {"OpenAlert": "Problem", "JoinSlot": "Night"}
 
 
 def first_name(kind: type) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.commands.runs import RunJob
-from peercron.core.model.alerts import Alert, ProblemKind
+from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.policies import Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
@@ -40,7 +40,7 @@ def test_the_line_of_failed_slots_has_the_error_line_the_nodes_and_the_repair() 
 @pytest.mark.parametrize(("kind", "times"), [("failed", 15), ("stalled", 1), ("long", 1), ("flapping", 1)])
 def test_only_problems_that_happen_again_are_counted(kind: str, times: int) -> None:
     state = cluster("n1")
-    state.problems["x"] = Alert(ProblemKind(kind), "default/job", since_ms=NOW, last_ms=NOW, count=15)
+    state.problems["x"] = OpenAlert(ProblemKind(kind), "default/job", since_ms=NOW, last_ms=NOW, count=15)
     assert [(line.count, line.view["command"]) for line in report_lines(state)] == [(times, "")]
 
 

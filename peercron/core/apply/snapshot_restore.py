@@ -43,7 +43,7 @@ from peercron.core.limits import (
     RESTORE_PART_BYTES_MAX,
     RESTORE_PARTS_MAX,
 )
-from peercron.core.model.alerts import OF_JOBS, Alert
+from peercron.core.model.alerts import OF_JOBS, OpenAlert
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.queries.disconnected_attempts import attempts_before_restore, inherited_tokens
 from peercron.core.queries.runs import live_runs
@@ -222,7 +222,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
         state.statistics.recount(state.jobs.values(), state.leases.values())
 
 
-def _problems_of_cluster(state: ClusterState) -> dict[str, Alert]:
+def _problems_of_cluster(state: ClusterState) -> dict[str, OpenAlert]:
     return {name: problem for name, problem in state.problems.items() if problem.kind not in OF_JOBS}
 
 

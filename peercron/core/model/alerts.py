@@ -170,7 +170,7 @@ class ProblemReport:
 
 
 @dataclass(frozen=True, slots=True)
-class Alert:
+class OpenAlert:
     """An open problem of a job, a node, a queue or the cluster."""
 
     kind: ProblemKind
@@ -242,7 +242,7 @@ class Notice:
     """A notice of a problem, for one channel. All notices that wait for the same channel are sent together."""
 
     kind: NoticeKind
-    problem: Alert
+    problem: OpenAlert
     at_ms: int
     #: Why the problem is over, as a reason code. ENDED always has one.
     why: str = since(4, default="")

@@ -7,7 +7,7 @@ from typing import Final
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NOTICES_MAX
-from peercron.core.model.alerts import FAILURE, OF_JOBS, OF_NODES, REPORTED, TOO_SLOW, Alert, ProblemKind, Streak
+from peercron.core.model.alerts import FAILURE, OF_JOBS, OF_NODES, REPORTED, TOO_SLOW, OpenAlert, ProblemKind, Streak
 from peercron.core.model.policies import NOBODY, Notify
 from peercron.core.names import matches
 from peercron.core.queries.expectations import breaches_in_a_row
@@ -32,7 +32,7 @@ def notify_of(state: ClusterState, kind: ProblemKind, subject: str) -> Notify:
     return job.definition.notify if job is not None else NOBODY
 
 
-def untold_channels(state: ClusterState, problem: Alert, now_ms: int) -> tuple[str, ...]:
+def untold_channels(state: ClusterState, problem: OpenAlert, now_ms: int) -> tuple[str, ...]:
     """Return the channels that should get their first notice of a problem now.
 
     A channel that already has NOTICES_MAX pending notices is left out.
@@ -47,7 +47,7 @@ def untold_channels(state: ClusterState, problem: Alert, now_ms: int) -> tuple[s
     return tuple([name for name in untold if name not in informed and has_room(state, name)])
 
 
-def _has_lasted(state: ClusterState, problem: Alert, after: int, now_ms: int) -> bool:
+def _has_lasted(state: ClusterState, problem: OpenAlert, after: int, now_ms: int) -> bool:
     """Return whether a problem has reached `notify.after`."""
     if state.level not in rules.ALERT_OUTCOMES:
         return problem.kind is not ProblemKind.FAILED or problem.count >= after
@@ -59,10 +59,10 @@ def _has_lasted(state: ClusterState, problem: Alert, after: int, now_ms: int) ->
     return times_in_a_row(state, problem, now_ms) >= after
 
 
-def times_in_a_row(state: ClusterState, problem: Alert, now_ms: int) -> int:
+def times_in_a_row(state: ClusterState, problem: OpenAlert, now_ms: int) -> int:
     """Return how many runs, flows or slots in a row have had the problem.
 
-    For the problems that the leader reports, the number grows without a command, so `Alert.count` can be behind.
+    For the problems that the leader reports, the number grows without a command, so `OpenAlert.count` can be behind.
     """
     if state.level not in rules.ALERT_OUTCOMES or problem.kind not in REPORTED or problem.kind not in OF_JOBS:
         return problem.count
@@ -75,7 +75,7 @@ def times_in_a_row(state: ClusterState, problem: Alert, now_ms: int) -> int:
     return max(problem.count, breaches_in_a_row(state, job, problem.kind, now_ms))
 
 
-def _informed_otherwise(state: ClusterState, problem: Alert) -> list[str]:
+def _informed_otherwise(state: ClusterState, problem: OpenAlert) -> list[str]:
     """Return the channels that know of these failures through another problem.
 
     That is the flapping of the same job, the problem of the step that has failed a flow, or the problem of that flow.
@@ -109,7 +109,7 @@ def _informed_otherwise(state: ClusterState, problem: Alert) -> list[str]:
     return informed
 
 
-def channels_to_remind(state: ClusterState, problem: Alert, now_ms: int) -> tuple[str, ...]:
+def channels_to_remind(state: ClusterState, problem: OpenAlert, now_ms: int) -> tuple[str, ...]:
     """Return the channels that should get a reminder of a problem now."""
     notify = notify_of(state, problem.kind, problem.subject)
     is_due = bool(problem.told and notify.remind_ms) and now_ms - problem.told_ms >= notify.remind_ms
@@ -118,7 +118,7 @@ def channels_to_remind(state: ClusterState, problem: Alert, now_ms: int) -> tupl
     return tuple([name for name in problem.told if name in notify.to or state.level not in rules.ALERT_OUTCOMES])
 
 
-def kinds_open(state: ClusterState, problem: Alert) -> list[ProblemKind]:
+def kinds_open(state: ClusterState, problem: OpenAlert) -> list[ProblemKind]:
     """Return the kinds of the open problems of the job, node, queue or cluster that has or had this problem."""
     kinds = sorted(OF_JOBS) if problem.kind in OF_JOBS else OF_NODES if problem.kind in OF_NODES else (problem.kind,)
     return [kind for kind in kinds if problem_of(state, kind, problem.subject) is not None]

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import Alert, ProblemKind
+from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.members import Member, MemberInfo
 
 #: Marks a placeholder. The previous release prints it as "c runs nothing yet".
@@ -30,7 +30,7 @@ def joined_members(state: ClusterState) -> dict[str, Member]:
     return {id_: member for id_, member in state.members.items() if not is_placeholder(member.info)}
 
 
-def real_problems(state: ClusterState) -> list[Alert]:
+def real_problems(state: ClusterState) -> list[OpenAlert]:
     """Return the stored problems without the loss of a placeholder, because no node was lost."""
     late = {member.info.name for member in state.members.values() if is_placeholder(member.info)}
     problems = list(state.problems.values())

@@ -7,7 +7,7 @@ from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import JOBS_MAX, LEDGER_KEPT
-from peercron.core.model.alerts import FAILURE, TOO_SLOW, Alert, ProblemKind, Streak, problem_id
+from peercron.core.model.alerts import FAILURE, TOO_SLOW, OpenAlert, ProblemKind, Streak, problem_id
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
 from peercron.core.queries.packed_runs import decided_ms_of, has_outcome, outcome_and_times, slot_ms_of
@@ -23,7 +23,7 @@ assert STABLE_OUTCOMES <= FLAPPING_WINDOW
 _ENTRIES_KEPT_MIN: Final = LEDGER_KEPT // JOBS_MAX
 
 
-def problem_of(state: ClusterState, kind: ProblemKind, subject: str) -> Alert | None:
+def problem_of(state: ClusterState, kind: ProblemKind, subject: str) -> OpenAlert | None:
     """Return the open problem of this kind, or None."""
     return state.problems.get(problem_id(kind, subject))
 

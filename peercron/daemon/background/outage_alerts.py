@@ -19,7 +19,7 @@ from peercron.alerts.message import Entry, Message, Subject
 from peercron.alerts.senders import Delivery, Outbox, deliver
 from peercron.alerts.wording import title_of
 from peercron.clock import Clock
-from peercron.core.model.alerts import Alert, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.queries.late_founders import joined_members
 from peercron.core.schedule.quiet_hours import is_quiet
 from peercron.daemon.background.deferred_mails import DeferredMails
@@ -156,7 +156,7 @@ class OutageAlerts:
         cluster, state, now_ms = node.settings.cluster, node.state, self._clock.wall_ms()
         notes = dict(zip(node.status()["note_codes"], node.status()["notes"], strict=True))
         reason = notes.get(self._outage() or outage, "") if kind is NoticeKind.OPENED else ""
-        notice = Notice(kind, Alert(outage, cluster, since_ms, now_ms, 1, reason=reason), now_ms)
+        notice = Notice(kind, OpenAlert(outage, cluster, since_ms, now_ms, 1, reason=reason), now_ms)
         url = Context(node.settings.dashboard_url).link("cluster")
         lines = [f"reported by node {node.name}"]
         if kind is NoticeKind.OPENED:

@@ -17,7 +17,7 @@ from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import ReportProblems
 from peercron.core.limits import PROBLEM_REPORTS_MAX
-from peercron.core.model.alerts import OF_JOBS, REPORTED, Alert, ProblemKind, ProblemReport
+from peercron.core.model.alerts import OF_JOBS, REPORTED, OpenAlert, ProblemKind, ProblemReport
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.queries.alert_recipients import channels_to_remind, untold_channels
 from peercron.core.queries.late_founders import real_problems
@@ -98,7 +98,7 @@ class ProblemWatcher:
             if finding is not None:
                 yield ProblemReport(kind, name, True, reason=finding.what)
 
-    async def _steady(self, found: Reports, watched: list[Alert]) -> list[ProblemReport]:
+    async def _steady(self, found: Reports, watched: list[OpenAlert]) -> list[ProblemReport]:
         """Return the reports of problems that have begun or ended. `watched`: those that were open before the search.
 
         Problems of jobs are reported at once, all others only when the change has lasted for STEADY_S.
@@ -117,7 +117,7 @@ class ProblemWatcher:
         return reports
 
 
-def _changes(state: ClusterState, found: Reports, watched: list[Alert]) -> Iterator[ProblemReport | None]:
+def _changes(state: ClusterState, found: Reports, watched: list[OpenAlert]) -> Iterator[ProblemReport | None]:
     """Yield a report for each problem that is new or over, and None for the others."""
     for name, report in found.items():
         yield report if name not in state.problems else None

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.model.alerts import Alert, ProblemKind
+from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
@@ -68,7 +68,7 @@ class ListedProblem(NamedTuple):
     notes: tuple[str, ...] = ()
     #: The problem that says it all. Views show that one instead.
     covered_by: ListedProblem | None = None
-    alert: Alert | None = None
+    alert: OpenAlert | None = None
     #: The newest slot with the problem, from the history. None: the problem is known from the state alone.
     row: HistoryRow | None = None
     #: The repair, if the search for the problem has found it too. Views call `repair_of`.

@@ -7,7 +7,7 @@ from itertools import chain, islice
 from typing import Final, Protocol
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import COUNTED, Alert, ProblemKind
+from peercron.core.model.alerts import COUNTED, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import Run
 from peercron.core.queries.disconnected_attempts import disconnected_on
@@ -173,14 +173,14 @@ def _reason(reason: str) -> str:
     return words(reason).removeprefix("missed: ")  # the kind says that already
 
 
-def _is_found_otherwise(alert: Alert, known: Open) -> bool:
+def _is_found_otherwise(alert: OpenAlert, known: Open) -> bool:
     """Return whether the history or another table of the state gives this problem, and knows more about it."""
     if alert.kind in (ProblemKind.FAILED, ProblemKind.MISSED):
         return (alert.kind, alert.subject) in known
     return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.DEAD_LETTERS, ProblemKind.REPEATS)
 
 
-def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> ListedProblem:
+def problem_of_alert(state: ClusterState, alert: OpenAlert, known: Open) -> ListedProblem:
     """Return the problem of an open alert. `known`: the open problems that the history has given."""
     kind, times = alert.kind, alert.count if alert.kind in COUNTED else 1
     reason = _lost_workers(state, alert.subject) if kind is ProblemKind.WORKERS_LOST else _reason(alert.reason)
@@ -199,7 +199,7 @@ def problem_of_alert(state: ClusterState, alert: Alert, known: Open) -> ListedPr
     )
 
 
-def _covering(state: ClusterState, alert: Alert, known: Open) -> ListedProblem | None:
+def _covering(state: ClusterState, alert: OpenAlert, known: Open) -> ListedProblem | None:
     """Return the problem that says all about an alert: the failure of the same job, or the step that ended a flow."""
     if alert.kind is ProblemKind.UNFINISHED:
         return known.get((ProblemKind.UNFINISHED, alert.step))

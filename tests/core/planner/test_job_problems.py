@@ -9,7 +9,7 @@ import pytest
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import PauseJob
-from peercron.core.model.alerts import Alert, ProblemKind, problem_id
+from peercron.core.model.alerts import OpenAlert, ProblemKind, problem_id
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.reasons import coded
@@ -27,7 +27,7 @@ def run_out():
     done(state, SetCalendar("days", ("1970-01-01",)))
     put(state, trigger=CronTrigger("0 2 * * *"), include=("days",))
     done(state, SetCalendar("other", ("mon",)), 86_400 * SECOND)
-    problem = Alert(ProblemKind.STALLED, "default/job", NOW, NOW, 1, reason=REASON)
+    problem = OpenAlert(ProblemKind.STALLED, "default/job", NOW, NOW, 1, reason=REASON)
     state.problems[problem_id(problem.kind, problem.subject)] = problem
     return state
 

@@ -9,12 +9,12 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NOTICES_MAX
-from peercron.core.model.alerts import Alert, Channel, ChannelKind, Notice, NoticeKind, ProblemKind, Silence
+from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind, Silence
 from peercron.core.model.policies import NOBODY, Notify
 from peercron.core.queries.alert_recipients import channels_to_remind, has_room, is_silenced, notify_of, untold_channels
 from tests.core.builders import HOUR, NOW, cluster, put
 
-FAILED = Alert(ProblemKind.FAILED, "default/job", NOW, NOW, count=2)
+FAILED = OpenAlert(ProblemKind.FAILED, "default/job", NOW, NOW, count=2)
 OURS = Notify(("mail", "chat", "mail", "gone"), after=2, remind_ms=HOUR)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from peercron.core.model.alerts import Alert, Channel, ChannelKind, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.model.policies import Notify
 from peercron.views.doctor.alerts import DROP_SHOWN_MS, of_channels, of_missing_channels
 from tests.core.builders import HOUR, NOW, cluster, put
@@ -17,7 +17,7 @@ def test_a_channel_is_reported_while_its_last_message_is_not_sent() -> None:
     works = Channel(ChannelKind.MAIL, "a@b.example")
     failing = replace(works, failing_since_ms=NOW, error="connection refused")
     state.channels = {"mail": works, "chat": failing, "ops": replace(failing, dropped=2)}
-    notice = Notice(NoticeKind.OPENED, Alert(ProblemKind.DISK, "a", NOW, NOW, 1), NOW)
+    notice = Notice(NoticeKind.OPENED, OpenAlert(ProblemKind.DISK, "a", NOW, NOW, 1), NOW)
     state.notices["chat"] = {1: notice}  # type: ignore[assignment]
     assert [(finding.where, finding.what) for finding in of_channels(state, LATER)] == [
         ("channel chat", "not reached for 1h 0m, 1 notice waiting: connection refused"),

@@ -6,7 +6,7 @@ import pytest
 
 from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.runs import RunJob
-from peercron.core.model.alerts import Alert, ProblemKind, problem_id
+from peercron.core.model.alerts import OpenAlert, ProblemKind, problem_id
 from peercron.core.model.policies import Misfire
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState
@@ -18,7 +18,7 @@ from tests.views.listed_problems import findings, run_slots, troubles_of
 def alerted(kind: ProblemKind, subject: str = "default/job", **more):
     state = cluster("a", "b")
     put(state)
-    state.problems[problem_id(kind, subject)] = Alert(kind, subject, NOW, NOW, 1, reason="why", **more)
+    state.problems[problem_id(kind, subject)] = OpenAlert(kind, subject, NOW, NOW, 1, reason="why", **more)
     return state
 
 

@@ -10,7 +10,7 @@ from peercron.core.commands.jobs import DeleteJob
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
 from peercron.core.commands.runs import ExtendAttempt, RunJob
-from peercron.core.model.alerts import Alert, ProblemKind
+from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.history_rows import Incident
 from peercron.core.model.policies import Backoff, Concurrency, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
@@ -110,7 +110,7 @@ def test_a_failed_step_covers_its_flow_and_a_failure_covers_what_follows_from_it
     put(state, "step", trigger=ManualTrigger(), after=("default/job",))
     flow = str(done(state, RunJob("default/job")).value)
     end_attempts(state, lambda run: run.job_key == "default/step")
-    state.problems["no_success default/step"] = Alert(ProblemKind.NO_SUCCESS, "default/step", NOW, NOW, 1)
+    state.problems["no_success default/step"] = OpenAlert(ProblemKind.NO_SUCCESS, "default/step", NOW, NOW, 1)
     repair = RetryFlow("default/job", flow)
     assert shown(state) == shown(state, troubles=troubles_of(state, "step")) == [("failed", "default/step", repair)]
     assert {repair_of_alert(state, each.kind, each.subject, NOW) for each in state.problems.values()} == {repair}

@@ -8,7 +8,7 @@ from peercron.core import rules
 from peercron.core.apply.alerts.problems import close_problems, forget_problems
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import SILENCES_MAX
-from peercron.core.model.alerts import OF_JOBS, Alert, NoticeKind, ProblemKind, Silence, problem_id
+from peercron.core.model.alerts import OF_JOBS, NoticeKind, OpenAlert, ProblemKind, Silence, problem_id
 from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
 from peercron.core.queries.job_keys import as_deleted, is_of_deleted_job, last_key
@@ -23,7 +23,7 @@ def move_alerts(state: ClusterState, jobs: Mapping[str, Job]) -> None:
     """Move the problems of these jobs, their waiting notices, and the silences of their names. `jobs` is by new key."""
     keys = {job.key: key for key, job in jobs.items()}
 
-    def moved(problem: Alert, at_ms: int | None = None) -> Alert:
+    def moved(problem: OpenAlert, at_ms: int | None = None) -> OpenAlert:
         def applies_to(old: str) -> bool:  # an older notice is of an earlier job with this key
             return old in keys and (at_ms is None or at_ms >= jobs[keys[old]].created_ms)
 
@@ -82,6 +82,6 @@ def follow_former_steps(state: ClusterState) -> None:
             state.problems[problem_id(problem.kind, problem.subject)] = replace(problem, step=as_deleted(problem.step))
 
 
-def _has_work_left(state: ClusterState, problem: Alert) -> bool:
+def _has_work_left(state: ClusterState, problem: OpenAlert) -> bool:
     flows = flows_of(state, state.job_uids[problem.subject])
     return any(steps_to_retry(state, known) for known in flows if known.flow.slot_ms == problem.slot_ms)

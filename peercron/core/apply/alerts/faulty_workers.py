@@ -5,7 +5,7 @@ from __future__ import annotations
 from peercron.core.apply.alerts.lost_workers import add_one, with_count
 from peercron.core.apply.alerts.problems import close_problem
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import Alert, ProblemKind, problem_id
+from peercron.core.model.alerts import OpenAlert, ProblemKind, problem_id
 from peercron.core.model.workers import Worker
 from peercron.core.reasons import coded
 
@@ -17,7 +17,7 @@ def note_faults(state: ClusterState, before: Worker | None, worker: Worker) -> N
     kind, group = ProblemKind.WORKERS_FAULTY, worker.group
     known = state.problems.get(problem_id(kind, group))
     if worker.is_faulty:
-        add_one(state, known or Alert(kind, group, state.now_ms, state.now_ms, 0))
+        add_one(state, known or OpenAlert(kind, group, state.now_ms, state.now_ms, 0))
     elif known is not None and known.count > 1:
         state.problems[problem_id(kind, group)] = with_count(known, known.count - 1)
     else:

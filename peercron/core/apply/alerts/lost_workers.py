@@ -5,7 +5,7 @@ from __future__ import annotations
 from peercron.core.apply.alerts.notices import add_notices
 from peercron.core.apply.alerts.problems import BRIEF_MS, close_problem, tell_what_is_due
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import Alert, NoticeKind, ProblemKind, problem_id
+from peercron.core.model.alerts import NoticeKind, OpenAlert, ProblemKind, problem_id
 from peercron.core.model.workers import Worker
 from peercron.core.queries.alert_recipients import is_silenced
 from peercron.core.reasons import coded
@@ -49,12 +49,12 @@ def stop_missing(state: ClusterState, worker: Worker, *, is_back: bool) -> None:
 def _add_lost(state: ClusterState, group: str) -> None:
     known = state.problems.get(problem_id(ProblemKind.WORKERS_LOST, group))
     if known is None:
-        known = Alert(ProblemKind.WORKERS_LOST, group, state.now_ms, state.now_ms, 0)
+        known = OpenAlert(ProblemKind.WORKERS_LOST, group, state.now_ms, state.now_ms, 0)
         state.record_event("group", "incomplete", group)
     add_one(state, known)
 
 
-def add_one(state: ClusterState, known: Alert) -> None:
+def add_one(state: ClusterState, known: OpenAlert) -> None:
     """Count one more worker in the problem of a group, and tell the channels what is due."""
     group = known.subject
     problem = replace(with_count(known, known.count + 1), last_ms=state.now_ms)
@@ -67,7 +67,7 @@ def add_one(state: ClusterState, known: Alert) -> None:
     tell_what_is_due(state, problem)
 
 
-def with_count(problem: Alert, count: int) -> Alert:
+def with_count(problem: OpenAlert, count: int) -> OpenAlert:
     is_lost = problem.kind is ProblemKind.WORKERS_LOST
     return replace(
         problem, count=count, reason=str(coded("workers_lost", count) if is_lost else coded("workers_faulty", count))

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INCIDENT_ENDS_MAX
-from peercron.core.model.alerts import Alert, ChannelKind, Notice, NoticeKind, ProblemKind, problem_id
+from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind, problem_id
 from peercron.core.queries.alert_recipients import has_room, kinds_open
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
@@ -16,7 +16,9 @@ from peercron.core.row_copies import replace
 Begin = tuple[ProblemKind, str, int]
 
 
-def add_notices(state: ClusterState, kind: NoticeKind, problem: Alert, channels: Sequence[str], why: str = "") -> None:
+def add_notices(
+    state: ClusterState, kind: NoticeKind, problem: OpenAlert, channels: Sequence[str], why: str = ""
+) -> None:
     """Add a notice for each of these channels that still exists and has room."""
     for name in channels:
         channel = state.channels.get(name)
@@ -45,7 +47,7 @@ def has_room_for(state: ClusterState, name: str, kind: NoticeKind) -> bool:
     return state.channels[name].kind is ChannelKind.PAGERDUTY and len(state.notices[name]) < INCIDENT_ENDS_MAX
 
 
-def ending(state: ClusterState, problem: Alert, why: str, *, is_well: bool) -> tuple[NoticeKind, str]:
+def ending(state: ClusterState, problem: OpenAlert, why: str, *, is_well: bool) -> tuple[NoticeKind, str]:
     """Return the kind and the `why` of the notice about a problem that is over.
 
     It is an all-clear only if `is_well` is set and the subject has no other open problem.
@@ -66,7 +68,7 @@ def revoke_all_clears(state: ClusterState, channel: str) -> None:
             waiting[number] = replace(notice, kind=kind, why=str(why))
 
 
-def _begin_of(problem: Alert) -> Begin:
+def _begin_of(problem: OpenAlert) -> Begin:
     return problem.kind, problem.subject, problem.since_ms
 
 
@@ -81,7 +83,7 @@ def waiting_notices(state: ClusterState, channel: str) -> dict[Begin, list[int]]
 
 
 def withdraw(
-    state: ClusterState, problem: Alert, waiting: Mapping[str, Mapping[Begin, Sequence[int]]] | None = None
+    state: ClusterState, problem: OpenAlert, waiting: Mapping[str, Mapping[Begin, Sequence[int]]] | None = None
 ) -> bool:
     """Remove the waiting notices of a problem. If one was sent or is being sent, remove none and return False.
 

@@ -9,7 +9,7 @@ from peercron.core import rules
 from peercron.core.apply.alerts.pings import note_end
 from peercron.core.apply.alerts.problems import FAILURES, close_problem, close_problems, open_problem
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import FAILURE, SUCCESS, TOO_SLOW, Alert, ProblemKind, Streak
+from peercron.core.model.alerts import FAILURE, SUCCESS, TOO_SLOW, OpenAlert, ProblemKind, Streak
 from peercron.core.model.flows import ALONE, End, Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, Run, RunState
@@ -211,20 +211,20 @@ def _close_for_former_step(state: ClusterState, job: Job, run: Run) -> None:
             close_problems(state, [problem], coded("over_step_succeeded", short_name(job.key), run.id), is_well=False)
 
 
-def _is_ended_by(state: ClusterState, problem: Alert, success: Run) -> bool:
+def _is_ended_by(state: ClusterState, problem: OpenAlert, success: Run) -> bool:
     if problem.kind is ProblemKind.MISSED and not success.manual and success.created_ms >= problem.last_ms:
         return True  # the misfire policy has chosen this slot to run in place of the missed ones
     return _slot_of(state, problem) <= success.slot_ms and not is_by_calendar(problem.reason)
 
 
-def _slot_of(state: ClusterState, problem: Alert) -> int:
+def _slot_of(state: ClusterState, problem: OpenAlert) -> int:
     """Return the newest slot that had the problem. A problem from a lower feature level has only the id of its run."""
     is_old = not problem.slot_ms and problem.run_id and problem.kind is not ProblemKind.STALLED
     entry = find_entry(state, problem.run_id) if is_old else None
     return entry.slot_ms if entry is not None else problem.slot_ms
 
 
-def _limits_kept_again(state: ClusterState, job: Job) -> list[Alert]:
+def _limits_kept_again(state: ClusterState, job: Job) -> list[OpenAlert]:
     """Return the job's LATE and LONG problems, if no live run has them any more."""
     return [
         problem
@@ -233,7 +233,7 @@ def _limits_kept_again(state: ClusterState, job: Job) -> list[Alert]:
     ]
 
 
-def _flapping_if_stable(state: ClusterState, job: Job) -> list[Alert]:
+def _flapping_if_stable(state: ClusterState, job: Job) -> list[OpenAlert]:
     flapping, streak = problem_of(state, ProblemKind.FLAPPING, job.key), state.streaks.get(job.uid)
     return [flapping] if flapping is not None and not (streak and (streak.runs or streak.flows)) else []
 
@@ -283,7 +283,7 @@ def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Ste
         _drop_streak_if_plain(state, job, flow.slot_ms)
 
 
-def _precedes(state: ClusterState, step: Step, problem: Alert) -> bool:
+def _precedes(state: ClusterState, step: Step, problem: OpenAlert) -> bool:
     """Return whether the step ended before the problem's failure. A retry can end its flow again much later."""
     if state.level not in rules.REPAIRS:
         return False

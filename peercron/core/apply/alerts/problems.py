@@ -18,7 +18,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.alerts import SilenceAlerts
 from peercron.core.limits import INSTANT_MS_MAX, KEY_BYTES_MAX, REASON_LENGTH_MAX, RUNS_OF_LOST_NODE_KEPT, SILENCES_MAX
-from peercron.core.model.alerts import OF_JOBS, OF_NODES, Alert, NoticeKind, ProblemKind, Silence
+from peercron.core.model.alerts import OF_JOBS, OF_NODES, NoticeKind, OpenAlert, ProblemKind, Silence
 from peercron.core.model.alerts import problem_id as problem_id
 from peercron.core.model.runs import RunState
 from peercron.core.names import matches
@@ -101,7 +101,7 @@ def open_problem(
     slot_ms: int = 0,
     step: str = "",
 ) -> None:
-    """Open a problem. If it is open already, count one more failure. `slot_ms`, `step`: see `Alert`.
+    """Open a problem. If it is open already, count one more failure. `slot_ms`, `step`: see `OpenAlert`.
 
     The problem of a flow stays that of its newest slot, because only that slot's step can end it.
     """
@@ -113,13 +113,13 @@ def open_problem(
     tell_what_is_due(state, problem)
 
 
-def _counted(state: ClusterState, kind: ProblemKind, subject: str) -> Alert:
+def _counted(state: ClusterState, kind: ProblemKind, subject: str) -> OpenAlert:
     """Return the open problem or a new one, with one more failure."""
-    known = state.problems.get(problem_id(kind, subject)) or Alert(kind, subject, state.now_ms, state.now_ms, 0)
+    known = state.problems.get(problem_id(kind, subject)) or OpenAlert(kind, subject, state.now_ms, state.now_ms, 0)
     return replace(known, last_ms=state.now_ms, count=known.count + 1)
 
 
-def tell_what_is_due(state: ClusterState, problem: Alert) -> None:
+def tell_what_is_due(state: ClusterState, problem: OpenAlert) -> None:
     """Store the problem, and add a notice for each channel that should hear of it now."""
     if (count := times_in_a_row(state, problem, state.now_ms)) != problem.count:
         problem = replace(problem, count=count)
@@ -141,7 +141,7 @@ def close_problem(state: ClusterState, kind: ProblemKind, subject: str, *, why: 
         close_problems(state, [problem], why, is_well=not why)
 
 
-def close_problems(state: ClusterState, problems: Sequence[Alert], why: str, *, is_well: bool) -> None:
+def close_problems(state: ClusterState, problems: Sequence[OpenAlert], why: str, *, is_well: bool) -> None:
     """Close problems of one subject together, and tell the channels that were notified of them.
 
     The notices are an all-clear only if `is_well` is set and the subject has no other problem. If a problem was brief

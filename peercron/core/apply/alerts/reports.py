@@ -9,7 +9,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands.alerts import ReportProblems
-from peercron.core.model.alerts import OF_JOBS, OF_NODES, REPORTED, Alert, ProblemKind, ProblemReport
+from peercron.core.model.alerts import OF_JOBS, OF_NODES, REPORTED, OpenAlert, ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
 from peercron.core.queries.expectations import broken_expectations
 from peercron.core.queries.runs import attempts_of
@@ -66,7 +66,7 @@ def _open(state: ClusterState, report: ProblemReport) -> None:
     open_problem(state, report.kind, report.subject, run_id=report.run_id, reason=reason, slot_ms=slot_ms)
 
 
-def _close(state: ClusterState, problem: Alert) -> None:
+def _close(state: ClusterState, problem: OpenAlert) -> None:
     """Close a problem. For a job this is no all-clear: a success would have closed the problem already."""
     if problem.kind is ProblemKind.REPEATS and not _is_member(state, problem.subject):
         worker = worker_named(state, problem.subject)
@@ -82,7 +82,7 @@ def _close(state: ClusterState, problem: Alert) -> None:
     close_problem(state, problem.kind, problem.subject, why=_why_over(state, job, problem))
 
 
-def _why_over(state: ClusterState, job: Job, problem: Alert) -> str:
+def _why_over(state: ClusterState, job: Job, problem: OpenAlert) -> str:
     if problem.kind in (ProblemKind.NO_SUCCESS, ProblemKind.STALLED):
         if job.paused or state.cursors[job.uid].paused_through_ms > problem.since_ms:
             return coded("over_paused")

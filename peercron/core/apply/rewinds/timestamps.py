@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import Alert, Channel, Notice, Silence, Streak
+from peercron.core.model.alerts import Channel, Notice, OpenAlert, Silence, Streak
 from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.call_results import CallResult, Tries
 from peercron.core.model.flows import Flow, Step
@@ -89,7 +89,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
     Notice: ("at_ms", "problem"),
     Opinion: ("since_ms",),
     PayloadUpload: ("touched_ms",),
-    Alert: ("since_ms", "last_ms", "told_ms", "slot_ms"),
+    OpenAlert: ("since_ms", "last_ms", "told_ms", "slot_ms"),
     Revision: ("changed_ms",),
     Run: ("created_ms", "finished_ms", "opened_ms", "attempts", "ended"),
     Shard: ("finished_ms", "attempts"),

@@ -19,7 +19,7 @@ from peercron.core.commands.alerts import (
     SetChannel,
 )
 from peercron.core.limits import NOTICE_AGE_MS_MAX
-from peercron.core.model.alerts import Alert, Channel, ChannelKind, Notice, NoticeKind, ProblemKind
+from peercron.core.model.alerts import Channel, ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.model.policies import Notify
 from peercron.core.reasons import words
 from tests.core.builders import HOUR, NOW, cluster, done, put, refused
@@ -33,7 +33,7 @@ def with_notices(*ages_ms: int, told: tuple[str, ...] = ("ops",)) -> ClusterStat
     done(state, SetChannel("ops", MAIL, "ops@example.org"))
     state.channels["ops"] = replace(state.channels["ops"], told=0)
     for number, age_ms in enumerate(ages_ms, 1):
-        problem = Alert(ProblemKind.DISK, f"n{number}", NOW, NOW, 1, told=told, told_ms=NOW)
+        problem = OpenAlert(ProblemKind.DISK, f"n{number}", NOW, NOW, 1, told=told, told_ms=NOW)
         state.problems[f"disk n{number}"] = problem
         state.notices.setdefault("ops", {})[number] = Notice(NoticeKind.OPENED, problem, NOW - age_ms)
     return state

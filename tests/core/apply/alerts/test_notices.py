@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from peercron.core.apply.alerts.notices import forget_rejections, note_rejection
-from peercron.core.model.alerts import Alert, Notice, NoticeKind, ProblemKind, problem_id
+from peercron.core.model.alerts import Notice, NoticeKind, OpenAlert, ProblemKind, problem_id
 from tests.core.builders import NOW, cluster
 
-PROBLEM = Alert(ProblemKind.FAILED, "default/job", NOW, NOW, 1, told=("chat", "mail"), told_ms=NOW)
+PROBLEM = OpenAlert(ProblemKind.FAILED, "default/job", NOW, NOW, 1, told=("chat", "mail"), told_ms=NOW)
 NAME = problem_id(PROBLEM.kind, PROBLEM.subject)
 
 

@@ -30,7 +30,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.commands.snapshot_restore import BeginRestore
 from peercron.core.feature_level import LEVEL
 from peercron.core.limits import INSTANT_MS_MAX, NOTICE_AGE_MS_MAX, REASON_LENGTH_MAX
-from peercron.core.model.alerts import Alert, ChannelKind, NoticeKind, ProblemKind, ProblemReport, Silence
+from peercron.core.model.alerts import ChannelKind, NoticeKind, OpenAlert, ProblemKind, ProblemReport, Silence
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Notify
 from peercron.core.model.runs import AttemptState
@@ -520,7 +520,7 @@ def test_a_node_can_report_problems_of_the_whole_cluster() -> None:
     state = with_channel()
     for kind, subject in ((ProblemKind.DEAD_LETTERS, "default/q"), (ProblemKind.NO_SPARE, "cluster")):
         report(state, kind, subject)
-        assert state.problems[f"{kind} {subject}"] == Alert(kind, subject, NOW, NOW, 1)
+        assert state.problems[f"{kind} {subject}"] == OpenAlert(kind, subject, NOW, NOW, 1)
 
 
 def test_a_silenced_problem_is_as_if_no_channel_had_been_notified() -> None:

@@ -12,7 +12,7 @@ from peercron.alerts.message import example
 from peercron.alerts.senders import send
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
-from peercron.core.model.alerts import Alert, Channel, ChannelKind, NoticeKind, ProblemKind
+from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.queries.late_founders import real_problems
 from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
@@ -140,7 +140,7 @@ async def send_test_message(request: web.Request, _: NoQuery) -> api.ChannelTest
 
 def _alert_view(
     state: ClusterState,
-    alert: Alert,
+    alert: OpenAlert,
     found: ListedProblem | None,
     untold: Container[tuple[str, ProblemKind, str]],
     since_ms: int,
