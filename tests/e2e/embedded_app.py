@@ -23,7 +23,8 @@ if ports := os.environ.get("APP_PORTS"):
     peers.DEFAULT = tuple(ports.split(","))
 
 
-@every("1s", misfire={"policy": "all"})  # on a busy machine, the cluster may have no leader for a second
+# On a busy machine, the cluster may have no leader for a second. A process for each run would make it busier.
+@every("1s", misfire={"policy": "all"}, in_process="APP_TICKS_IN_NODE" not in os.environ)
 def tick() -> None:
     """Do nothing. The test only reads the slots in the ledger."""
 

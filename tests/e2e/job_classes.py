@@ -7,7 +7,7 @@ import os
 import threading
 from pathlib import Path
 
-from peercron import Job, PlainRunContext, RunContext, every
+from peercron import Job, PlainRunContext, RunContext
 
 FOLDER = "folder"
 
@@ -107,9 +107,10 @@ class Forks(Job):
         threading.Event().wait()
 
 
-@every("1s", overlap="queue_all")
-async def innocent(ctx: RunContext) -> None:
+class Harmless(Job):
     """A normal job that runs at the same time as the misbehaving ones."""
+
+    async def run(self, ctx: RunContext) -> None: ...
 
 
 def _note(ctx: RunContext | PlainRunContext, name: str) -> None:

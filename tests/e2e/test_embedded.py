@@ -104,14 +104,14 @@ def test_two_applications_never_run_each_others_calls_whichever_ports_they_get(t
 
 
 def test_a_command_enqueues_while_the_application_is_down_and_runs_nothing(app) -> None:
-    process = app.attached(APP_OPTIONS="--log-level info")
+    process = app.attached(APP_OPTIONS="--log-level info", APP_TICKS_IN_NODE="1")  # the node could run this job
     app.wait_for_slots(1)
     stop(process)
     assert app.call("while down") == 0
     slots, (storing,) = app.slots(), app.nodes()
     assert app.call("again") == 0
     assert (app.slots(), app.nodes(), app.calls) == (slots, [storing], [])
-    app.attached()
+    app.attached(APP_TICKS_IN_NODE="1")
     until(lambda: sorted(app.calls) == ["again in shop", "while down in shop"], "the calls")
     until(lambda: len(found := app.slots()) > len(slots) and is_complete(found), "each slot to be there once")
     assert "ERROR" not in app.log

@@ -93,6 +93,7 @@ def test_misbehaving_classes_harm_only_themselves(tmp_path: Path) -> None:
         # On a busy machine, the import of the jobs may delay heartbeats and cause an election.
         wait_for(lambda: len(terms(cluster)) == 1, "the nodes to agree on a leader")
         before = terms(cluster)
+        cluster.add_job({"name": "innocent", "class": f"{IMPORT[1]}:Harmless", "every": "1s", "overlap": "queue_all"})
         runs = {name: start_run(cluster, name, tmp_path) for name in ("blocks", "vanishes", "eats")}
         assert (ended(cluster, runs["vanishes"])["state"], ended(cluster, runs["eats"])["state"]) == ("failed",) * 2
         assert run_of(cluster, runs["eats"])["reason"] == "needed more than 192 MiB of memory (memory_max)"
