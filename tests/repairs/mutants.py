@@ -15,6 +15,7 @@ from peercron.core.placement import edited_jobs as placement
 from peercron.core.queries import admission, flow_step_results
 from peercron.core.row_copies import replace
 from peercron.core.schedule import job_slots, pins
+from tests.repairs import scenes
 
 
 class Mutant(NamedTuple):
@@ -23,8 +24,8 @@ class Mutant(NamedTuple):
     broken: Callable
     #: The statement of the model that must object.
     statement: str
-    #: The search for a story that notices the mutant begins here, which saves time.
-    seed: int = 0
+    #: The story in which it objects.
+    scene: Callable
 
     @contextmanager
     def installed(self) -> Iterator[None]:
@@ -63,12 +64,19 @@ MUTANTS = {
         job_slots.slots_of,
         lambda real, *args: (job_slots.Slot(slot.at_ms) for slot in real(*args)),
         "no run is for a slot that the job does not have",
+        scenes.backfill_over_a_holiday,
     ),
     "2: an edit makes a moved slot another slot": Mutant(
-        pins.pins_of, lambda real, *args: pins.NO_PINS, "no success is repeated unasked", 61
+        pins.pins_of,
+        lambda real, *args: pins.NO_PINS,
+        "no success is repeated unasked",
+        scenes.a_holiday_is_withdrawn_after_the_moved_run,
     ),
     "3: a success does not count": Mutant(
-        admission.success_of, lambda real, *args: "", "no success is repeated unasked", 17
+        admission.success_of,
+        lambda real, *args: "",
+        "no success is repeated unasked",
+        scenes.a_failure_is_repaired_three_times,
     ),
     "3: a live run does not count": Mutant(
         admission.runs_in_turn,
@@ -78,33 +86,39 @@ MUTANTS = {
             else real(state, job)
         ),
         "no slot has two live runs",
-        30,
+        scenes.a_failure_is_retried_twice_at_once,
     ),
     "4: a repair is in the way of a slot": Mutant(
         runs.overlap_obstacle,
         lambda real, state, job, **_: real(state, job, is_retry=True),
         "a repair costs no scheduled slot",
-        9,
+        scenes.a_slot_comes_during_a_backfill,
     ),
     "5: an edit moves a slot behind the cursor": Mutant(
-        pins._Origins._is_lost, lambda real, *args: False, "each slot that was due has an entry", 66
+        pins._Origins._is_lost,
+        lambda real, *args: False,
+        "each slot that was due has an entry",
+        scenes.a_holiday_moves_a_slot_into_the_past,
     ),
     "6: a move ends the problems of the old name": Mutant(
         alerts.move_alerts,
         lambda real, state, jobs: [alerts.forget_alerts(state, job) for job in jobs.values()],
         "no problem ends without a success, a pause or a deletion",
-        14,
+        scenes.a_failed_job_moves,
     ),
     "6: a step finds its results by the job alone": Mutant(
-        flow_step_results.earlier_results, _results_of_oldest_flow, "no step sees two slots", 9
+        flow_step_results.earlier_results, _results_of_oldest_flow, "no step sees two slots", scenes.two_flows_are_live
     ),
     "7: an old task follows the new hosts": Mutant(
         placement.keeps_own_hosts,
         lambda real, *args: False,
         "an attempt has the task and the hosts of one revision",
-        18,
+        scenes.task_and_hosts_change_before_a_retry,
     ),
     "8: a backfill ignores the pause": Mutant(
-        admission.waits_for_resume, lambda real, *args: False, "a backfill waits while its job is paused", 4
+        admission.waits_for_resume,
+        lambda real, *args: False,
+        "a backfill waits while its job is paused",
+        scenes.pause_during_a_backfill,
     ),
 }

@@ -44,15 +44,22 @@ ACTIONS_PER_STORY = 40
 def play(seed: int) -> Counter[str]:
     """Play the story of a seed, and return how often each situation has occurred."""
     random = Random(seed)
-    start = int(datetime.fromisoformat(f"{random.choice(STARTS)}T00:00Z").timestamp()) * 1_000
+    with story_from(random.choice(STARTS), random, f"seed {seed}") as story:
+        story.play()
+    return +story.model.seen
+
+
+@contextmanager
+def story_from(day: str, random: Random, title: str) -> Iterator[Story]:
+    """Yield a story that begins on this day. An error gets the story so far as a note."""
+    start = int(datetime.fromisoformat(f"{day}T00:00Z").timestamp()) * 1_000
     model = Model(start + 7)  # people never act on the grid of the slots
     with cluster_for(model) as cluster:
         try:
-            Story(cluster, random).play()
+            yield Story(cluster, random)
         except Exception as error:
-            error.add_note("\n".join([f"The story of seed {seed}:", *model.log]))
+            error.add_note("\n".join([f"The story of {title}:", *model.log]))
             raise
-    return +model.seen
 
 
 class Story:
@@ -209,6 +216,9 @@ class Story:
             days += (
                 ["sat", "sun"] if name == "closed" else ["mon", "tue", *self.random.sample(["wed", "thu", "fri"], 2)]
             )
+        self.put_calendar(name, days)
+
+    def put_calendar(self, name: str, days: list[str]) -> None:
         self.model.calendars[name] = days
         for job in self.jobs():
             self.model.revise(job)

@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from tests.repairs import scenes
 from tests.repairs.model import Broken
 from tests.repairs.mutants import MUTANTS
 from tests.repairs.story import play
@@ -38,13 +39,7 @@ def test_a_story_keeps_the_rules(seed: int) -> None:
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_model_notices_a_broken_rule(name: str) -> None:
     mutant = MUTANTS[name]
-    with mutant.installed():
-        for seed in range(mutant.seed, mutant.seed + 300):
-            try:
-                play(seed)
-            except Broken as broken:
-                if broken.statement == mutant.statement:
-                    break
-        else:
-            pytest.fail("the mutant has survived")
-    play(seed)
+    scenes.play(mutant.scene)
+    with mutant.installed(), pytest.raises(Broken) as caught:
+        scenes.play(mutant.scene)
+    assert caught.value.statement == mutant.statement

@@ -26,6 +26,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotWriter
 from peercron.consensus.step_output import Output
 from peercron.core.model.members import Configuration, Seat
+from tests.sim import consensus_scenes as scenes
 from tests.sim.consensus_cluster import Member
 
 
@@ -218,36 +219,75 @@ def reconcile(mutant: Any) -> Any:
     return lambda: instead(log_matching, "reconcile", mutant)
 
 
-#: Name -> (how to break the rule, faults that reveal the broken rule, number of members). Random faults do not reveal
-#: three other mutants: ForgetsVotes, CommitsOldTermsByCount and CountsAnswersOfOtherTerms. Each of the three has a test
-#: in tests/consensus/test_replica.py.
-MUTANTS: dict[str, tuple[Any, str, int]] = {
-    "sends before the flush": (lambda: kinds(member_type=SendsBeforeFlush), "kwls", 3),
-    "commits alone": (lambda: kinds(replica_type=CommitsAlone), "pak", 3),
-    "votes twice in a term": (part("Elections", VotesTwice), "ktw", 5),
-    "votes for older logs": (part("Elections", VotesForOldLogs), "pak", 3),
-    "votes with an incomplete journal": (part("ElectionRules", VotesWithIncompleteJournal), "pax", 3),
-    "reads without asking a majority": (part("ReadIndex", ReadsUnconfirmed), "pas", 3),
-    "reads before it has committed an entry of its own term": (part("Kernel", ReadsBeforeNoOp), "pakt", 3),
+#: Name -> (how to break the rule, its scene, the violation there). ForgetsVotes, CommitsOldTermsByCount and
+#: CountsAnswersOfOtherTerms have their tests in tests/consensus/test_replica.py.
+MUTANTS: dict[str, tuple[Any, Any, str]] = {
+    "sends before the flush": (lambda: kinds(member_type=SendsBeforeFlush), scenes.crash_during_a_sync, "stale read"),
+    "commits alone": (
+        lambda: kinds(replica_type=CommitsAlone),
+        scenes.old_leader_misses_two_terms,
+        "state machine safety",
+    ),
+    "votes twice in a term": (part("Elections", VotesTwice), scenes.two_campaign_in_one_term, "election safety"),
+    "votes for older logs": (part("Elections", VotesForOldLogs), scenes.only_an_old_log_campaigns, "stale read"),
+    "votes with an incomplete journal": (
+        part("ElectionRules", VotesWithIncompleteJournal),
+        scenes.the_only_other_copy_is_wiped,
+        "stale read",
+    ),
+    "reads without asking a majority": (
+        part("ReadIndex", ReadsUnconfirmed),
+        scenes.read_at_a_replaced_leader,
+        "stale read",
+    ),
+    "reads before it has committed an entry of its own term": (
+        part("Kernel", ReadsBeforeNoOp),
+        scenes.read_at_a_leader_that_has_missed_a_commit,
+        "stale read",
+    ),
     "drops the log before its snapshot is durable": (
         lambda: kinds(member_type=DropsLogBeforeSnapshotIsDurable),
-        "kdcl",
-        3,
+        scenes.crash_at_each_step_of_a_snapshot,
+        "damaged",
     ),
     "publishes a snapshot that is not synced": (
         lambda: instead(SnapshotWriter, "sync", PublishesUnsynced.sync),
-        "kcl",
-        3,
+        scenes.power_fails_after_a_snapshot,
+        "damaged",
     ),
-    "applies an entry of the snapshot again": (part("Kernel", AppliesSnapshotEntryAgain), "pakc", 3),
-    "does not compare the previous entry": (reconcile(matches_anything), "pak", 3),
-    "trusts every commit index": (reconcile(believes_commit), "pakc", 3),
-    "cuts off matching entries": (reconcile(cuts_what_matches), "pakds", 3),
-    "changes many voters at a time": (lambda: instead(membership_changes, "objection", allows_any_change), "pakm", 5),
+    "applies an entry of the snapshot again": (
+        part("Kernel", AppliesSnapshotEntryAgain),
+        scenes.power_fails_after_a_snapshot,
+        "doubled",
+    ),
+    "does not compare the previous entry": (
+        reconcile(matches_anything),
+        scenes.old_leader_misses_two_terms,
+        "state machine safety",
+    ),
+    "trusts every commit index": (
+        reconcile(believes_commit),
+        scenes.old_leader_misses_two_terms,
+        "state machine safety",
+    ),
+    "cuts off matching entries": (
+        reconcile(cuts_what_matches),
+        scenes.an_append_is_repeated_after_later_ones,
+        "AssertionError",
+    ),
+    "changes many voters at a time": (
+        lambda: instead(membership_changes, "objection", allows_any_change),
+        scenes.an_isolated_leader_removes_all_others,
+        "state machine safety",
+    ),
     "forgets configurations of the journal": (
         lambda: instead(LogStorage, "configurations_from", forgets_later_configurations),
-        "pakm",
-        3,
+        scenes.removed_members_restart_together,
+        "state machine safety",
     ),
-    "keeps conflicting entries": (reconcile(keeps_what_conflicts), "pak", 3),
+    "keeps conflicting entries": (
+        reconcile(keeps_what_conflicts),
+        scenes.old_leader_misses_two_terms,
+        "state machine safety",
+    ),
 }

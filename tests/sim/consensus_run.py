@@ -45,8 +45,13 @@ class Result:
     trace: str = ""
 
     @property
+    def kinds_of_violations(self) -> set[str]:
+        counts = {"lost": self.lost, "doubled": self.doubled}
+        return {kind for kind, _ in self.violations} | {kind for kind, count in counts.items() if count}
+
+    @property
     def safe(self) -> bool:
-        return not self.violations and not self.lost and not self.doubled
+        return not self.kinds_of_violations
 
     @property
     def sound(self) -> bool:
@@ -69,10 +74,14 @@ def run(seed: int, faults: str, members: int = 3, seconds: float = 20.0, **kinds
         if world.now_s > next_fault:
             next_fault = world.now_s + world.rng.uniform(0.2, 2.0)
             _inject(world, world.rng.choice([f for f in faults if f not in "cl"]))
+    return repair_and_check(world, seed, faults)
+
+
+def repair_and_check(world: World, seed: int, faults: str, patience_s: float = 40) -> Result:
     _repair(world)
     world.run(2)
     world.propose(world.leader() or next(iter(world.members.values())))
-    converged = world.run_until(world.converged, 40)
+    converged = world.run_until(world.converged, patience_s)
     answers = {member.name: world.read(member) for member in world.belonging()}
     world.run_until(lambda: all(answered() for answered in answers.values()), 2)
     unanswered = [name for name, answered in answers.items() if not answered()]
@@ -206,7 +215,13 @@ def _was_only_voter(member: Member) -> bool:
 
 
 def _crash_in_disk(world: World, member: Member) -> None:
-    left = world.rng.randint(1, 12)
+    crash_at_operation(member, world.rng.randint(1, 12))
+    _restart_later(world, member)
+
+
+def crash_at_operation(member: Member, number: int) -> None:
+    """Let the member crash in a later operation of its disk. The next one has the number 1."""
+    left = number
 
     def before(_: str) -> None:
         nonlocal left
@@ -215,7 +230,6 @@ def _crash_in_disk(world: World, member: Member) -> None:
             raise Crash
 
     member.disk.before = before
-    _restart_later(world, member)
 
 
 def _restart_later(world: World, member: Member) -> None:

@@ -75,6 +75,10 @@ class SimDisk:
     def close(self) -> None:
         """Do nothing, because there are no open files."""
 
+    def lose_all_unsynced(self) -> None:
+        """Do the worst that a power failure can do."""
+        self.files = {name: data[:size] for name, data in self.files.items() if (size := self.synced.get(name))}
+
     def lose_power(self) -> None:
         """Drop a random part of the unsynced data of each file, and perhaps damage the last byte of the rest.
 

@@ -9,13 +9,12 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
-from peercron.consensus import raft
 from tests.sim.consensus_mutants import MUTANTS, Unguarded, UnguardedJournal
 from tests.sim.consensus_run import EVERYTHING, Result, run
+from tests.sim.consensus_scenes import an_append_is_repeated_after_later_ones, play
 
 #: (faults as letters, number of members); see consensus_run.py.
 RUNS = [
@@ -32,26 +31,10 @@ RUNS = [
 SEEDS = {3: 28, 5: 14}
 #: Number of members -> number of seeds in every run of the tests.
 QUICK_SEEDS = {3: 3, 5: 2}
-#: Number of seeds that are tried for each mutant.
-MUTANT_SEEDS = 60
-#: The violations that a mutant may cause. Any other kind, such as TypeError, means that the mutant's code has a bug.
-SEEN = {"state machine safety", "election safety", "stale read", "damaged", "SafetyViolation", "AssertionError"}
-#: Mutant -> the seed with which its test starts. Only rare seeds reveal these mutants, so this saves time.
-FIRST_SEEDS = {
-    "drops the log before its snapshot is durable": 217,
-    "forgets configurations of the journal": 38,
-    "sends before the flush": 17,
-    "votes twice in a term": 18,
-    "votes with an incomplete journal": 4,
-    "changes many voters at a time": 14,
-    "does not compare the previous entry": 20,
-    "votes for older logs": 3,
-}
 
 
-def runs(faults: str, members: int, seeds: int, first: int = 0, **kinds: Any) -> Iterator[Result]:
-    for seed in range(first, first + seeds):
-        yield run(seed, faults, members, **kinds)
+def runs(faults: str, members: int, seeds: int) -> Iterator[Result]:
+    return (run(seed, faults, members) for seed in range(seeds))
 
 
 @pytest.mark.parametrize("seeds", [QUICK_SEEDS, pytest.param(SEEDS, marks=pytest.mark.exhaustive)], ids=["few", "many"])
@@ -69,27 +52,18 @@ def test_clusters_of_one_and_two_lose_no_write(members: int) -> None:
     assert [result for result in runs("kdcls", members, 5) if not result.sound] == []
 
 
-@pytest.mark.parametrize(("faults", "members"), [("pakdc", 3), ("pakdcl", 3), ("pakdclft", 5)])
-def test_the_same_runs_fail_without_the_checks_around_pysyncobj(faults: str, members: int) -> None:
-    lost = diverged = 0
-    for result in runs(faults, members, SEEDS[members], replica_type=Unguarded, journal_type=UnguardedJournal):
-        lost += result.lost
-        diverged += any(kind == "state machine safety" for kind, _ in result.violations)
-        if lost and diverged:
-            return
-    raise AssertionError(f"without the checks, {lost} writes were lost and {diverged} clusters diverged; expected both")
+def test_writes_are_lost_and_members_diverge_without_the_checks_around_pysyncobj(any_seed: int) -> None:
+    unguarded = {"replica_type": Unguarded, "journal_type": UnguardedJournal}
+    result = play(an_append_is_repeated_after_later_ones, any_seed, **unguarded)
+    assert {"lost", "state machine safety"} <= result.kinds_of_violations
 
 
 @pytest.mark.parametrize("name", MUTANTS)
-def test_each_broken_rule_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(raft, "ANNOUNCE_AFTER_S", 0.0)  # FIRST_SEEDS were found with this value
-    break_it, faults, members = MUTANTS[name]
+def test_a_scene_ends_well_unless_its_rule_is_broken(name: str, any_seed: int) -> None:
+    break_it, scene, violation = MUTANTS[name]
+    assert play(scene, any_seed).sound
     with break_it() as kinds:
-        found = next(
-            (r for r in runs(faults, members, MUTANT_SEEDS, FIRST_SEEDS.get(name, 0), **kinds) if not r.safe), None
-        )
-    assert found, "no simulation has found the broken rule"
-    assert {kind for kind, _ in found.violations} <= SEEN
+        assert violation in play(scene, any_seed, **kinds).kinds_of_violations
 
 
 @pytest.mark.processes

@@ -13,11 +13,12 @@ from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
+from peercron.node.member_sessions import NodeSessions
 from tests.sim.nodes.checker import check_attempts
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.copied_data import STOPS_S, copy_of
 from tests.sim.nodes.faultless_cluster import EVERY_SECOND, QuietCluster
-from tests.sim.nodes.mutants import MUTANTS
+from tests.sim.nodes.mutants import instead
 
 # A killed node leaves coroutines that are never awaited.
 pytestmark = pytest.mark.filterwarnings(
@@ -55,12 +56,16 @@ def test_a_copy_takes_the_work_over_only_after_the_attempts_of_the_original_have
     assert violations_after_a_copy() == set()
 
 
+async def ends_at_once(_) -> bool:
+    return True
+
+
 @pytest.mark.parametrize(
-    ("name", "kind"),
-    [("a copy takes the work over at once", "two attempts"), ("two copies of a node keep running", "copied")],
+    ("rule", "broken", "kind"),
+    [("_last_has_ended", ends_at_once, "two attempts"), ("_is_of_copy", lambda *_: False, "copied")],
 )
-def test_a_broken_rule_for_copies_is_noticed(name: str, kind: str) -> None:
-    with MUTANTS[name].broken():
+def test_a_broken_rule_for_copies_is_noticed(rule: str, broken, kind: str) -> None:
+    with instead(NodeSessions, rule, broken)():
         assert kind in violations_after_a_copy()
 
 

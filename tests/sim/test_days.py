@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from unittest.mock import patch
 
 import pytest
 
+from peercron.consensus.clock_offsets import ClockOffsets
+from peercron.core.apply import disconnected_attempts
+from peercron.core.reconciler import lost_after
+from peercron.node.member_sessions import NodeSessions
+from tests.sim.nodes.days import scenes
 from tests.sim.nodes.days.course import UPGRADE_EVERY, DaysWork
+from tests.sim.nodes.mutants import Mutant, instead
 from tests.sim.nodes.run import plan_of, run
 
 # A killed node leaves coroutines that are never awaited.
@@ -15,7 +20,6 @@ pytestmark = pytest.mark.filterwarnings(
     "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
 )
 SEEDS, QUICK_SEEDS = 500, 3
-MUTANT_SEEDS = 40
 
 
 def simulate(seed, *troubles, members=None):
@@ -37,41 +41,30 @@ def test_a_day_with_both_releases_has_an_upgrade_and_is_repeatable() -> None:
     assert all(first.tally[each] for each in ("troubles_with_both_releases", "upgrades"))
 
 
-#: Name -> the rule and its broken form, the trouble and the number of members that uncover it, and the violation.
 MUTANTS = {
-    "has no default patience": ("core.reconciler.lost_after.DEFAULT_MS", 0, "stall_host", 3, "run started twice"),
-    "counts a lease when alone": (
-        "node.member_sessions.NodeSessions._needs_no_lease",
-        lambda _: False,
-        "stall_host",
-        1,
-        "run started twice",
+    "has no default patience": Mutant(
+        instead(lost_after, "DEFAULT_MS", 0), scenes.a_busy_host_stalls, "run started twice"
     ),
-    "frees a granted attempt": (
-        "core.apply.disconnected_attempts._may_have_started",
-        lambda *_: False,
-        "cut",
-        3,
+    "counts a lease when alone": Mutant(
+        instead(NodeSessions, "_needs_no_lease", lambda _: False), scenes.a_lone_host_sleeps, "run started twice"
+    ),
+    "frees a granted attempt": Mutant(
+        instead(disconnected_attempts, "_is_worth_a_wait", lambda *_: False),
+        scenes.a_host_is_cut_off_as_its_attempt_starts,
         "lost while alive",
     ),
-    "overlooks a time that is ahead": (
-        "consensus.clock_offsets.ClockOffsets.time_ahead_ms",
-        lambda *_: 0,
-        "jump_most_clocks",
-        1,
+    "overlooks a time that is ahead": Mutant(
+        instead(ClockOffsets, "time_ahead_ms", lambda *_: 0),
+        scenes.a_clock_jumps_and_returns,
         "healthy without planning",
     ),
 }
-QUICK_MUTANTS = ("has no default patience", "overlooks a time that is ahead")
 
 
-@pytest.mark.parametrize(
-    "name", [name if name in QUICK_MUTANTS else pytest.param(name, marks=pytest.mark.exhaustive) for name in MUTANTS]
-)
-def test_the_checks_uncover_a_broken_rule(name) -> None:
-    rule, broken, trouble, members, violation = MUTANTS[name]
-    with patch(f"peercron.{rule}", broken):
-        results = (simulate(UPGRADE_EVERY * number, trouble, members=members) for number in range(MUTANT_SEEDS))
-        found = next((each for each in results if violation in {finding.kind for finding in each.findings}), None)
-    assert found is not None
-    assert simulate(found.seed, trouble, members=members).findings == []
+@pytest.mark.usefixtures("any_seed")
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_scene_ends_well_unless_its_rule_is_broken(name: str) -> None:
+    broken, scene, violation = MUTANTS[name]
+    assert scene().violations() == set()
+    with broken():
+        assert violation in scene().violations()

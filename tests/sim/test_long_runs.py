@@ -330,6 +330,34 @@ def test_a_rule_that_protects_against_two_attempts_is_needed(name: str) -> None:
     assert "lost while alive" in scene.findings or len(set(tokens)) < len(tokens)
 
 
+def outage_of_an_old_run(scene: Scene) -> None:
+    """The outage is longer than the value of the grant."""
+    scene.run(125)
+    scene.outage(70, scene.holder)
+
+
+#: Mutant -> a trouble in which it loses a run, although the node returns in time.
+LOST_IN = {
+    "loses all attempts with the session": partition,
+    "ends its attempts when it returns": partition,
+    "adopts nothing of an earlier process": kill_and_start_at_once,
+    "never extends an attempt": outage_of_an_old_run,
+}
+
+
+@pytest.mark.usefixtures("any_seed")
+@pytest.mark.parametrize("name", [name for name in MUTANTS if name not in SCENES])
+def test_a_run_outlives_a_trouble_unless_its_rule_is_broken(name: str) -> None:
+    def first_attempt() -> str:
+        LOST_IN[name](scene := Scene())
+        scene.run(25)
+        return scene.states[0]
+
+    assert first_attempt() == "started"
+    with MUTANTS[name]():
+        assert first_attempt() == "lost"
+
+
 # Random faults.
 
 FAULTS, SECONDS = "pqskr", 150.0
@@ -340,9 +368,3 @@ def test_no_long_run_is_lost_while_its_lost_after_lasts(seed: int) -> None:
     result = run(plan_of(seed, FAULTS, SECONDS, 3, "long"))
     assert result.findings == []
     assert min(result.tally["adoptions"], result.tally["long_runs_kept"]) > 0
-
-
-@pytest.mark.parametrize("name", [name for name in MUTANTS if name not in SCENES])
-def test_random_faults_reveal_a_node_that_loses_long_runs(name: str) -> None:
-    with MUTANTS[name]():
-        assert any(run(plan_of(seed, FAULTS, SECONDS, 3, "long")).findings for seed in range(6))

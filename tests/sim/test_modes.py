@@ -11,6 +11,7 @@ import pytest
 
 from tests.sim.nodes.modes.jobs import FAMILIES
 from tests.sim.nodes.modes.mutants import MUTANTS
+from tests.sim.nodes.modes.scenes import play
 from tests.sim.nodes.modes.workload import PROGRAMS
 from tests.sim.nodes.run import plan_of, run
 
@@ -33,8 +34,6 @@ FOUND = {
         100.0,
     ): "one of two clocks was five minutes ahead and set the time of the log: no node started a run for five minutes",
 }
-#: Number of seeds that are tried for each broken rule.
-MUTANT_SEEDS = 2
 
 
 @pytest.mark.parametrize("family", [*FAMILIES, *PROGRAMS])
@@ -58,10 +57,10 @@ def test_all_job_modes_keep_their_promises_together() -> None:
     assert result.attempts > 100
 
 
+@pytest.mark.usefixtures("any_seed")
 @pytest.mark.parametrize("name", MUTANTS)
-def test_a_broken_rule_is_noticed(name: str) -> None:
-    mutant = MUTANTS[name]
-    with mutant.broken():
-        results = (run(mutant.plan(seed)) for seed in range(mutant.seed, mutant.seed + MUTANT_SEEDS))
-        kinds = (finding.kind for result in results for finding in result.findings)
-        assert any(kind in mutant.kinds for kind in kinds), "no simulation has found the broken rule"
+def test_a_scene_ends_well_unless_its_rule_is_broken(name: str) -> None:
+    broken, scene, violation = MUTANTS[name]
+    assert play(scene) == set()
+    with broken():
+        assert violation in play(scene)

@@ -8,7 +8,6 @@ import sys
 
 import pytest
 
-from peercron.consensus import raft
 from tests.sim import consensus_run
 from tests.sim.nodes.faults import EVERYTHING
 from tests.sim.nodes.mutants import MUTANTS
@@ -28,19 +27,6 @@ FOUND = {
 #: Long faults have a test of their own: bursts of jobs, copied data directories, and clients that stall.
 LONG = "jyv"
 FAULTS = "".join(letter for letter in EVERYTHING if letter not in LONG)
-#: Names of the mutants (nodes with one rule broken on purpose) that a test must notice. `test_copied_data.py` tries
-#: those for copied data directories. The other mutants need too many seeds for a test.
-TRIED = (
-    "commits alone",
-    "grants an old token",
-    "applies in another order",
-    "checks the overlap when it plans",
-    "uses a lock whose grant came late",
-    "places attempts on full nodes",
-    "overlooks waiting flows",
-)
-#: Number of seeds that are tried for each broken rule.
-MUTANT_SEEDS = 4
 
 
 @pytest.mark.parametrize("seed", [*SEEDS, *FOUND])
@@ -80,19 +66,16 @@ def test_a_seed_gives_the_same_history_in_every_process() -> None:
 
 
 def test_a_letter_that_stands_for_no_fault_is_an_error() -> None:
-    for mutant in MUTANTS.values():
-        plan_of(0, mutant.faults)
     with pytest.raises(ValueError, match="faults pakZ: there is no fault Z; the faults are p"):
         plan_of(0, "pakZ")
     with pytest.raises(ValueError, match="faults Zpy: there is no fault Z, y; the faults are p"):
         consensus_run.run(0, "Zpy")
 
 
-@pytest.mark.parametrize("name", TRIED)
-def test_a_broken_rule_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(raft, "ANNOUNCE_AFTER_S", 0.0)  # the seeds of the mutants were found with this value
-    mutant = MUTANTS[name]
-    with mutant.broken():
-        seeds = range(mutant.seed, mutant.seed + MUTANT_SEEDS)
-        results = (run(plan_of(seed, mutant.faults, mutant.seconds, mutant.members, mutant.work)) for seed in seeds)
-        assert any(result.findings for result in results), "no simulation has found the broken rule"
+@pytest.mark.usefixtures("any_seed")
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_scene_ends_well_unless_its_rule_is_broken(name: str) -> None:
+    broken, scene, violation = MUTANTS[name]
+    assert scene().violations() == set()
+    with broken():
+        assert violation in scene().violations()

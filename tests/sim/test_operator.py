@@ -10,6 +10,7 @@ from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.operator.course import OperatorWork
 from tests.sim.nodes.operator.mistakes import MISTAKES
 from tests.sim.nodes.operator.mutants import MUTANTS
+from tests.sim.nodes.operator.scenes import play
 from tests.sim.nodes.run import plan_of, run
 
 # A killed node leaves coroutines that are never awaited.
@@ -35,35 +36,13 @@ def test_the_fleet_survives_the_mistakes_of_its_operator(seed) -> None:
     assert result.attempts > 15
 
 
-#: Mutant -> the mistake that uncovers it, and the violations that it may cause.
-UNCOVERED_BY = {
-    "leads without a session": ("copy_name_to_voter", {"no progress"}),
-    "is healthy without a session": ("mix_up_names_of_voters", {"healthy without planning"}),
-    "tries dead addresses in turn": ("stop_voter_behind_dead_addresses", {"ended by a stop"}),
-    "exits as a member without a report": ("remove_live_node", {"blocked by a removal"}),
-    "exits as a worker without a report": ("remove_live_node", {"blocked by a removal"}),
-    "awaits no worker after a recovery": ("recover_from_survivor", {"two attempts", "overlap"}),
-    "awaits no worker after a restore": ("restore_into_new_cluster", {"two attempts", "overlap"}),
-    "loses the attempts of a snapshot": ("restore_into_new_cluster", {"two attempts", "overlap"}),
-}
-QUICK_MUTANTS = (
-    "is healthy without a session",
-    "exits as a worker without a report",
-)
-
-
-@pytest.mark.parametrize(
-    "name", [name if name in QUICK_MUTANTS else pytest.param(name, marks=pytest.mark.exhaustive) for name in MUTANTS]
-)
-def test_one_mistake_without_other_faults_uncovers_a_broken_rule(name) -> None:
-    mistake, violations = UNCOVERED_BY[name]
-    plans = (
-        replace(plan_of(seed, faults="", seconds=0, work="operator"), families=(mistake,)) for seed in range(SEEDS)
-    )
-    with MUTANTS[name]():
-        plan, findings = next(((plan, found) for plan in plans if (found := run(plan).findings)), (None, []))
-    assert violations & {finding.kind for finding in findings}
-    assert run(plan).findings == []
+@pytest.mark.usefixtures("any_seed")
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_scene_ends_well_unless_its_rule_is_broken(name: str) -> None:
+    broken, scene, violation = MUTANTS[name]
+    assert play(scene) == set()
+    with broken():
+        assert violation in play(scene)
 
 
 def test_the_same_seed_gives_the_same_history_also_when_nodes_join() -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from peercron.consensus.clock_offsets import ClockOffsets
@@ -23,8 +21,8 @@ from peercron.node.slice_mode import runner
 from peercron.node.state_machine import StateMachine
 from tests.sim.nodes.clients import Clients, commit
 from tests.sim.nodes.cluster import Cluster
+from tests.sim.nodes.faultless_cluster import quiet_plan
 from tests.sim.nodes.host import EPOCH_MS, Host
-from tests.sim.nodes.run import plan_of
 
 # A killed node leaves coroutines that are never awaited.
 pytestmark = pytest.mark.filterwarnings(
@@ -41,7 +39,7 @@ class Nodes:
     """Nodes with a job that is due every second."""
 
     def __init__(self, members: int = 2, **changes) -> None:
-        self.cluster = Cluster(replace(plan_of(7, faults="", members=members), narrow=False))
+        self.cluster = Cluster(quiet_plan(members))
         self.clients = Clients(self.cluster)
         for host in self.cluster.hosts.values():
             host.start()
@@ -172,7 +170,7 @@ def a_host_boots_in_a_wrong_year() -> None:
 
 
 def a_clock_jumps_just_after_the_founding() -> None:
-    cluster = Cluster(plan_of(7, members=1, work="days"))
+    cluster = Cluster(quiet_plan(1, "days"))
     (host,) = cluster.hosts.values()
     clients, job = Clients(cluster), Definition("job", EveryTrigger(1_000), CommandTask(("work", "0", "0", "0", "0")))
     host.start()

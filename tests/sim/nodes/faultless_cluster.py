@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +15,7 @@ from peercron.errors import PeercronError
 from peercron.node import NodeApi
 from peercron.system.config.timeouts import PROFILES
 from tests.sim.nodes.clients import Clients, Request, write
-from tests.sim.nodes.cluster import Cluster
+from tests.sim.nodes.cluster import Cluster, Plan
 from tests.sim.nodes.host import Host
 from tests.sim.nodes.run import plan_of
 
@@ -22,13 +23,19 @@ from tests.sim.nodes.run import plan_of
 EVERY_SECOND = Definition("job", EveryTrigger(1_000), CommandTask(("work", "0.1", "0.1", "0", "0.1")))
 #: The longest time that a request may take, in virtual seconds.
 ANSWER_S = 60
+#: Decides the latencies and timeouts in a scene. The fixture `any_seed` changes it.
+SEED = 7
+
+
+def quiet_plan(members: int, work: str = "plain") -> Plan:
+    return replace(plan_of(7, faults="", members=members, work=work), seed=SEED, narrow=False)
 
 
 class QuietCluster:
     """A cluster that has a leader, and a session for each node."""
 
     def __init__(self, members: int = 3, profile: str = "wan") -> None:
-        self.cluster = Cluster(replace(plan_of(7, faults="", members=members), narrow=False, timers=PROFILES[profile]))
+        self.cluster = Cluster(replace(quiet_plan(members), timers=PROFILES[profile]))
         self.clients = Clients(self.cluster)
         self.prepare()
         for host in self.cluster.hosts.values():
@@ -58,11 +65,15 @@ class QuietCluster:
 
     def ask(self, host: Host, request: Request) -> Any:
         """Send a request to a node, let time pass until the answer is there, and return or raise it."""
+        return self.finish(self.clients.ask(host, request, ANSWER_S))
+
+    def finish(self, step: Awaitable[Any]) -> Any:
+        """Let time pass until this step of a client has ended, and return or raise its result."""
         answers: list[Any] = []
 
         async def work() -> None:
             try:
-                answers.append(await self.clients.ask(host, request, ANSWER_S))
+                answers.append(await step)
             except PeercronError as error:
                 answers.append(error)
 
@@ -75,6 +86,17 @@ class QuietCluster:
         if isinstance(answer, PeercronError):
             raise answer
         return answer
+
+    def cut(self, host: Host, others: Iterable[Host]) -> None:
+        for other in others:
+            self.cluster.network.block(host.name, other.name)
+            self.cluster.network.block(other.name, host.name)
+
+    def until(self, condition: Callable[[], object], most_s: float, step_s: float = 0.1) -> None:
+        end_s = self.cluster.time.now_s + most_s
+        while not condition():
+            assert self.cluster.time.now_s < end_s, f"not within {most_s} s"
+            self.run(step_s)
 
     def stop(self, host: Host, *, restart: bool = False) -> None:
         """Stop the node of this host as SIGTERM or SIGUSR2 does. The node stays down for 1,000 seconds."""

@@ -50,6 +50,9 @@ class StallingConnection:
     def __init__(self, clients: LockClients, name: str) -> None:
         self._clients, self.name = clients, name
         self.stalled_until_s = 0.0
+        self.clock: Any = SimpleNamespace(monotonic=lambda: clients.work.now_s)
+        self.sessions: Any = SimpleNamespace(recently_lost=RecentlyLost(self.clock))
+        self.background = UnfinishedRequests()
 
     async def request(self, method: str, path: str, body: Any, *, answer_s: float = 0.0, **_: object) -> Any:
         """Send a request. Ignores `on_accepted`, which only lets the real client leave `async with lock` sooner."""
@@ -82,19 +85,19 @@ class LockClients:
     def __init__(self, work: Work) -> None:
         self.work = work
         self.rng = random.Random(f"lock clients {work.cluster.plan.seed}")
-        self._connections = [StallingConnection(self, f"l{number}") for number in range(CLIENTS)]
+        self.connections = [StallingConnection(self, f"l{number}") for number in range(CLIENTS)]
         self._waiters: dict[NodeApi, LockWaiters] = {}
         #: The clients that work because they believe that they hold the lock. More than one is a violation.
         self._holders: list[str] = []
         self._count = 0
 
     def start(self) -> None:
-        for connection in self._connections:
+        for connection in self.connections:
             self.work.go(self._use_lock(connection))
 
     def stall(self) -> None:
         """Stall the connection of one client for a while."""
-        connection = self.rng.choice(self._connections)
+        connection = self.rng.choice(self.connections)
         connection.stalled_until_s = self.work.now_s + self.rng.uniform(*STALLS_S)
         self.work.cluster.note("client stalls", connection.name, connection.stalled_until_s)
 
@@ -108,23 +111,23 @@ class LockClients:
         return self._waiters[node]
 
     async def _use_lock(self, connection: StallingConnection) -> None:
-        work, name = self.work, connection.name
-        clock: Any = SimpleNamespace(monotonic=lambda: work.now_s)
-        sessions: Any = SimpleNamespace(recently_lost=RecentlyLost(clock))
-        background = UnfinishedRequests()
-        while not work.over:
+        while not self.work.over:
             await asyncio.sleep(self.rng.uniform(0.1, 4.0))
-            options = LockOptions(LOCK, self.rng.choice(TTLS), wait="10s")
-            lock = Lock(connection, sessions, background, options, name)  # type: ignore[arg-type]
-            self._count += 1
-            lock._clock, lock._request_id = clock, f"r{self._count}"
-            try:
-                async with lock:
-                    await self._work_under_lock(name, lock.token)
-            except PeercronError as error:
-                work.cluster.note("no lock", name, type(error).__name__)
+            await self.hold(connection, self.rng.choice(TTLS), self.rng.uniform(0.1, 3.0))
 
-    async def _work_under_lock(self, name: str, token: int) -> None:
+    async def hold(self, connection: StallingConnection, ttl: str, seconds: float) -> None:
+        """Ask for the lock once, and work under it for this long."""
+        name, options = connection.name, LockOptions(LOCK, ttl, wait="10s")
+        lock = Lock(connection, connection.sessions, connection.background, options, name)  # type: ignore[arg-type]
+        self._count += 1
+        lock._clock, lock._request_id = connection.clock, f"r{self._count}"
+        try:
+            async with lock:
+                await self._work_under_lock(name, lock.token, seconds)
+        except PeercronError as error:
+            self.work.cluster.note("no lock", name, type(error).__name__)
+
+    async def _work_under_lock(self, name: str, token: int, seconds: float) -> None:
         cluster = self.work.cluster
         cluster.note("lock held", name, token)
         self.work.tally["holds of locks"] += 1
@@ -132,7 +135,7 @@ class LockClients:
             cluster.violation("lock", f"{name} began its work with token {token} while {self._holders} still worked")
         self._holders.append(name)
         try:
-            await asyncio.sleep(self.rng.uniform(0.1, 3.0))
+            await asyncio.sleep(seconds)
         finally:
             self._holders.remove(name)
             cluster.note("lock left", name, token)

@@ -1,8 +1,6 @@
 """Nodes with one rule broken on purpose. The simulation must find a violation for each of these mutants.
 
-Each mutant is named after what it does wrong, and lists the faults under which the simulation finds it. Simulated nodes
-never join or leave a cluster. So the mutants that break the rules for joining and leaving are in
-`tests.sim.consensus_mutants`.
+Each mutant is named after what it does wrong. Those of Raft itself are in `tests.sim.consensus_mutants`.
 """
 
 from __future__ import annotations
@@ -11,15 +9,14 @@ import asyncio
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass, replace
-from typing import Any
+from dataclasses import replace
+from typing import Any, NamedTuple
 from unittest.mock import patch
 
 from peercron.client.locks import Lock
-from peercron.consensus import log_matching, replica
+from peercron.consensus import member_leases
 from peercron.consensus.driver import Driver, PeerTransport
 from peercron.consensus.member_leases import SessionLease, SessionLeases
-from peercron.consensus.snapshot_store import SnapshotWriter
 from peercron.consensus.step_output import Output
 from peercron.core import apply, rules
 from peercron.core.apply import attempts as attempt_module
@@ -38,22 +35,17 @@ from peercron.node import open_data_dir, state_machine
 from peercron.node.member_sessions import NodeSessions
 from tests.core.progress import begins_flows_unmarked
 from tests.sim import consensus_mutants
+from tests.sim.nodes import scenes
 
 Broken = Callable[[], AbstractContextManager[object]]
 
 
-@dataclass(frozen=True)
-class Mutant:
-    """A broken rule. `seed` is the first seed that is known to reveal the broken rule. Tests start with this seed to
-    save time.
-    """
+class Mutant(NamedTuple):
+    """A broken rule, a scene that ends well without it, and the kind of violation that it causes there."""
 
     broken: Broken
-    faults: str
-    seed: int = 0
-    members: int | None = 3
-    seconds: float = 200.0
-    work: str = "plain"
+    scene: Callable[..., Any]
+    violation: str
 
 
 def instead(owner: Any, name: str, mutant: Any) -> Broken:
@@ -73,11 +65,6 @@ def replicas(mutant: type) -> Broken:
     return instead(open_data_dir, "Replica", mutant)
 
 
-def part(name: str, mutant: type) -> Broken:
-    """Return a function that replaces a class in the module `replica`, such as `Elections`."""
-    return instead(replica, name, mutant)
-
-
 def talks_before_flush(self: Driver, transport: PeerTransport) -> Output:
     """Messages are sent before the log is written to disk."""
     now_s = self._clock.monotonic()
@@ -87,13 +74,6 @@ def talks_before_flush(self: Driver, transport: PeerTransport) -> Output:
         transport.send(peer, message)
     self.replica.journal.flush()
     return out
-
-
-class ForgetsPromises(open_data_dir.Journal):
-    """Term and vote are not written to disk."""
-
-    def setCurrentTerm(self, term: int, vote: str | None) -> None:  # noqa: N802
-        self._term, self._vote = term, vote
 
 
 class TrustsTheCache(open_data_dir.Journal):
@@ -109,11 +89,8 @@ class TrustsTheCache(open_data_dir.Journal):
 
 def gives_up_early(self: SessionLeases, open_sessions: Any, now_s: float, every_s: float) -> Any:
     """The leader expires sessions before the nodes stop their attempts."""
-    lease_s, self.lease_s = self.lease_s, 0.5 * self.lease_s
-    try:
+    with patch.object(member_leases, "CLOCK_RATE_SHARE", -0.5):
         return expired(self, open_sessions, now_s, every_s)
-    finally:
-        self.lease_s = lease_s
 
 
 expired = SessionLeases.expired
@@ -141,11 +118,6 @@ async def confirms_unasked(
     else:
         self._driver.replica.mail(session[0], "renewed", body)
         self._driver.schedule_turn()
-
-
-async def ends_at_once(self: NodeSessions) -> bool:
-    """A node with a copied data directory opens a session even while attempts still run on the original machine."""
-    return True
 
 
 def grants_old_token(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> None:
@@ -208,65 +180,65 @@ async def uses_late_grants(self: Lock, until_s: float | None) -> int:
 
 #: Under each rule are the mutants that break it.
 MUTANTS: dict[str, Mutant] = {
-    # rule: a term has at most one leader
-    "votes twice in a term": Mutant(part("Elections", consensus_mutants.VotesTwice), "pamtbux", members=5),
     # rule: term, vote and entries are on disk before a message depends on them
-    "sends before the flush": Mutant(instead(Driver, "_step", talks_before_flush), "xlkp"),
-    "forgets its term and vote": Mutant(instead(open_data_dir, "Journal", ForgetsPromises), "xkbp"),
-    "does not wait for the disk": Mutant(instead(open_data_dir, "Journal", TrustsTheCache), "xlkp"),
-    # rule: entries up to the commit index are never cut off
-    "cuts off matching entries": Mutant(
-        instead(log_matching, "reconcile", consensus_mutants.cuts_what_matches), "pkdnb"
+    "sends before the flush": Mutant(
+        instead(Driver, "_step", talks_before_flush), scenes.a_follower_dies_before_it_writes, "not linearizable"
     ),
-    "does not compare the previous entry": Mutant(
-        instead(log_matching, "reconcile", consensus_mutants.matches_anything), "pakb"
-    ),
-    "trusts every commit index": Mutant(instead(log_matching, "reconcile", consensus_mutants.believes_commit), "pakb"),
-    "keeps conflicting entries": Mutant(
-        instead(log_matching, "reconcile", consensus_mutants.keeps_what_conflicts), "pakb"
-    ),
-    # rules: a leader counts only entries and answers of its own term; a member votes only for logs that are at least
-    # as new as its own
-    "commits old terms by count": Mutant(part("Kernel", consensus_mutants.CommitsOldTermsByCount), "eqkx", members=5),
-    "votes for older logs": Mutant(part("Elections", consensus_mutants.VotesForOldLogs), "pakb"),
-    "counts answers of other terms": Mutant(
-        part("LeaderReplication", consensus_mutants.CountsAnswersOfOtherTerms), "anqe", members=5
+    "does not wait for the disk": Mutant(
+        instead(open_data_dir, "Journal", TrustsTheCache),
+        scenes.power_fails_everywhere_after_a_write,
+        "not linearizable",
     ),
     # rule: acknowledged means durable on a majority
-    "commits alone": Mutant(replicas(consensus_mutants.CommitsAlone), "pak"),
-    # rule: all members apply every entry once, in the same order
-    "applies in another order": Mutant(instead(state_machine.StateMachine, "apply", applies_backwards), "pk"),
-    "publishes a snapshot that is not synced": Mutant(
-        instead(SnapshotWriter, "sync", consensus_mutants.PublishesUnsynced.sync), "klh"
+    "commits alone": Mutant(
+        replicas(consensus_mutants.CommitsAlone), scenes.write_at_an_isolated_leader, "not linearizable"
     ),
-    "applies retries": Mutant(instead(state_machine, "apply_proposal", applies_retries), "panbt"),
-    # rule: a read sees every write that was acknowledged before it began, so a replaced leader must not answer reads
-    "reads without asking a majority": Mutant(part("ReadIndex", consensus_mutants.ReadsUnconfirmed), "pasm"),
-    "reads before its no-op is committed": Mutant(part("Kernel", consensus_mutants.ReadsBeforeNoOp), "pakxt"),
+    # rule: all members apply every entry once, in the same order
+    "applies in another order": Mutant(
+        instead(state_machine.StateMachine, "apply", applies_backwards),
+        scenes.two_writes_share_an_entry,
+        "state machine safety",
+    ),
+    "applies retries": Mutant(
+        instead(state_machine, "apply_proposal", applies_retries), scenes.a_proposal_is_sent_again, "not linearizable"
+    ),
     # rule: each fencing token is larger than all earlier ones
-    "grants an old token": Mutant(instead(runs, "grant", grants_old_token), "ks"),
+    "grants an old token": Mutant(
+        instead(runs, "grant", grants_old_token), scenes.a_result_is_repeated_during_the_retry, "token twice"
+    ),
     "believes late results": Mutant(
-        instead(apply, "APPLY", apply.APPLY | {AttemptFinished: believes_late_results}), "psk"
+        instead(apply, "APPLY", apply.APPLY | {AttemptFinished: believes_late_results}),
+        scenes.a_result_is_repeated_during_the_retry,
+        "lost while alive",
     ),
     # rule: a lease never expires on the leader before it expires on its holder
-    "expires sessions early": Mutant(instead(SessionLeases, "expired", gives_up_early), "psa"),
-    "counts the lease from the answer": Mutant(instead(SessionLease, "confirmed", counts_from_the_answer), "pn"),
-    "confirms without a majority": Mutant(instead(NodeSessions, "_confirm", confirms_unasked), "q", seed=6, members=5),
-    # rule: the command that starts an attempt also checks the overlap policy of the job
-    "checks the overlap when it plans": Mutant(checks_when_planned, "k"),
-    # rule: a node gets no more attempts than it can run at the same time
-    "places attempts on full nodes": Mutant(instead(rules, "NODE_CAPACITY", frozenset()), "j", seed=4, seconds=60.0),
-    # rule: if two nodes use copies of the same data directory, one of them stops, and no attempt runs on both
-    "two copies of a node keep running": Mutant(
-        instead(NodeSessions, "_is_of_copy", lambda *_: False), "y", seconds=60.0
+    "expires sessions early": Mutant(
+        instead(SessionLeases, "expired", gives_up_early), scenes.a_busy_follower_is_cut_off, "lost while alive"
     ),
-    "a copy takes the work over at once": Mutant(
-        instead(NodeSessions, "_last_has_ended", ends_at_once), "y", seconds=60.0
+    "counts the lease from the answer": Mutant(
+        instead(SessionLease, "confirmed", counts_from_the_answer),
+        scenes.the_last_confirmation_is_late,
+        "lost while alive",
+    ),
+    "confirms without a majority": Mutant(
+        instead(NodeSessions, "_confirm", confirms_unasked),
+        scenes.a_replaced_leader_keeps_a_busy_follower,
+        "lost while alive",
+    ),
+    # rule: the command that starts an attempt also checks the overlap policy of the job
+    "checks the overlap when it plans": Mutant(checks_when_planned, scenes.a_run_outlasts_the_next_slot, "overlap"),
+    # rule: a node gets no more attempts than it can run at the same time
+    "places attempts on full nodes": Mutant(
+        instead(rules, "NODE_CAPACITY", frozenset()), scenes.more_jobs_are_due_than_fit, "burst"
     ),
     # rule: once the faults have ended, all that can start does
     "overlooks waiting flows": Mutant(
-        instead(downstream_jobs, "begin_waiting_flows", begins_flows_unmarked), "n", seconds=30.0, work="flows"
+        instead(downstream_jobs, "begin_waiting_flows", begins_flows_unmarked),
+        scenes.flows_of_a_backfill_wait,
+        "overlooked",
     ),
     # rule: a client starts no work under a lock that it may have lost
-    "uses a lock whose grant came late": Mutant(instead(Lock, "_ask", uses_late_grants), "v", seed=10, seconds=60.0),
+    "uses a lock whose grant came late": Mutant(
+        instead(Lock, "_ask", uses_late_grants), scenes.a_grant_arrives_after_its_lease, "lock"
+    ),
 }

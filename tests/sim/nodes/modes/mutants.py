@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 from unittest.mock import patch
 
@@ -33,27 +33,8 @@ from peercron.node import client_leases
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.reporter import SliceReporter
 from peercron.node.slice_mode.runner import SliceRunner
-from tests.sim.nodes.cluster import Plan
-from tests.sim.nodes.mutants import Broken, instead
-from tests.sim.nodes.run import plan_of
-
-
-@dataclass(frozen=True)
-class Mutant:
-    """A rule that is broken on purpose, and the simulation that reveals it."""
-
-    broken: Broken
-    #: Families of jobs that the simulation runs.
-    families: tuple[str, ...]
-    #: The checks must report a finding of one of these kinds.
-    kinds: tuple[str, ...]
-    faults: str = ""
-    #: The first seed that is known to reveal the broken rule.
-    seed: int = 0
-    seconds: float = 40.0
-
-    def plan(self, seed: int) -> Plan:
-        return replace(plan_of(seed, self.faults, self.seconds, members=3, work="modes"), families=self.families)
+from tests.sim.nodes.modes import scenes
+from tests.sim.nodes.mutants import Mutant, instead
 
 
 def hurdles_without(hurdle: Callable[..., Any]) -> Callable[[], AbstractContextManager[object]]:
@@ -88,6 +69,8 @@ def goes_on_in_order(state: ClusterState, run: Run, definition: Definition, live
 def asks_for_a_quorum(self: SliceRunner, now_ms: int) -> None:
     if self._reporter._can_report():
         fire(self, now_ms)
+    else:  # otherwise its timer would spin
+        self._settled_s = self._clock.monotonic() + 0.5
 
 
 fire = SliceRunner._start_due
@@ -148,74 +131,79 @@ def settles_all(state: ClusterState, token: int, reason: str, *, done: bool, del
 MUTANTS: dict[str, Mutant] = {
     # In mode `turns`, each node gets its turn.
     "a node stays first after its turn": Mutant(
-        instead(placement_history, "moved_back", lambda line, member_id: line), ("turns",), ("turns",)
+        instead(placement_history, "moved_back", lambda line, member_id: line), scenes.nodes_take_turns, "turns"
     ),
     # In mode `contend`, one node at a time runs the job.
     "contenders run together": Mutant(
-        instead(shard_actions, "_contended", all_at_once), ("contend",), ("two at once",)
+        instead(shard_actions, "_contended", all_at_once), scenes.nodes_contend, "two at once"
     ),
     # shards with a common start wait for each other
     "shards do not wait for each other": Mutant(
-        instead(assignments, "at_barrier", lambda state, run: False), ("parallel",), ("barrier",)
+        instead(assignments, "at_barrier", lambda state, run: False), scenes.one_shard_is_late, "barrier"
     ),
     "the first prepared shard starts all": Mutant(
-        instead(shard_actions, "_before_barrier", opens_for_the_first), ("parallel",), ("barrier",), seed=1
+        instead(shard_actions, "_before_barrier", opens_for_the_first), scenes.one_shard_is_late, "barrier"
     ),
-    "one success is enough": Mutant(instead(shard_actions, "needed", lambda quorum, of: 1), ("parallel",), ("quorum",)),
+    "one success is enough": Mutant(
+        instead(shard_actions, "needed", lambda quorum, of: 1), scenes.the_first_shard_fails, "quorum"
+    ),
     "an ordered run continues after a failure": Mutant(
-        instead(shard_actions, "_in_order", goes_on_in_order), ("parallel",), ("order",), seconds=120.0
+        instead(shard_actions, "_in_order", goes_on_in_order), scenes.the_first_shard_of_an_order_fails, "order"
     ),
     # in mode slice, each slot runs once, also without a quorum; attempts do not overlap, and their results are reported
     "slices need a quorum": Mutant(
-        instead(SliceRunner, "_start_due", asks_for_a_quorum),
-        ("slices",),
-        ("slice missing",),
-        "pq",
-        seconds=80.0,
-        seed=2,
+        instead(SliceRunner, "_start_due", asks_for_a_quorum), scenes.an_owner_of_slices_is_cut_off, "slice missing"
     ),
     "slices have no guard band": Mutant(
-        instead(slice_mode, "SLICE_GUARD_MS", 0), ("slices",), ("slices overlap",), seed=5
+        instead(slice_mode, "SLICE_GUARD_MS", 0), scenes.slices_are_used_up_while_clocks_differ, "slices overlap"
     ),
     "started slots are not on disk": Mutant(
-        instead(SliceJournal, "flush", writes_nothing), ("slices",), ("ran", "slice twice"), "kh", seconds=60.0
+        instead(SliceJournal, "flush", writes_nothing), scenes.an_owner_restarts_before_it_reports, "ran"
     ),
     "slice results of isolated nodes are lost": Mutant(
-        instead(SliceReporter, "_report_all", forgets_unheard), ("slices",), ("slice lost",), "pq", seconds=60.0
+        instead(SliceReporter, "_report_all", forgets_unheard), scenes.an_owner_of_slices_is_cut_off, "slice lost"
     ),
     # A condition must start its job only when it becomes true, not again while it stays true.
     "a condition triggers on every write": Mutant(
-        instead(key, "run_if_now_true", fires_while_it_holds), ("condition",), ("condition",)
+        instead(key, "run_if_now_true", fires_while_it_holds), scenes.a_condition_stays_true, "condition"
     ),
     # downstream jobs depend on the result of upstream jobs
     "failures count as success": Mutant(
-        instead(next_flow_steps, "_unmet", lambda require, ends: ""), ("chain",), ("after",), seed=2
+        instead(next_flow_steps, "_unmet", lambda require, ends: ""), scenes.a_first_step_fails, "after"
     ),
     # Pools, jobs and locks must not exceed their limits, and leases must not end early.
-    "pools have no limit": Mutant(hurdles_without(pool_full), ("bounded",), ("pool",)),
-    "jobs have no limit": Mutant(hurdles_without(job_full), ("bounded",), ("per job",)),
-    "job locks are ignored": Mutant(hurdles_without(lock_taken), ("exclusive",), ("two at once",)),
-    "a lock has one holder too many": Mutant(instead(line, "has_room", one_more), ("places",), ("lock",)),
+    "pools have no limit": Mutant(hurdles_without(pool_full), scenes.three_jobs_share_a_pool, "pool"),
+    "jobs have no limit": Mutant(hurdles_without(job_full), scenes.a_job_with_one_place_runs_twice, "per job"),
+    "job locks are ignored": Mutant(hurdles_without(lock_taken), scenes.two_jobs_share_a_lock, "two at once"),
+    "a lock has one holder too many": Mutant(
+        instead(line, "has_room", one_more), scenes.a_lock_is_asked_for_late_in_its_lease, "lock"
+    ),
     "leases end early": Mutant(
-        instead(client_leases, "_end_ms", ends_early), ("places",), ("lock lost early", "lock"), seed=4
+        instead(client_leases, "_end_ms", ends_early), scenes.a_lock_is_asked_for_late_in_its_lease, "lock"
     ),
     # While a run has retries left, a failed attempt must be repeated, but only after a pause.
     "retries have no pause": Mutant(
-        instead(retries, "pause_after_failure_ms", lambda run: 0), ("retried",), ("backoff",)
+        instead(retries, "pause_after_failure_ms", lambda run: 0), scenes.a_job_with_retries_fails, "backoff"
     ),
-    "failures are not retried": Mutant(instead(retries, "may_retry", lambda run: False), ("retried",), ("given up",)),
+    "failures are not retried": Mutant(
+        instead(retries, "may_retry", lambda run: False), scenes.a_job_with_retries_fails, "given up"
+    ),
     # an item is done when its run has succeeded, and groups keep their order
     "failed items count as done": Mutant(
-        instead(queue_deliveries, "settle_item", settles_all), ("fed",), ("items",), seconds=80.0
+        instead(queue_deliveries, "settle_item", settles_all), scenes.the_run_of_an_item_fails, "items"
     ),
     "groups have no order": Mutant(
-        instead(QueueIndex, "_stand_in_group", forgets_groups), ("mail",), ("group order", "delivery")
+        instead(QueueIndex, "_stand_in_group", forgets_groups), scenes.two_consumers_ask_for_one_group, "group order"
     ),
     # a standby job stays on its node while that node is healthy, and gets another node otherwise
     "standby jobs always move": Mutant(
-        lambda: patch.dict(placement.MODES, {Mode.STANDBY: by_the_last}), ("standby",), ("standby", "no failback")
+        lambda: patch.dict(placement.MODES, {Mode.STANDBY: by_the_last}),
+        scenes.all_standby_nodes_are_well,
+        "no failback",
     ),
     "unhealthy nodes get runs": Mutant(
-        instead(eligibility, "health_problem", lambda *_: ""), ("standby",), ("unhealthy node",), seed=1, seconds=90.0
+        instead(eligibility, "health_problem", lambda *_: ""),
+        scenes.the_service_of_the_active_node_breaks,
+        "unhealthy node",
     ),
 }

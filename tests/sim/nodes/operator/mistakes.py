@@ -150,15 +150,21 @@ def stop_voter_behind_dead_addresses(site: Site, is_calm: bool) -> None:
 def remove_live_node(site: Site, is_calm: bool) -> None:
     """Remove a voter or worker that runs. It must end its attempts and report that, so that their jobs go on."""
     host = _busy_host(site)
-    site.remove(host, node_id := host.node_id)
     if is_calm:
-        held = [one for one in site.watch.alive if one.host == host.name]
-        tokens = {one.token for one in site.cluster.ran if one.host == host.name}
-        site.require(lambda: all(one.end_s < math.inf for one in held), f"the end of {held}", REMOVED_ENDS_S)
-        if not site.wait(REPORTED_S, lambda: not tokens & _live_tokens(site, node_id)):
-            site.fail("blocked by a removal", f"the log still waits for {_live_tokens(site, node_id)} of {host.name}")
-        site.tally["attempts_of_removed_nodes"] += len(held)
+        remove_and_await_report(site, host)
+    else:
+        site.remove(host, host.node_id)
     site.replace(host)
+
+
+def remove_and_await_report(site: Site, host: AnyHost) -> None:
+    site.remove(host, node_id := host.node_id)
+    held = [one for one in site.watch.alive if one.host == host.name]
+    tokens = {one.token for one in site.cluster.ran if one.host == host.name}
+    site.require(lambda: all(one.end_s < math.inf for one in held), f"the end of {held}", REMOVED_ENDS_S)
+    if not site.wait(REPORTED_S, lambda: not tokens & _live_tokens(site, node_id)):
+        site.fail("blocked by a removal", f"the log still waits for {_live_tokens(site, node_id)} of {host.name}")
+    site.tally["attempts_of_removed_nodes"] += len(held)
 
 
 def remove_silent_node(site: Site, _: bool) -> None:

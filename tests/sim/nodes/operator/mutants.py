@@ -10,7 +10,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.node import Node
 from peercron.node.planning import Planning
 from peercron.worker import voter_search, worker
-from tests.sim.nodes.mutants import Broken, instead
+from tests.sim.nodes.mutants import Mutant, instead
+from tests.sim.nodes.operator import scenes
 
 ask_connected, disconnect_attempts = voter_search.VoterSearch._ask_connected, snapshot_restore.disconnect_attempts
 
@@ -28,13 +29,31 @@ def loses_all(restored: ClusterState, *old_nodes: Any) -> list[str]:
     return [run_id for held in restored.live_attempts.values() for run_id in held]
 
 
-MUTANTS: dict[str, Broken] = {
-    "leads without a session": instead(Replica, "set_unfit", lambda *_: None),
-    "is healthy without a session": instead(Planning, "_of_session", lambda _: None),
-    "tries dead addresses in turn": instead(voter_search.VoterSearch, "_ask_connected", waits_for_each_address),
-    "exits as a member without a report": instead(Node, "_send_last_report", says_nothing),
-    "exits as a worker without a report": instead(worker, "send_last_report", says_nothing),
-    "awaits no worker after a recovery": instead(raft_configuration, "await_workers", lambda _: None),
-    "awaits no worker after a restore": instead(snapshot_restore, "await_workers", lambda _: None),
-    "loses the attempts of a snapshot": instead(snapshot_restore, "disconnect_attempts", loses_all),
+MUTANTS: dict[str, Mutant] = {
+    "leads without a session": Mutant(
+        instead(Replica, "set_unfit", lambda *_: None), scenes.a_voter_with_a_copied_name_is_made_leader, "no progress"
+    ),
+    "is healthy without a session": Mutant(
+        instead(Planning, "_of_session", lambda _: None), scenes.all_voters_get_other_names, "healthy without planning"
+    ),
+    "tries dead addresses in turn": Mutant(
+        instead(voter_search.VoterSearch, "_ask_connected", waits_for_each_address),
+        scenes.a_voter_stops_behind_dead_addresses,
+        "ended by a stop",
+    ),
+    "exits as a member without a report": Mutant(
+        instead(Node, "_send_last_report", says_nothing), scenes.a_busy_voter_is_removed, "blocked by a removal"
+    ),
+    "exits as a worker without a report": Mutant(
+        instead(worker, "send_last_report", says_nothing), scenes.a_busy_worker_is_removed, "blocked by a removal"
+    ),
+    "awaits no worker after a recovery": Mutant(
+        instead(raft_configuration, "await_workers", lambda _: None), scenes.a_survivor_has_missed_a_run, "overlap"
+    ),
+    "awaits no worker after a restore": Mutant(
+        instead(snapshot_restore, "await_workers", lambda _: None), scenes.a_backup_has_missed_a_run, "overlap"
+    ),
+    "loses the attempts of a snapshot": Mutant(
+        instead(snapshot_restore, "disconnect_attempts", loses_all), scenes.a_backup_has_a_patient_run, "two attempts"
+    ),
 }

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from typing import Any
 
 from peercron.core.cluster_state import ClusterState
@@ -14,7 +13,6 @@ from peercron.core.queries.runs import find_run
 from tests.sim.nodes import checker
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
-from tests.sim.nodes.host import Host
 from tests.sim.nodes.workers.hosts import CREATE_TOKENS, WEB, Fleet
 from tests.sim.nodes.workers.watch import WorkerWatch
 
@@ -61,14 +59,3 @@ class WorkerScene(QuietCluster):
 
     def states(self, run_id: str) -> list[str]:
         return [attempt.state.value for attempt in find_run(self.state, run_id).attempts]
-
-    def cut(self, host: Host, others: Iterable[Host]) -> None:
-        for other in others:
-            self.cluster.network.block(host.name, other.name)
-            self.cluster.network.block(other.name, host.name)
-
-    def until(self, condition: Callable[[], object], most_s: float) -> None:
-        end_s = self.cluster.time.now_s + most_s
-        while not condition():
-            assert self.cluster.time.now_s < end_s, f"not within {most_s} s"
-            self.run(0.1)
