@@ -19,6 +19,13 @@ groups:
           summary: "{{ $labels.job }} has a leader that cannot plan: no job starts, except in mode slice."
           action: Run peercron doctor. It names the cause for each member.
 
+      - alert: PeercronStatesDiffer
+        expr: max by (job) (peercron_problems{problem=~"diverged|states_differ"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The members of {{ $labels.job }} have different states."
+          action: Run peercron doctor. It names the member and its repair.
+
       - alert: PeercronNodeDown
         expr: up{job="peercron"} == 0
         for: 2m

@@ -81,6 +81,10 @@ class Replica:
         self.kernel = kernel = Kernel(me, storage.journal, timing, self, rng, now_s)
         kernel.skip_to(storage.snapshot_index)
         self.clocks = ClockOffsets()
+        #: Called before each entry that can change the state. `kernel.applied` is then the entry before it.
+        self.before_apply: Callable[[], None] = lambda: None
+        #: Kind of mail -> a handler that gets it at once, before the next step applies entries. It must not raise.
+        self.urgent_mail: dict[str, Callable[[str, Any], None]] = {}
         #: When the last message or step came, in monotonic seconds.
         self._active_s = float("inf")
         self._read_index = ReadIndex()
@@ -197,6 +201,9 @@ class Replica:
     def _on_mail(self, peer: str, message: Message) -> object:
         if message["kind"] == sync_times.MAIL:
             self._syncs.on_report(peer, message["body"])
+            return NO_STEP
+        if handler := self.urgent_mail.get(message["kind"]):
+            handler(peer, message["body"])
             return NO_STEP
         self._outbox.output.mail.append((peer, message["kind"], message["body"]))
         return None
@@ -330,8 +337,10 @@ class Replica:
                 f"entry {index} of the log is of format {version}, but this version reads format {BATCH_FORMAT}"
             )
         now_ms, payloads = batch
+        self.before_apply()
         self._machine.apply(index, now_ms, payloads)
         return len(payloads) * COMMAND_COST_BYTES
 
     def apply_configuration(self, index: int, command: bytes) -> None:
+        self.before_apply()
         self._machine.configured(decode(command))

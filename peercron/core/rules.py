@@ -202,3 +202,5 @@ LATE_FOUNDER_HEALTH: Final = from_level(6)
 PATIENCE: Final = from_level(6)
 #: The state records what a rewind needs: when deadlines were set, and long gaps.
 REWINDS: Final = from_level(6)
+#: The members compare their states.
+STATE_COMPARISONS: Final = from_level(6)

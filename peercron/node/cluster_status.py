@@ -16,6 +16,7 @@ from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import LEVEL, RELEASES, members_behind, with_missing_members
 from peercron.core.model.members import VOTING, Invitation, Role, Seat
+from peercron.core.model.problem_kinds import KINDS
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.late_founders import joined_member
 from peercron.core.queries.pauses import shown_end_ms
@@ -31,6 +32,7 @@ from peercron.units import counted, format_duration
 from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
 from peercron.views.json_rows import instant
 from peercron.views.problems.problem import PlanningStop
+from peercron.views.problems.state_differences import open_differences
 
 #: How often the leader sends the status of all members.
 SEND_EVERY_S: Final = 2.0
@@ -130,13 +132,15 @@ class ClusterStatus:
         of_planning = self._planning_notes()
         if ahead_ms := replica.clocks.time_ahead_ms(now_s) if has_leader else 0:
             of_planning.insert(0, Note("time_ahead", _time_ahead(ahead_ms)))
-        notes, codes = [*of_planning, *self._notes(members)], {note.code for note in of_planning}
+        differences = self._difference_notes()
+        notes, codes = [*of_planning, *differences, *self._notes(members)], {note.code for note in of_planning}
         is_planning = has_leader and "not_planning" not in codes and not ahead_ms
+        are_well = "session_refused" not in codes and all(m["state"] in HEALTHY for m in members)
         status: Status = {
             "cluster": self._cluster,
             "node": self.name_of(replica.me),
             "runs_as": _own_user(),
-            "healthy": is_planning and "session_refused" not in codes and all(m["state"] in HEALTHY for m in members),
+            "healthy": is_planning and are_well and not differences,
             "planning": is_planning,
             "leader": self.name_of(kernel.leader) if has_leader else None,
             "term": kernel.term,
@@ -300,6 +304,14 @@ class ClusterStatus:
                 notes.append(Note("session_refused", f"{self.name_of(member)} gets no work and cannot lead: {reason}"))
             elif cause != Cause.CLOCK:
                 notes.append(Note("planner_failed", f"{self.name_of(member)} avoids the leadership: {reason}"))
+        return notes
+
+    def _difference_notes(self) -> list[Note]:
+        notes = []
+        for problem in open_differences(self._state(), self._cluster):
+            kind = KINDS[problem.kind]
+            text = f"{kind.subject} {problem.subject} {kind.words}, so answers and runs may be wrong"
+            notes.append(Note(kind.name, f"{text}; `peercron doctor` names the repair"))
         return notes
 
     def _notes(self, members: list[MemberView]) -> list[Note]:

@@ -26,7 +26,7 @@ from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.supervisor import application_of
 from peercron.formats.api.credentials import run_credential
-from peercron.node import leader_requests, module_import_problems, planning
+from peercron.node import leader_requests, module_import_problems, planning, state_comparison
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases
 from peercron.node.cluster_clock import ClusterClock
@@ -176,6 +176,9 @@ class Node:
         )
         self.leases = self._build_leases()
         self.leadership = self._build_leadership()
+        self.comparison = state_comparison.StateComparison(
+            self.settings.cluster, self.driver, self._state, self.proposals.submit_as_leader, self.clock
+        )
 
     def _build_membership(self) -> Membership:
         membership = Membership(
@@ -379,6 +382,7 @@ class Node:
         self.planner.stop()
         self.proposals.close()
         await self._tasks.close()
+        await self.comparison.close()
         self._reconciler.close()
         await self._health.close()
         self.slices.close()
@@ -477,6 +481,7 @@ class Node:
         self.planner.after_turn()
         self._health.after_turn(self.sessions.identity.session)
         self.history.after_turn()
+        self.comparison.freeze_if_reached()
         self.state_waiters.notify()
 
     def mail(self, peer: str, kind: str, body: Any) -> None:
@@ -492,6 +497,8 @@ class Node:
                 self.import_problems.on_mail(peer, body)
             elif kind == disk_use.MAIL:
                 self.disks.on_mail(peer, body)
+            elif kind == state_comparison.ANSWER:
+                self.comparison.on_answer(peer, body)
             elif kind in heartbeats.MAIL:
                 self.workers.on_mail(peer, kind, body)
             elif kind in leader_requests.MAIL:
@@ -629,6 +636,7 @@ class Node:
             self.leadership.check_clock,
             self.slices.check_clock,
             self.leadership.warn_without_leader,
+            self.comparison.check,
         )
         while True:
             await asyncio.sleep(SEND_EVERY_S)

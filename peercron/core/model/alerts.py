@@ -22,7 +22,16 @@ TOO_SLOW: Final = "s"
 
 
 @values_since(
-    stalled=4, flapping=4, unfinished=4, workers_lost=4, not_planning=5, workers_faulty=5, repeats=6, time_ahead=6
+    stalled=4,
+    flapping=4,
+    unfinished=4,
+    workers_lost=4,
+    not_planning=5,
+    workers_faulty=5,
+    repeats=6,
+    time_ahead=6,
+    diverged=6,
+    states_differ=6,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -56,6 +65,8 @@ class ProblemKind(StrEnum):
 
     REPEATS = "repeats"  # A member or a worker keeps losing attempts, so runs begin again. The leader reports this.
     TIME_AHEAD = "time_ahead"  # The cluster's time is ahead of most clocks, so no slot comes due. Never stored.
+    DIVERGED = "diverged"  # The state of a member differs from that of the majority. The leader reports this.
+    STATES_DIFFER = "states_differ"  # The states of members differ, and none has a majority. The leader reports this.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.
@@ -63,7 +74,7 @@ OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, Pro
 #: Problems whose subject is a job. Notices of them go to the channels in the job's `notify`. Notices of all other
 #: problems go to the channels of the cluster.
 OF_JOBS: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "job")
-#: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST and REPEATS.
+#: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST, REPEATS and DIVERGED.
 OF_NODES: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "node")
 #: Problems whose subject is a group of workers. Their `count` is the number of the workers that have them now.
 OF_GROUPS: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "group")

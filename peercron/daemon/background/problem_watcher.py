@@ -31,6 +31,7 @@ from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.views.doctor.finding import Severity
 from peercron.views.doctor.members import of_cluster
 from peercron.views.problems.repeating_nodes import repeating_nodes
+from peercron.views.problems.state_differences import OF_COMPARISONS
 
 log = logging.getLogger(__name__)
 
@@ -43,6 +44,7 @@ REPORT_S: Final = 5.0
 REPEATS_ALERTS_MAX: Final = 20
 #: Problems that each node reports about itself.
 OWN: Final = frozenset({ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE})
+WATCHED: Final = REPORTED - OF_COMPARISONS
 
 Reports = dict[str, ProblemReport]
 
@@ -70,7 +72,7 @@ class ProblemWatcher:
         leads = node.leader() == node.name
         watched = await filter_cooperatively(
             lambda problem: (
-                problem.kind in REPORTED and (problem.subject == node.name if problem.kind in OWN else leads)
+                problem.kind in WATCHED and (problem.subject == node.name if problem.kind in OWN else leads)
             ),
             node.state.problems.values(),
         )

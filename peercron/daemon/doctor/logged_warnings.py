@@ -90,6 +90,7 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "no_leader",
         "cannot_plan",
         "time_ahead",
+        "state_differs",
         "session_refused",
         "two_voters",
         "snapshot_failed",

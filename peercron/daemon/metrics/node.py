@@ -141,6 +141,13 @@ def _counters(own: Counters) -> Iterator[Metric]:
     yield counters("peercron_snapshots", "Snapshots of this node, by outcome.", ("outcome",), by_one_label(written))
     yield histogram("peercron_snapshot_duration_seconds", "Time to write a snapshot.", own.snapshot_s)
     yield gauge("peercron_snapshot_size_bytes", "Size of this node's newest snapshot.", own.snapshot_bytes)
+    compared = by_one_label(dict.fromkeys(("equal", "different"), 0) | own.comparisons)
+    yield counters(
+        "peercron_state_comparisons",
+        "Comparisons of the members' states that this node has led.",
+        ("outcome",),
+        compared,
+    )
 
 
 def _log_drops() -> Iterator[Metric]:

@@ -42,7 +42,7 @@ async function askToRestore({ job, revision_number }) {
 /** @param {Repair} repair */
 const rangeOf = ({ first_slot, last_slot }) => ({ from: first_slot, to: last_slot });
 
-/** @type {Record<Exclude<Api.RepairView["kind"], "look">, Kind>} */
+/** @type {Record<Exclude<Api.RepairView["kind"], "look" | "replace_member">, Kind>} */
 const KINDS = {
   retry_run: {
     label: "Run again…",
@@ -96,7 +96,8 @@ const KINDS = {
 };
 
 /** @param {Api.RepairView | null | undefined} repair @returns {Kind | undefined} */
-const kindOf = (repair) => (repair && repair.kind !== "look" ? KINDS[repair.kind] : undefined);
+const kindOf = (repair) =>
+  repair && repair.kind !== "look" && repair.kind !== "replace_member" ? KINDS[repair.kind] : undefined;
 
 /**
  * Draw the button of a repair. One that only shows something has none; see `pageOfRepair`.

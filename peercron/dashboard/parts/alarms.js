@@ -9,6 +9,7 @@ import { time } from "./status.js";
 
 /** States of members that need no attention. */
 const WELL = ["leader", "follower", "learner", "invited", "removed"];
+const GRAVE_NOTES = ["not_planning", "time_ahead", "diverged", "states_differ"];
 
 /** @param {Api.MemberView} member */
 export const isWell = (member) => WELL.includes(member.state ?? "");
@@ -79,7 +80,7 @@ export function alarms() {
     status.notes.map((note, index) => {
       const code = status.note_codes[index];
       if (["no_leader", "member_unreachable"].includes(code)) return null;
-      return notice(code === "not_planning" || code === "time_ahead" ? "bad" : "warn", capitalized(note));
+      return notice(GRAVE_NOTES.includes(code) ? "bad" : "warn", capitalized(note));
     }),
     isOld && notice("warn", [h("b", {}, "This page is not up to date. "), capitalized(viewProblem.message)], tryNow),
   ];

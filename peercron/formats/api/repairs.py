@@ -17,6 +17,7 @@ RepairKind = Literal[
     "confirm_down",
     "restore_revision",
     "rewind",
+    "replace_member",
     "look",
 ]
 
@@ -48,7 +49,7 @@ class RepairView(TypedDict):
     first_slot: where a backfill begins
     last_slot: where it ends
     queue: the queue whose dead letters are replayed
-    node: the member or the worker to confirm down, or to look at
+    node: the member or the worker to confirm down, to replace, or to look at
     node_kind: which of the two is confirmed down
     group: the group of workers to look at
     faulty: true if these are its faulty workers, and not its lost ones; else missing

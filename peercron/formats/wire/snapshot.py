@@ -53,7 +53,7 @@ def freeze(state: ClusterState) -> dict[str, Any]:
     was_enabled = gc.isenabled()
     gc.disable()  # otherwise the collector scans the copies of many small tables once for each generation
     try:
-        return {name: _copy(annotation, getattr(state, name)) for name, annotation in _fields()}
+        return {name: _copy(annotation, getattr(state, name)) for name, annotation in replicated_fields()}
     finally:
         if was_enabled:
             gc.enable()
@@ -107,7 +107,7 @@ class SnapshotReader:
 
     def __init__(self, current: ClusterState | None = None) -> None:
         self._state, self._current = ClusterState(), current
-        self._annotations = dict(_fields())
+        self._annotations = dict(replicated_fields())
         self._definitions = SharedDefinitions()
         self._rest = b""
         self._begun = False
@@ -181,7 +181,8 @@ def _check_format(first: tuple[Any, ...] | None) -> None:
 
 
 @cache
-def _fields() -> tuple[tuple[str, Any], ...]:
+def replicated_fields() -> tuple[tuple[str, Any], ...]:
+    """Return the name and the annotation of each field of ClusterState that all members share."""
     hints = typing.get_type_hints(ClusterState)
     return tuple((f.name, hints[f.name]) for f in dataclasses.fields(ClusterState) if not f.metadata.get(TRANSIENT))
 
@@ -193,7 +194,9 @@ def _always_written() -> frozenset[str]:
     A snapshot may lack the other fields: tables, which can be empty, and fields that were added after feature level 1.
     """
     late = {field.name for field in late_fields(ClusterState)}
-    return frozenset(name for name, kind in _fields() if name not in late and typing.get_origin(kind) is not dict)
+    return frozenset(
+        name for name, kind in replicated_fields() if name not in late and typing.get_origin(kind) is not dict
+    )
 
 
 def _copy(annotation: Any, value: Any) -> Any:
@@ -218,7 +221,7 @@ def _tables(frozen: dict[str, Any]) -> Iterator[tuple[tuple[Any, ...], Iterator[
     - any other field: ((field name, value), None)
     """
     late_defaults = {field.name: default_of(field) for field in late_fields(ClusterState)}
-    for name, annotation in _fields():
+    for name, annotation in replicated_fields():
         value = frozen[name]
         is_table = isinstance(value, dict | View)
         if name in late_defaults and (not value if is_table else value == late_defaults[name]):

@@ -30,6 +30,8 @@ class Counters:
     snapshots: Counter[str] = field(default_factory=Counter)
     snapshot_s: Histogram = field(default_factory=lambda: Histogram(SNAPSHOT_S))
     snapshot_bytes: int = 0
+    #: The comparisons of states that this node has led, by outcome.
+    comparisons: Counter[str] = field(default_factory=Counter)
 
 
 @dataclass(frozen=True, slots=True)

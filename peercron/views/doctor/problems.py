@@ -79,6 +79,8 @@ def _advice(problem: ListedProblem, repair: SuggestedRepair | None) -> str:
         return f"run `peercron doctor --addr` with the address of {problem.subject}"
     if problem.kind == ProblemKind.NODE_LOST and problem.known_repair is not None:
         return "see the log of the node"  # its repair is the doctor itself
+    if problem.kind == ProblemKind.STATES_DIFFER:
+        return repair.note
     if problem.kind == ProblemKind.WORKERS_LOST:
         return (
             f"{repair.command}; if they are gone for good: peercron worker remove --offline --group {problem.subject}"

@@ -23,7 +23,14 @@ from peercron.views.problems.open_slots import recent_slots
 from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, ListedProblem, Standing
 from peercron.views.problems.problem_list import problem_of_alert, problem_of_time, with_time_ahead
 from peercron.views.problems.repair_notes import with_note
-from peercron.views.problems.repairs import Backfill, Look, ReplayQueue, RestoreRevision, SuggestedRepair
+from peercron.views.problems.repairs import (
+    Backfill,
+    Look,
+    ReplaceMember,
+    ReplayQueue,
+    RestoreRevision,
+    SuggestedRepair,
+)
 from peercron.views.problems.repeating_nodes import repair_of_node
 from peercron.views.problems.run_repairs import (
     allows_backfill,
@@ -94,6 +101,13 @@ def _job(state: ClusterState, key: str) -> Job | None:
 def _repair_without_job(problem: ListedProblem) -> SuggestedRepair:
     if problem.kind == ProblemKind.DEAD_LETTERS:
         return ReplayQueue(problem.subject)
+    if problem.kind == ProblemKind.DIVERGED:
+        note = f"once {problem.subject} is removed, start it with --join and an empty --data-dir"
+        return ReplaceMember(problem.subject, note=note)
+    if problem.kind == ProblemKind.STATES_DIFFER:
+        return Look(
+            note="start all missing members; if none is missing, choose one state and replace the other members"
+        )
     if problem.kind == ProblemKind.WORKERS_LOST:
         return Look(group=problem.subject)
     if problem.kind == ProblemKind.WORKERS_FAULTY:

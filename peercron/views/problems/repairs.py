@@ -146,6 +146,18 @@ class Rewind(_Noted):
 
 
 @dataclass(frozen=True, slots=True)
+class ReplaceMember(_Noted):
+    """Remove a member, so that it can join again without its data. That needs work on its host, so it has no button."""
+
+    kind: ClassVar[RepairKind] = "replace_member"
+    node: str
+
+    @property
+    def command(self) -> str:
+        return _command("member", "remove", self.node)
+
+
+@dataclass(frozen=True, slots=True)
 class Look(_Noted):
     """No request repairs the problem, so a person must look. The first field that is set says where."""
 
@@ -184,6 +196,7 @@ SuggestedRepair = (
     | ConfirmDown
     | RestoreRevision
     | Rewind
+    | ReplaceMember
     | Look
 )
 

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from peercron.core.apply.alerts.problems import note_node
+from peercron.core.apply.alerts.problems import note_node, open_problem
 from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, ReceiveItems
 from peercron.core.feature_level import LEVEL
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import Member
 from peercron.core.queries.late_founders import PLACEHOLDER_VERSION
 from peercron.daemon.background.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
@@ -131,3 +132,9 @@ async def test_a_job_whose_run_hangs_is_a_problem_without_any_key(site: Site, wa
 async def test_expect_takes_a_year(site: Site) -> None:
     await site.put_job("job", expect={"success": "370d"})
     assert job(site.node.state).definition.expect.success_ms == 370 * 86_400_000
+
+
+async def test_only_a_comparison_ends_a_difference_of_states(site: Site, watcher: ProblemWatcher) -> None:
+    open_problem(site.node.state, ProblemKind.DIVERGED, "n1")
+    open_problem(site.node.state, ProblemKind.STATES_DIFFER, "peercron")
+    assert await look(watcher, site) == ["diverged n1", "states_differ peercron"]

@@ -1,0 +1,103 @@
+"""Members compare their states: a changed one is named, and nothing else raises an alarm."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron.core.commands.shared_state import PutKey
+from peercron.node import state_comparison
+from tests.sim.nodes.clients import write
+from tests.sim.nodes.faultless_cluster import QuietCluster
+from tests.sim.nodes.run import EVERYTHING, plan_of, run
+
+# A killed node leaves coroutines that are never awaited.
+pytestmark = pytest.mark.filterwarnings(
+    "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
+)
+#: With the intervals of these tests, a comparison begins and ends within this time.
+ROUND_S = 9
+
+
+@pytest.fixture(autouse=True)
+def judged(monkeypatch):
+    """Compare as often as possible. Returns the digests of the members in each comparison."""
+    rounds, judge = [], state_comparison.judge
+
+    def noting(state, cluster, answers):
+        rounds.append(list(answers.values()))
+        return judge(state, cluster, answers)
+
+    monkeypatch.setattr(state_comparison, "judge", noting)
+    monkeypatch.setattr(state_comparison, "COMPARE_EVERY_S", 0)
+    monkeypatch.setattr(state_comparison, "RECHECK_EVERY_S", 0)
+    return rounds
+
+
+def differences(host):
+    found = host.api.state.problems.values()
+    return [(each.kind, each.subject) for each in found if each.kind in ("diverged", "states_differ")]
+
+
+def test_an_idle_cluster_compares_once_in_each_interval_and_writes_nothing(monkeypatch, judged):
+    monkeypatch.setattr(state_comparison, "COMPARE_EVERY_S", 20)
+    quiet = QuietCluster()
+    before = [host.api.gauges().journal_bytes for host in quiet.cluster.up]
+    quiet.run(40)
+    assert (list(map(len, judged)), quiet.leader.api.counters.comparisons) == ([3, 3], {"equal": 2})
+    assert [host.api.gauges().journal_bytes for host in quiet.cluster.up] == before
+
+
+@pytest.mark.parametrize("leads", [False, True])
+def test_all_members_name_the_odd_one_until_its_state_is_right_again(caplog, leads):
+    quiet = QuietCluster()
+    odd = quiet.leader if leads else quiet.followers[0]
+    odd.api.state.pools["ghost"] = 1
+    quiet.run(2 * ROUND_S)
+    for host in quiet.cluster.up:
+        assert differences(host) == [("diverged", odd.api.name)]
+        assert (host.api.status()["healthy"], host.api.status()["note_codes"][0]) == (False, "diverged")
+    assert [each.of for each in caplog.records if each.msg == "state_differs"] == [odd.api.name]
+    del odd.api.state.pools["ghost"]
+    quiet.run(ROUND_S)
+    assert (differences(quiet.leader), quiet.leader.api.status()["healthy"]) == ([], True)
+
+
+def test_two_members_that_differ_blame_neither_until_the_third_is_back():
+    quiet = QuietCluster()
+    away, odd = quiet.followers
+    away.switch_off()
+    odd.api.state.pools["ghost"] = 1
+    quiet.run(state_comparison.ANSWER_S + ROUND_S)
+    assert differences(quiet.leader) == [("states_differ", odd.api.settings.cluster)]
+    away.switch_on()
+    quiet.run(3 * ROUND_S)
+    assert differences(quiet.leader) == [("diverged", odd.api.name)]
+
+
+def test_a_member_of_another_release_takes_no_part(judged):
+    quiet = QuietCluster()
+    other = quiet.followers[0]
+    other.node.comparison.release, other.api.state.pools["ghost"] = "99.0.0", 1
+    quiet.run(ROUND_S)
+    assert (len(judged[-1]), differences(quiet.leader)) == (2, [])
+
+
+def test_a_member_that_gets_the_request_amid_many_entries_answers_for_the_right_index(judged):
+    quiet = QuietCluster()
+    for number in range(120):
+        if number % 10 == 0:
+            quiet.followers[0].pause(0.95)
+        quiet.clients.start(quiet.clients.ask(quiet.leader, write(PutKey("default", f"k{number}", b"")), 60))
+        quiet.run(0.1)
+    assert len({first["index"] for first, *_ in judged}) >= 3
+    assert all(answers == answers[:1] * 3 for answers in judged)
+
+
+@pytest.mark.parametrize("work", ["plain", "operator"])
+@pytest.mark.parametrize(
+    ("seed", "seconds"), [(7, 15), *[pytest.param(n, 60, marks=pytest.mark.exhaustive) for n in range(2, 40)]]
+)
+def test_faults_and_mistakes_raise_no_false_alarm(judged, work, seed, seconds):
+    assert run(plan_of(seed, EVERYTHING.replace("j", ""), seconds, work=work)).findings == []
+    assert any(len(answers) > 1 for answers in judged)
+    assert all(each == answers[0] for answers in judged for each in answers)
