@@ -92,7 +92,7 @@ class Driver:
         #: Called for each turn and each message, so at least once in each heartbeat interval while there is a leader.
         self.on_activity: Callable[[], None] = lambda: None
         self._loop = asyncio.get_running_loop()
-        self._turn_scheduled = self._in_turn = False
+        self._turn_scheduled = self._in_turn = self._is_closed = False
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_s = float("inf")
         #: Token of a read -> future of the log index that must be applied before the read.
@@ -107,14 +107,20 @@ class Driver:
         self.replica.start(self._clock.monotonic())
         self.schedule_turn()
 
-    async def close(self) -> None:
-        """Stop the turns, and close the transport and the journal. Acknowledged entries have been flushed already."""
-        await self._snapshotter.close()
+    async def stop(self) -> None:
+        """Stop the turns, and close the transport. Acknowledged entries have been flushed already."""
         self._stop_timer()
         if self.halt_reason is None:
             self.halt_reason = "closed"
-        if self.transport is not None:
-            await self.transport.close()
+        await self._snapshotter.close()
+        transport, self.transport = self.transport, None
+        if transport is not None:
+            await transport.close()
+
+    async def close(self) -> None:
+        """Stop, and close the journal."""
+        self._is_closed = True
+        await self.stop()
         self.replica.journal.close()
 
     def schedule_turn(self) -> None:
@@ -141,16 +147,28 @@ class Driver:
             await asyncio.sleep(self._heartbeat_s / 5)
         raise NoLeader
 
-    def take_snapshot(self) -> asyncio.Task[None]:
-        """Write a snapshot in the background, unless one is being written already. Returns the writing task.
+    def take_snapshot(self) -> asyncio.Task[None] | None:
+        """Write a snapshot in the background, unless one is being written already. This also works after `stop`.
 
-        Raises:
-            NoLeader: this node has halted. It may have applied only a part of an entry, so its state must not be saved.
-            OSError: the journal could not begin a segment.
+        Returns the writing task, or None if nothing is new or no snapshot can begin. A node that has halted may have
+        applied only a part of an entry, so its state is never saved.
         """
-        if self.halt_reason is not None:
-            raise NoLeader(f"this node has stopped: {self.halt_reason}")
-        return self._snapshotter.begin()
+        is_new = self.replica.kernel.applied > self.replica.storage.snapshot_index
+        if self.halt_error is not None or self._is_closed or not is_new:
+            return None
+        try:
+            return self._snapshotter.begin()
+        except Exception as error:  # noqa: BLE001 - the journal could not begin a segment
+            if isinstance(error, OSError) and (error.errno in TRANSIENT_ERRORS or self.halt_reason is not None):
+                self._snapshotter.postpone(error)
+            else:
+                self._halt(error)
+            return None
+
+    @property
+    def is_busy_for_snapshot(self) -> bool:
+        """True: a snapshot that can wait should wait."""
+        return self._snapshotter.is_busy
 
     # Called by the transport.
 
@@ -227,7 +245,8 @@ class Driver:
             # The listener has failed, but the consensus is intact. Do not halt, because the peers need this member.
             log.exception("turn_listener_failed")
             self.listener_error = f"{type(error).__name__}: {error}"
-        self._snapshot_if_due()
+        if self._snapshotter.is_due:
+            self.take_snapshot()
 
     def _step(self, transport: PeerTransport) -> Output:
         now_s = self._clock.monotonic()
@@ -259,16 +278,6 @@ class Driver:
         self._listener.after_turn(out)
         for peer, kind, body in out.mail:
             self._listener.mail(peer, kind, body)
-
-    def _snapshot_if_due(self) -> None:
-        if self._snapshotter.is_due:
-            try:
-                self.take_snapshot()
-            except Exception as error:  # noqa: BLE001 - the journal could not begin a segment
-                if isinstance(error, OSError) and error.errno in TRANSIENT_ERRORS:
-                    self._snapshotter.postpone(error)
-                else:
-                    self._halt(error)
 
     def _start_timer(self) -> None:
         due_s = self.replica.next_due_s()

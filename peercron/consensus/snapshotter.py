@@ -86,11 +86,18 @@ class Snapshotter:
         if now_s < self._not_before_s:
             return False
         bytes_max = max(self._journal_bytes_max, self._size // SNAPSHOT_PER_JOURNAL)
-        if kernel.commit - kernel.applied > BEHIND_MAX or now_s - storage.snapshot_sent_s < INSTALL_S:
+        if self.is_busy:
             bytes_max *= BEHIND_FACTOR
         if kernel.is_leader and kernel.followers:
             bytes_max = int(bytes_max * LEADER_FACTOR)
         return storage.journal.bytes > bytes_max or storage.snapshot_wanted
+
+    @property
+    def is_busy(self) -> bool:
+        """True: this member writes a snapshot, sends one, or is catching up."""
+        storage, kernel = self._replica.storage, self._replica.kernel
+        is_sending = self._clock.monotonic() - storage.snapshot_sent_s < INSTALL_S
+        return self._task is not None or is_sending or kernel.commit - kernel.applied > BEHIND_MAX
 
     def begin(self) -> asyncio.Task[None]:
         """Start to write the state as it is now, unless a snapshot is being written already. Returns the writing task.

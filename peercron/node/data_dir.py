@@ -21,6 +21,8 @@ OWN_SECRET: Final = "root.secret"
 OWN_SECRET_BYTES: Final = 32
 #: If a file with this name exists, the directory must not be used any more. The file contains the reason.
 RETIRED: Final = "retired"
+#: Name of the file with the events that a snapshot covers; see `saved_events`.
+EVENTS: Final = "events.json"
 #: Advice for users with a damaged data directory.
 REJOIN_ADVICE: Final = (
     "remove this node with `peercron member remove` at another node, then start it with an empty --data-dir and --join;"
@@ -193,6 +195,7 @@ class DataDir(LockedDirectory):
     def forget(self) -> None:
         """Delete the identity, so that the directory counts as new."""
         self.remove_note("identity.json")
+        self.remove_note(EVENTS)
 
     def _load(self) -> str | None:
         try:

@@ -143,6 +143,17 @@ class History:
         return self._behind_to_ms is not None or bool(self._damage)
 
     @property
+    def is_written(self) -> bool:
+        """True: the file has the rows of all entries that this node has applied."""
+        return not (self.is_behind or self._waiting or self._machine.state.unwritten)
+
+    async def flush(self) -> bool:
+        """Wait up to SETTLE_S until the rows that are pending now are in the file. Returns whether they are."""
+        taken = self._taken
+        await self._settle(taken)
+        return self._settled >= taken and not self.is_behind
+
+    @property
     def loss(self) -> Loss | None:
         """Return when and why the file was last lost. None: it never was."""
         return self._file.loss if self._file is not None else None
@@ -208,6 +219,7 @@ class History:
     async def close(self) -> None:
         """Write the last rows, and close the file."""
         if self._is_started and self._file is not None:
+            self.after_turn()
             await self._settle(self._taken)
             self._closing.set()
             self._tasks.cancel()

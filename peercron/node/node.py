@@ -32,6 +32,7 @@ from peercron.node.client_leases import Leases
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.cluster_status import SEND_EVERY_S, ClusterStatus, two_voters_warning
 from peercron.node.data_dir import RETIRED
+from peercron.node.early_snapshots import EarlySnapshots
 from peercron.node.first_token import first_token
 from peercron.node.gradual_release import release_gradually
 from peercron.node.health_checks import HealthReporter
@@ -163,6 +164,7 @@ class Node:
         self._health = HealthReporter(self.member_id, self.machine, self.proposals.submit, dependencies.prober())
         self.late_founders = LateFounders(self.driver, self._state, self.clock)
 
+        self._snapshots = EarlySnapshots(self.machine, self.driver, self.history, self._data_dir, dependencies.disk_use)
         self._build_leader_duties()
         self._tasks = Tasks()
 
@@ -382,6 +384,7 @@ class Node:
         self.planner.stop()
         self.proposals.close()
         await self._tasks.close()
+        await self._snapshots.close()
         await self.comparison.close()
         self._reconciler.close()
         await self._health.close()
@@ -391,8 +394,11 @@ class Node:
         self.leases.close()
         self.sessions.close()
         self.workers.close()
-        await self.driver.close()
+        await self.driver.stop()
         await self.history.close()
+        if not (self.membership.own.expelled or leave):
+            await self._snapshots.write_at_stop()
+        await self.driver.close()
         self._data_dir.close()
 
     async def _send_last_report(self) -> None:
@@ -637,6 +643,7 @@ class Node:
             self.slices.check_clock,
             self.leadership.warn_without_leader,
             self.comparison.check,
+            self._snapshots.check,
         )
         while True:
             await asyncio.sleep(SEND_EVERY_S)

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from peercron.core import feature_level
+from peercron.core import feature_level, rules
 from peercron.core.apply import apply_proposal
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
@@ -26,6 +26,8 @@ from peercron.node.gradual_release import replaceable_tables
 
 log = logging.getLogger(__name__)
 
+#: A cluster that leaves its first level within this many commands is new, so it has no old entries to get rid of.
+FOUNDING_COMMANDS_MAX = 100
 #: Commands that upload a snapshot in parts for a restore, or give up the upload.
 _STAGING = frozenset({BeginRestore, StageSnapshot, AbandonRestore})
 
@@ -45,6 +47,8 @@ class StateMachine:
         self._tally = Statistics()
         #: Counts how often a snapshot has replaced `state` or its tables, or a rewind has changed them all.
         self.generation = 0
+        #: True: the feature level has risen, so a snapshot is due. `EarlySnapshots` resets this.
+        self.has_new_level = False
         #: The generation and the time of the state after the last entry from before this process, and that entry.
         self.before_start, self._last_old_index = (0, 0), 0
         #: (session, sequence number, verdict) of this member's proposals. The node takes them after each turn of the
@@ -71,7 +75,7 @@ class StateMachine:
                 self.verdicts.append((proposal.session, proposal.seq, verdict))
         if index <= self._last_old_index:
             self.note_start(self._last_old_index)
-        self._log_new_level(before)
+        self._note_new_level(before)
 
     def objection(self, command: Command) -> str:
         """Return why the command must not be proposed yet, or "" if all members support it."""
@@ -83,7 +87,7 @@ class StateMachine:
         before = self.state.level
         self._check_level("a configuration", self.state)
         configure(self.state, configuration)
-        self._log_new_level(before)
+        self._note_new_level(before)
 
     def restore(self, chunks: Iterable[bytes]) -> None:
         """Replace the state with the one in a snapshot.
@@ -173,9 +177,10 @@ class StateMachine:
                 log.warning("unreadable_proposal", extra={"entry": index, "reason": str(error)})
         return proposals
 
-    def _log_new_level(self, before: int) -> None:
+    def _note_new_level(self, before: int) -> None:
         level = self.state.level
         if level != before:
+            self.has_new_level = before in rules.FOUNDED or self.state.index > FOUNDING_COMMANDS_MAX
             log.info("level_raised", extra={"spoken": level, "release": feature_level.RELEASES.get(level)})
 
     def _check_level(self, what: str, state: ClusterState) -> None:

@@ -262,8 +262,7 @@ async def test_a_member_that_is_too_old_halts_and_takes_no_snapshot(
     assert old.listener.reason.endswith(f" is of an unknown kind; {cure}")
     assert isinstance(old.driver.halt_error, TooOld)
     assert [record.exc_info for record in caplog.records if record.message == "consensus_halted"] == [None]
-    with pytest.raises(NoLeader, match="is of an unknown kind"):
-        old.driver.take_snapshot()
+    assert old.driver.take_snapshot() is None
     await three.until(lambda: all(m.machine.values == [b"x"] for m in three.members[1:]))
 
 
@@ -617,8 +616,7 @@ async def test_a_closed_member_serves_nothing(clock: ManualClock) -> None:
     assert member.is_closed
     with pytest.raises(NoLeader):
         await member.driver.read_barrier(clock.monotonic() + 1.0)
-    with pytest.raises(NoLeader, match="this node has stopped: closed"):
-        member.driver.take_snapshot()
+    assert member.driver.take_snapshot() is None
     await member.run(1.0)
     assert (member.driver.turns, member.driver.counters.lag_s.count) == (turns, timers)
     unused = Driver(member.replica, clock, member.listener, HEARTBEAT_S)

@@ -96,6 +96,7 @@ from peercron.daemon.http.request_parameters import fresh_state, node_of  # noqa
 from peercron.daemon.http.response import json_response  # noqa: E402
 from peercron.daemon.http.routes.monitoring import status  # noqa: E402
 from peercron.formats.api.endpoint import Endpoint, NoQuery, NotJson, Reads  # noqa: E402
+from peercron.node import early_snapshots  # noqa: E402
 from peercron.node import node as nodes  # noqa: E402
 from peercron.node.injected_dependencies import NodeDependencies  # noqa: E402
 
@@ -131,6 +132,8 @@ async def touched(request: web.Request, _: NoQuery) -> web.Response:
 vars(status).update(put_touch=put_touch, prefer=prefer, touched=touched)  # the route table finds them there
 NodeDependencies.journal_bytes_max = SNAPSHOT_EVERY_BYTES
 NodeDependencies.tail_entries = TAIL_ENTRIES
+if os.environ.get("NEXT_WITHOUT_EARLY_SNAPSHOTS"):
+    early_snapshots.SPARE_BYTES = 1 << 62
 
 _describe = nodes.member_info
 nodes.member_info = describe

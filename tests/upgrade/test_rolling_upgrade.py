@@ -197,6 +197,7 @@ def last_line(node: Node) -> str:
 
 def test_a_downgraded_node_stops_at_the_first_newer_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NEXT_SNAPSHOT_BYTES", str(1 << 30))
+    monkeypatch.setenv("NEXT_WITHOUT_EARLY_SNAPSHOTS", "1")
     cluster = Cluster(tmp_path)
     for node in cluster.nodes:
         run_next(node)

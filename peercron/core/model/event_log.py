@@ -116,6 +116,7 @@ class AuditLog:
 
     def __init__(self, index: int) -> None:
         self._changes, self._data_changes = _Events(index), _Events(index)
+        self.parts = self._changes, self._data_changes
 
     @property
     def floor(self) -> Position:
@@ -147,6 +148,11 @@ class EventLog(_Events):
         #: Sender of the current command, such as "root" or "token alice". Empty: unknown, or the cluster itself.
         self.actor = ""
         self.audit: AuditLog = AuditLog(index)
+
+    @property
+    def parts(self) -> tuple[_Events, ...]:
+        """All lists of events, with those of the audit log."""
+        return self, *self.audit.parts
 
     def add(self, index: int, at_ms: int, kind: str, what: str, name: str, facts: dict[str, str | int]) -> None:
         """Append an event that the command with the index `index` caused. Each command's events are numbered from 1."""
