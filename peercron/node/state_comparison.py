@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 #: The types of the messages. Older releases ignore them.
 REQUEST, ANSWER = "compare", "compared"
-COMPARE_EVERY_S: Final = 600.0
+COMPARE_EVERY_S: Final = 900.0
 #: Replaces COMPARE_EVERY_S after a difference, so that the problem ends soon after its repair.
 RECHECK_EVERY_S: Final = 60.0
 #: After its own result, the leader waits this long for the others. A later answer still counts.

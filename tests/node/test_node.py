@@ -27,6 +27,7 @@ from peercron.system.config.settings import load
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 LEARNER_LEAVE_S = 1.0
 LEAVE_S = 5.0
+LAST_STEPS = ("_snapshots.close", "comparison.close", "driver.stop", "_snapshots.write_at_stop")
 
 
 def test_each_message_reaches_the_part_that_handles_it() -> None:
@@ -182,7 +183,7 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
     handing_over = ("sessions.mark_stopping", "leadership.hand_over", "_wait_for_attempts")
     reporting = ("_reconciler.settle", "slices.settle", "sessions.leave")
     closing = ("supervisor.close", "_health.close", "driver.close", "history.close")
-    for name in ("workers.stop_serving", *handing_over, *reporting, *closing):
+    for name in ("workers.stop_serving", *handing_over, *reporting, *closing, *LAST_STEPS):
         attrgetter(name)(node).side_effect = AsyncMock()
     await Node.stop(node)
     called = [name for name, _, _ in node.mock_calls if "__" not in name]
@@ -194,6 +195,8 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
         *(() if expelled else reporting),
         "planner.stop",
         "proposals.close",
+        "_snapshots.close",
+        "comparison.close",
         "_reconciler.close",
         "_health.close",
         "slices.close",
@@ -202,8 +205,10 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
         "leases.close",
         "sessions.close",
         "workers.close",
-        "driver.close",
+        "driver.stop",
         "history.close",
+        *(() if expelled else ["_snapshots.write_at_stop"]),
+        "driver.close",
         "_data_dir.close",
     ]
 
@@ -214,7 +219,15 @@ async def test_a_restarting_node_ends_its_session_only_after_its_unextended_atte
     node.settings.timers.kill_ms, node.membership.own.expelled = 1, ""
     steps = ("sessions.mark_stopping", "_reconciler.prepare_restart", "supervisor.detach", "sessions.leave")
     others = ("leadership.hand_over", "_wait_for_attempts", "_reconciler.settle", "slices.settle")
-    for name in (*steps, *others, "workers.stop_serving", "_health.close", "driver.close", "history.close"):
+    for name in (
+        *steps,
+        *others,
+        *LAST_STEPS,
+        "workers.stop_serving",
+        "_health.close",
+        "driver.close",
+        "history.close",
+    ):
         attrgetter(name)(node).side_effect = AsyncMock(side_effect=error if name == "supervisor.detach" else None)
     await Node.stop(node, restart=True)
     assert [name for name, _, _ in node.mock_calls if name in steps] == list(steps[:-1] if error else steps)
