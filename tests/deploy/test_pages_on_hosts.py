@@ -97,6 +97,7 @@ def site(tmp_path) -> Iterator[Site]:
         yield Site(stack, tmp_path)
 
 
+@pytest.mark.long
 def test_production_gives_a_closed_cluster_with_alerts_metrics_and_backups(site: Site, tmp_path: Path) -> None:
     check(*site.lan.enter, "ip", "address", "add", f"{OUTSIDE}/24", "dev", "lan")
     services, log = Path(__file__).with_name("outside_services.py"), tmp_path / "outside"
@@ -112,6 +113,7 @@ def test_production_gives_a_closed_cluster_with_alerts_metrics_and_backups(site:
         assert site.host("a").run(f"{curl} https://b:8400/v1/jobs") == "401"
 
 
+@pytest.mark.long
 def test_a_cluster_is_installed_and_upgraded_and_its_dead_voter_is_replaced(site: Site) -> None:
     site.follow("docs/install.md")
     drop_in = next(block.text for block in code_blocks("docs/install.md", "sh") if "ReadWritePaths" in block.text)

@@ -53,6 +53,7 @@ def finds_lines_in_the_journal(host):
     assert found == [("default/backup", 1, "dump started"), ("default/backup", 1, {"rows": 3})]
 
 
+@pytest.mark.long
 def test_a_node_is_installed_changed_and_removed(host):
     assert "the node runs: member cronhost, leader" in host.run(f"{PEERCRON} service install --peers cronhost")
     assert "use sudo" in host.attempt("setpriv --reuid=65534 --regid=65534 --clear-groups peercron status").stdout

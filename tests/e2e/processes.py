@@ -30,7 +30,7 @@ POLL_S = 0.05
 
 PEERCRON = [sys.executable, "-m", "peercron"]
 #: These programs of a node need not change anything before its modules are imported.
-FORKED_MODULES = ("peercron", "tests.e2e.wrong_clock")
+FORKED_MODULES = ("peercron", "tests.e2e.frequent_comparisons", "tests.e2e.wrong_clock")
 LOOPBACK = "127.0.0.1"
 #: Ports of each node that has its own network namespace.
 PEER_PORT, HTTP_PORT = 7400, 8400

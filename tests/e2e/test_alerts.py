@@ -112,6 +112,7 @@ def with_uncompressed(data: bytes) -> bytes:
 
 
 @pytest.mark.timeout(1_500)
+@pytest.mark.long
 def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
     tmp_path: Path, web: Web, mailbox: Mailbox
 ) -> None:
@@ -182,6 +183,7 @@ def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
     assert kept == [], "the secret of a channel must be in no log, state or snapshot"
 
 
+@pytest.mark.long
 def test_without_a_quorum_the_first_running_node_reports_the_outage_in_two_minutes(tmp_path: Path, web: Web) -> None:
     with cluster_in(tmp_path, size=4) as cluster:
         cluster.start()

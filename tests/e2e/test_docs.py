@@ -14,9 +14,10 @@ pytestmark = pytest.mark.timeout(600)
 #: tests/execution/containers/test_page.py follows the page with this mark.
 NEEDS_PODMAN = "<!-- examples: need podman -->"
 FOLLOWED = [page for page, text in PAGES.items() if code_blocks(page, "console") and NEEDS_PODMAN not in text]
+MARKS = {"docs/tutorial.md": [pytest.mark.long]}
 
 
-@pytest.mark.parametrize("page", FOLLOWED)
+@pytest.mark.parametrize("page", [pytest.param(page, marks=MARKS.get(page, [])) for page in FOLLOWED])
 def test_the_commands_of_a_page_give_the_output_that_is_shown(page, tmp_path):
     with contextlib.closing(follow(page, tmp_path)) as outcomes:
         for outcome in outcomes:

@@ -8,6 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.processes import PEERCRON, Cluster, Node, cluster_in, wait_for
 from tests.node.test_lost_history import HARMS, flush
 
@@ -50,6 +52,7 @@ def run_often(cluster: Cluster) -> list[tuple[str, bool]]:
     return runs_of(cluster.nodes[0])
 
 
+@pytest.mark.long
 def test_a_node_copies_a_lost_history_from_another_one(tmp_path: Path) -> None:
     with cluster_in(tmp_path, size=3) as cluster:
         expected, node = run_often(cluster), cluster.nodes[1]

@@ -155,6 +155,7 @@ def test_a_cluster_of_two_is_recovered_after_one_is_killed_and_replaced(deployme
 
 
 @pytest.mark.root
+@pytest.mark.long
 def test_fresh_replicas_whose_cluster_dies_found_a_new_one_only_after_recover_after(deployment):
     for number in (0, 1):
         deployment.start(number, "2")

@@ -100,6 +100,7 @@ def test_a_later_member_joins_with_tls_auto_and_one_without_it_is_told_why_not(t
 @pytest.mark.parametrize(
     "step_days", [100, pytest.param(10, marks=[pytest.mark.exhaustive, pytest.mark.timeout(1_800)])]
 )
+@pytest.mark.long
 def test_no_connection_fails_while_all_clocks_move_through_400_days(tmp_path: Path, step_days: int) -> None:
     """libfaketime moves the clock of OpenSSL too. Two voters run throughout, so they must renew their certificates."""
     (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")

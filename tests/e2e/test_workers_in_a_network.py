@@ -87,6 +87,7 @@ def hosts(tmp_path):
 
 
 @pytest.mark.root
+@pytest.mark.long
 def test_three_commands_give_a_job_on_five_workers_that_survives_their_faults(hosts, tmp_path):
     create_token, start_worker, add_job = re.search(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)[1].splitlines()
     assert "add `--cacert ca.pem`" in PAGE.read_text()  # for certificates of your own, as here

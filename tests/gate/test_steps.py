@@ -160,3 +160,23 @@ def test_the_processor_time_of_a_test_includes_its_living_grandchildren():
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         process.stdout.readline()
         assert used_s() - before_s > 0.25
+
+
+LONG = """
+earlier = []
+
+@pytest.mark.parametrize("n", range(7))
+def test_short(n):
+    earlier.append(n)
+
+@pytest.mark.long
+@pytest.mark.parametrize("n", range(2))
+def test_long(n):
+    assert earlier == []
+    earlier.append(n)
+"""
+
+
+def test_each_worker_begins_with_a_long_test(tmp_path):
+    done = script(tmp_path, '"$PYTHON" -m pytest -n 2 --dist worksteal', {"tests/test_a.py": LONG})
+    assert (done.returncode, "9 passed" in done.stdout) == (0, True), done.stdout

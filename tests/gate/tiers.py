@@ -43,7 +43,10 @@ def pytest_configure(config: pytest.Config) -> None:
         config.addinivalue_line("markers", f"{tier}: {need}")
     config.addinivalue_line("markers", f"{EXHAUSTIVE}: too long for the gate, such as a further seed")
     config.addinivalue_line("markers", "alone: needs the processors for itself; the gate runs no other test beside it")
+    config.addinivalue_line("markers", "long: takes about a minute or more, so with -n it begins before the others")
     config.pluginmanager.register(ProcessGuard())
+    if worker := getattr(config, "workerinput", None):
+        config.pluginmanager.register(LongTestsFirst(worker["workercount"]))
     if folder := config.getoption("list_files"):
         config.pluginmanager.register(FileLister(folder))
 
@@ -79,6 +82,22 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _function_of(item: pytest.Item) -> str:
     return item.nodeid.partition("[")[0]
+
+
+class LongTestsFirst:
+    """Lets each worker begin with long tests, so that the others need not wait for one of them at the end."""
+
+    def __init__(self, workers: int) -> None:
+        self._workers = workers
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
+        long = [item for item in items if item.get_closest_marker("long")]
+        total, start = len(items), 0
+        items[:] = [item for item in items if not item.get_closest_marker("long")]
+        for worker in range(self._workers):
+            items[start:start] = long[worker :: self._workers]
+            start += (total - start) // (self._workers - worker)  # `--dist worksteal` divides the tests like this
 
 
 class FileLister:
