@@ -1,6 +1,6 @@
 """Measures what one comparison of states costs a member: processor time, and the longest turn of its event loop.
 
-    python -m benchmarks.scale.state_comparison                  # about a minute
+    python -m benchmarks.scale.state_comparison                  # a few minutes
     python -m benchmarks.scale.state_comparison --ledger 0
 
 The member's own code freezes and hashes the state in an event loop, with its rests. Nothing else runs in the process.
