@@ -155,7 +155,7 @@ def apply_proposal(state: ClusterState, proposal: Proposal, now_ms: int) -> Verd
         command,
         lambda: answer_once(state, proposal.once, command, lambda: apply(state, command, now_ms)),
     )
-    results[proposal.seq] = verdict
+    results[proposal.seq] = verdict = in_level(verdict, state.level)  # `answer_once` has refusals of its own
     return verdict
 
 

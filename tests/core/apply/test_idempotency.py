@@ -9,7 +9,7 @@ import pytest
 from peercron.core.apply import apply_proposal, idempotency
 from peercron.core.apply.idempotency import answer_once
 from peercron.core.cluster_state import ClusterState
-from peercron.core.command_result import Done, Refusal, Verdict, refuse
+from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands import Proposal
 from peercron.core.commands.external_triggers import CallHook
 from peercron.core.commands.shared_state import IncrKey, PutKey
@@ -32,6 +32,18 @@ def test_a_retry_through_another_member_gets_the_first_result() -> None:
     assert propose(state, 1, member="id-b") == propose(state, 2) == first == Done(index, 1)
     assert state.index == index
     assert state.keys["default"]["n"].value == b"1"
+
+
+def test_level_2_stores_the_refusals_of_keys_in_the_words_of_its_release() -> None:
+    state = cluster("a")
+    state.level, state.answers_floor = 2, 9
+    for seq, once in enumerate([REQUEST, Once("abc", b"other"), Once("", b""), Once("old", b"", since=1)]):
+        propose(state, seq, known=once)
+    assert [each.detail for each in state.results["id-a"].values() if isinstance(each, Refused)] == [
+        "idempotency key abc was used for another request",
+        f"an idempotency key wants 1 to {NAME_LENGTH_MAX} characters",
+        "this request may have been carried out before, and what was answered then is not kept any more",
+    ]
 
 
 def test_a_retry_through_another_member_gets_the_first_refusal() -> None:
