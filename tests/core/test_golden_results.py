@@ -1,7 +1,7 @@
 """Commands have the same results in all builds of a feature level, because these builds can work in one cluster.
 
 If you change results on purpose, and the level is not released yet, run `python -m tests.core.golden`. In a released
-level, a rule cannot change. Add the new rule to the next level instead, and choose between the rules by `state.level`.
+level, a rule cannot change. Add a rule of the next level to `core.rules` instead.
 The files in `golden` have the results of level 3, and those in `golden/level_N` the results of level N.
 """
 

@@ -14,7 +14,7 @@ from peercron.core.model.policies import MisfirePolicy, Overlap
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement.eligibility import is_candidate, may_run
 
-#: Below that level, a shorter misfire window could end during a reload of the application.
+#: Below `rules.HELD_SLOTS`, a shorter misfire window could end during a reload of the application.
 WINDOW_MS_MIN: Final = 60_000
 
 

@@ -151,9 +151,8 @@ class AlertSender:
     def _record_of_rejection(self, delivery: Delivery, sent: RecordDelivery, why: str) -> RecordDelivery:
         """Return the record that removes a rejected message, so that it does not hold up later ones."""
         state, name = self._node.state, sent.name
-        if (
-            state.level not in rules.ALERT_OUTCOMES
-        ):  # the state cannot keep the rejection, so the doctor gets it from the log
+        if state.level not in rules.ALERT_OUTCOMES:
+            # The state cannot keep the rejection, so the doctor gets it from the log.
             log.warning("alert_dropped", extra={"channel": name, "reason": why})
             return sent
         log.warning("alert_not_sent", extra={"channel": name, "reason": why, "given_up": True})

@@ -65,3 +65,10 @@ async def test_headers_give_a_call_its_function_its_one_run_and_its_instant(site
     assert site.node.state.items["default/mail"][id_].not_before_ms == NOW_MS + 9_000
     for bad in ({"Peercron-At": "noon"}, {"Peercron-Callee": "a b"}):
         assert (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=bad)).status == 400
+
+
+async def test_a_cluster_at_level_4_takes_a_call_as_a_plain_item(site):
+    site.node.state.level = 4
+    headers = {"Peercron-Call": "1", "Peercron-Callee": "shop:mail"}
+    answer = await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=headers)
+    assert (answer.status, answer.json["id"]) == (201, site.node.state.index)
