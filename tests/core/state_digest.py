@@ -12,13 +12,7 @@ from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import default_of, late_fields
-
-#: Class of a row -> its name in earlier releases. Digests and golden files keep that name; no stored byte has it.
-_FIRST_NAMES = {"OpenAlert": "Problem", "JoinSlot": "Night"}
-
-
-def first_name(kind: type) -> str:
-    return _FIRST_NAMES.get(kind.__name__, kind.__name__)
+from tests.upgrade.fingerprints import first_name
 
 
 def digest_rows(state: ClusterState) -> Iterator[tuple[Any, ...]]:

@@ -1,19 +1,14 @@
 """At the feature level of a release, `apply` gives the same results and the same state as in that release's wheel.
 
-That includes all texts in the state. If a test here fails, a change of `apply` lacks a check of `state.level`.
+That includes all texts in the state. If a test here fails, a change of `apply` lacks a rule; see `core.rules`.
 """
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from random import Random
 
-import msgpack
 import pytest
 
 from peercron.core.apply import apply
@@ -27,32 +22,34 @@ from peercron.core.commands.workers import OpenWorkerSession
 from peercron.core.feature_level import info_in_level, level_of
 from peercron.core.limits import UNCLAIMED_JOB_KEPT_MS
 from peercron.core.model.tokens import Scope
-from peercron.formats.wire.codec import pack_proposal, unpack_proposal
+from peercron.formats.wire.codec import pack_proposal
 from tests.core.builders import NOW, info
 from tests.core.cluster_at_limits import BusyCluster
 from tests.core.random_alerts import some_alert_command
 from tests.core.random_application_jobs import some_command_with_applications
 from tests.core.random_commands import some_command
 from tests.core.random_workers import some_command_with_workers
-from tests.core.state_digest import digest, digest_rows, plain
+from tests.core.recording import Recording, Step
 from tests.core.test_golden_results import GENERATORS, SENDERS
 from tests.core.worker_builders import GROUPS, digest_of, opening
+from tests.upgrade.fingerprints import Fingerprints
 from tests.upgrade.invalid_commands import INVALID_COMMANDS
-from tests.upgrade.releases import WITH_WHEEL, Release
+from tests.upgrade.release_process import ReleaseProcess
+from tests.upgrade.releases import WITH_WHEEL
 
 pytestmark = pytest.mark.processes
 
-PROGRAM = Path(__file__).with_name("apply_in_release.py")
 RANDOM_STEPS, CLUSTER_STEPS = 400, 700
 
 
 class Comparison:
     """Applies commands with this version, and compares the results with those of a release."""
 
-    def __init__(self, release: Release, environment: dict[str, str]) -> None:
-        self.release, self._environment = release, environment
-        self.steps: list[tuple[Command, str, str]] = []
-        self._rows: list[tuple[int, str, bytes]] = []
+    def __init__(self, test: str, process: ReleaseProcess) -> None:
+        self.release, self._test, self._process = process.release, test, process
+        self.steps: list[Step] = []
+        self._fingerprints = Fingerprints(self.release.level)
+        self._ours: list[bytes] = []
 
     def apply(self, state: ClusterState, command: Command, now_ms: int, sender: str = "") -> Verdict | None:
         """Apply and record a command. Returns None, and does nothing, if the release does not know the command.
@@ -65,40 +62,20 @@ class Comparison:
             command = replace(command, info=replace(known, level=min(known.level, level)))
         if level_of(command) > level:
             return None
-        self._rows.append((now_ms, sender, pack_proposal(Proposal("m", 1, len(self._rows), 0, command))))
+        self.steps.append(("apply", pack_proposal(Proposal("m", 1, len(self.steps), 0, command)), now_ms, sender))
         verdict = apply_for(state, sender, command, partial(apply, state, command, now_ms))
-        self.steps.append((command, repr(plain(verdict)), digest(state)))
+        self._ours.append(self._fingerprints.of(verdict, state))
         return verdict
 
     def check(self) -> None:
         """Fail at the first command after which the release has another result or another state."""
-        unpacker = msgpack.Unpacker(use_list=False)
-        unpacker.feed(self._run_release())
-        for n, ((command, verdict, found), theirs) in enumerate(zip(self.steps, unpacker, strict=True)):
-            assert verdict == theirs[0], f"command {n}, {command}"
-            assert found == theirs[1], f"after command {n}, {command}: {self._difference(n)}"
-
-    def _run_release(self, *arguments: str) -> bytes:
-        environment = {**os.environ, **self._environment}
-        command, stream = [sys.executable, str(PROGRAM), *arguments], b"".join(map(msgpack.packb, self._rows))
-        done = subprocess.run(command, env=environment, input=stream, capture_output=True, check=False)
-        assert done.returncode == 0, done.stderr.decode()
-        return done.stdout
-
-    def _difference(self, n: int) -> str:
-        """Describe the first rows that differ between the states of both versions after command number n."""
-        state = ClusterState()
-        for now_ms, sender, proposal in self._rows[: n + 1]:
-            command = unpack_proposal(proposal).command
-            apply_for(state, sender, command, partial(apply, state, command, now_ms))
-        theirs, ours = self._run_release(str(n)).decode().splitlines(), [str(row) for row in digest_rows(state)]
-        only_theirs, only_ours = [row for row in theirs if row not in ours], [row for row in ours if row not in theirs]
-        return f"{self.release.name} has {only_theirs[:3]}, this version has {only_ours[:3]}"
+        if difference := self._process.difference(Recording(self._test, tuple(self.steps)), self._ours):
+            pytest.fail(difference)
 
 
 @pytest.fixture(params=WITH_WHEEL, ids=lambda release: release.name)
-def comparison(request: pytest.FixtureRequest, environment_of) -> Comparison:
-    return Comparison(request.param, environment_of(request.param))
+def comparison(request: pytest.FixtureRequest, process_of) -> Comparison:
+    return Comparison(request.node.name, process_of(request.param))
 
 
 def seeds(quick: int, total: int) -> list[object]:
