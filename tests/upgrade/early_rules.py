@@ -1,0 +1,88 @@
+"""Switches rules on one level too early, and says which check of behaviour notices each. Fails if one is missed."""
+
+from __future__ import annotations
+
+import argparse
+import ast
+import re
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from random import Random
+from typing import Final
+
+from tests.core.test_rules import asked_rule, sources
+from tests.upgrade.recorded_commands import Replay, of_the_gate, recordings_of_core, run_pytest
+from tests.upgrade.release_process import started
+from tests.upgrade.releases import WITH_WHEEL
+from tests.upgrade.rule_switches import CHECKED, Branch
+
+#: The releases before the levels of the checked rules.
+RELEASES: Final = [release for release in WITH_WHEEL if release.level + 1 >= min(CHECKED.values())]
+#: Level -> tests of its behaviour that no replay can see, such as that of the planner or of a route.
+TESTS: Final = {
+    4: (
+        "core/planner/test_held_slots.py::test_a_reload_that_is_longer_than_the_window_costs_no_slot",
+        "core/planner/test_placements.py::test_level_4_gets_a_command_for_each_shard_and_refuses_one_for_several",
+        "core/schedule/test_zones_of_instants.py::test_a_cluster_at_level_4_gets_the_definition_without_the_zone",
+        "daemon/http/routes/jobs/test_calls.py::test_a_cluster_at_level_4_takes_a_call_as_a_plain_item",
+        "daemon/http/routes/jobs/test_job_file_resources.py",
+        "daemon/http/routes/jobs/test_revisions.py::test_a_queue_is_deleted_only_in_the_revision_that_was_seen",
+        "daemon/http/test_output_copies.py::test_a_member_of_level_4_gets_the_short_form",
+        "formats/wire/test_shared_definitions.py::test_level_4_writes_every_copy_and_reads_them_as_one",
+        "node/workers/test_host_reports.py::test_no_fault_is_proposed_at_level_4",
+        "node/workers/test_updates.py::test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output",
+    ),
+    5: ("node/test_state_comparison.py::test_members_compare_nothing_at_level_5",),
+}
+
+
+def all_branches() -> list[Branch]:
+    """Return each line of the product that asks for a checked rule."""
+    found = {
+        Branch(rule, "peercron." + name.removesuffix(".py").removesuffix("/__init__").replace("/", "."), node.lineno)
+        for name, tree in sources().items()
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Compare) and (rule := asked_rule(node)) in CHECKED
+    }
+    return sorted(found)
+
+
+def checks_of(branches: Sequence[Branch], replay: Replay, more_tests: Sequence[str] = ()) -> dict[Branch, str]:
+    """Return for each branch the check that fails if it is on too early, or ""."""
+    found = {branch: (difference := replay.notices(branch)) and f"the replay of {difference}" for branch in branches}
+    left = {str(branch): branch for branch, check in found.items() if not check}
+    tests = [*[f"tests/{test}" for test in TESTS.get(replay.level, ())], *more_tests]
+    if left and tests:
+        options = ["-p", "tests.upgrade.early_rules_plugin", "--tb=line", *[f"--early={name}" for name in left]]
+        lines = re.findall(r"^noticed\t(.*)\t(.*)$", run_pytest([*options, *tests], {}), re.MULTILINE)
+        found |= {left[name]: test for name, test in lines}
+    return found
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.upgrade.early_rules", description=__doc__)
+    parser.add_argument("--branches", action="store_true", help="switch each line that asks for a rule on its own")
+    parser.add_argument("--draw", type=int, metavar="N", help="try only so many, drawn at random")
+    parser.add_argument("--seed", type=int, default=0, help="the seed of that draw")
+    parser.add_argument("tests", nargs="*", help="further tests to try where the replay notices nothing")
+    options = parser.parse_args()
+    branches = all_branches() if options.branches else [Branch(name) for name in sorted(CHECKED)]
+    if options.draw:
+        branches = Random(options.seed).sample(branches, min(options.draw, len(branches)))
+    checks: dict[Branch, str] = {}
+    with tempfile.TemporaryDirectory() as folder:
+        recordings = recordings_of_core(Path(folder))
+        for release in RELEASES:
+            with started(release, release.unpack_into(Path(folder))) as process:
+                of_next_level = [branch for branch in branches if CHECKED[branch.rule] == release.level + 1]
+                checks |= checks_of(of_next_level, Replay(process, of_the_gate(recordings, release)), options.tests)
+    for branch in sorted(branches):
+        sys.stdout.write(f"{branch}: {checks[branch] or 'NOT NOTICED'}\n")
+    sys.stdout.write(f"{sum(map(bool, checks.values()))} of {len(branches)} noticed\n")
+    return 0 if all(checks.values()) else 1
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())
