@@ -74,6 +74,18 @@ def test_two_members_that_differ_blame_neither_until_the_third_is_back():
     assert differences(quiet.leader) == [("diverged", odd.api.name)]
 
 
+def test_a_difference_of_only_two_members_ends_when_one_is_removed():
+    quiet = QuietCluster(2)
+    (odd,) = quiet.followers
+    odd.api.state.pools["ghost"] = 1
+    quiet.run(ROUND_S)
+    assert [kind for kind, _ in differences(quiet.leader)] == ["states_differ"]
+    quiet.ask(quiet.leader, lambda api: api.remove_member(odd.node.member_id, 10))
+    odd.switch_off()
+    quiet.run(state_comparison.ANSWER_S + ROUND_S)
+    assert differences(quiet.leader) == []
+
+
 def test_a_member_of_another_release_takes_no_part(judged):
     quiet = QuietCluster()
     other = quiet.followers[0]
