@@ -23,7 +23,8 @@ from peercron.core.placement import eligibility
 from peercron.core.queries import locks
 from peercron.core.queries.misfire_and_overlap import Admission
 from peercron.core.queries.runs import find_run
-from tests.core.builders import internal_error
+from tests.core import invariant_scenes as scenes
+from tests.core.builders import NOW, cluster, internal_error
 from tests.core.invariants import History
 from tests.core.random_commands import some_command, some_command_with_files
 from tests.core.random_long_runs import some_command_with_long_runs
@@ -127,53 +128,107 @@ def two_grants(state: ClusterState, job: Any, row: Any) -> None:
         runs.grant(state, job, row, choice.member, choice.why)
 
 
-#: Error -> (module, function, replacement that causes the error).
-MUTATIONS: dict[str, tuple[Any, str, Any]] = {
-    "an ended session keeps its waiters": (member_sessions, "_release_all", forget_nothing),
-    "an ended session keeps its attempts": (member_sessions, "lose_or_disconnect", always(None)),
-    "offline nodes get attempts": (eligibility, "exclusion", always("")),
-    "a result with an old token ends the current attempt": (attempts, "live_attempt", any_attempt),
-    "one command grants twice": (runs, "take_turn", two_grants),
-    "a run starts before its turn": (runs, "turn_has_come", always(True)),
-    "the overlap policy is ignored": (runs, "admission", always(Admission.START)),
-    "the next run does not start after an end": (attempts, "advance", always(None)),
-    "an edit of the job does not update its waiting runs": (job, "update_waiting_runs", always(None)),
-    "ended runs are not recorded": (ledger, "record_run", always(None)),
-    "plans are not checked": (due_slots, "_flaw", always("")),
-    "a delivery that ends keeps its items": (queue_deliveries, "return_items", always(None)),
+#: Error -> (scene, module, function, replacement that causes the error).
+MUTATIONS: dict[str, tuple[Any, Any, str, Any]] = {
+    "an ended session keeps its waiters": (
+        scenes.the_node_of_a_waiter_is_lost,
+        member_sessions,
+        "_release_all",
+        forget_nothing,
+    ),
+    "an ended session keeps its attempts": (
+        scenes.the_only_node_of_a_job_is_lost,
+        member_sessions,
+        "lose_or_disconnect",
+        always(None),
+    ),
+    "offline nodes get attempts": (scenes.the_only_node_of_a_job_is_lost, eligibility, "exclusion", always("")),
+    "a result with an old token ends the current attempt": (
+        scenes.a_run_with_a_lock_gets_two_results,
+        attempts,
+        "live_attempt",
+        any_attempt,
+    ),
+    "one command grants twice": (scenes.an_end_frees_a_step_and_the_next_run, runs, "take_turn", two_grants),
+    "a run starts before its turn": (scenes.two_runs_wait_for_an_absent_node, runs, "turn_has_come", always(True)),
+    "the overlap policy is ignored": (scenes.a_slot_comes_during_a_run, runs, "admission", always(Admission.START)),
+    "the next run does not start after an end": (
+        scenes.a_run_waits_for_the_end_of_another,
+        attempts,
+        "advance",
+        always(None),
+    ),
+    "an edit of the job does not update its waiting runs": (
+        scenes.an_edit_lets_a_waiting_run_overlap,
+        job,
+        "update_waiting_runs",
+        always(None),
+    ),
+    "ended runs are not recorded": (scenes.a_run_with_a_lock_gets_two_results, ledger, "record_run", always(None)),
+    "plans are not checked": (scenes.plans_lead_back, due_slots, "_flaw", always("")),
+    "a delivery that ends keeps its items": (
+        scenes.one_item_of_a_group_is_done_and_one_expires,
+        queue_deliveries,
+        "return_items",
+        always(None),
+    ),
     "a delivery keeps settled items": (
+        scenes.one_item_of_a_group_is_done_and_one_expires,
         queue_deliveries,
         "take_from_delivery",
         lambda state, token, _: state.deliveries[token].items,
     ),
-    "removed items are still counted": (queue_deliveries, "forget", always(None)),
-    "any item of a group can be delivered": (QueueIndex, "_stand_in_group", always(True)),
-    "stale plans are applied": (due_slots, "_is_current", always(True)),
-    "the results of two nodes for one slot are both recorded": (slice_mode, "_known", always(False)),
-    "invalid reports of slots are recorded": (slice_mode, "_refusal", always(None)),
-    "a lock is granted to any number of owners": (locks, "has_room", always(True)),
-    "waiters of an ended session stay in the queue": (member_sessions, "drop_waiters_of_member", always(None)),
-    "an attempt that has ended keeps its locks": (attempts, "free_locks_of_attempt", always(None)),
+    "removed items are still counted": (
+        scenes.one_item_of_a_group_is_done_and_one_expires,
+        queue_deliveries,
+        "forget",
+        always(None),
+    ),
+    "any item of a group can be delivered": (
+        scenes.one_item_of_a_group_is_done_and_one_expires,
+        QueueIndex,
+        "_stand_in_group",
+        always(True),
+    ),
+    "stale plans are applied": (scenes.plans_lead_back, due_slots, "_is_current", always(True)),
+    "the results of two nodes for one slot are both recorded": (
+        scenes.nodes_report_slices_wrongly,
+        slice_mode,
+        "_known",
+        always(False),
+    ),
+    "invalid reports of slots are recorded": (scenes.nodes_report_slices_wrongly, slice_mode, "_refusal", always(None)),
+    "a lock is granted to any number of owners": (scenes.the_node_of_a_waiter_is_lost, locks, "has_room", always(True)),
+    "waiters of an ended session stay in the queue": (
+        scenes.the_node_of_a_waiter_is_lost,
+        member_sessions,
+        "drop_waiters_of_member",
+        always(None),
+    ),
+    "an attempt that has ended keeps its locks": (
+        scenes.a_run_with_a_lock_gets_two_results,
+        attempts,
+        "free_locks_of_attempt",
+        always(None),
+    ),
 }
 
 
-#: Broken rule -> a seed whose random commands violate an invariant. Few seeds do so. The test tries this one first.
-FIRST_SEEDS = {
-    "an edit of the job does not update its waiting runs": 110,
-    "an ended session keeps its waiters": 21,
-    "waiters of an ended session stay in the queue": 21,
-    "any item of a group can be delivered": 6,
-    "the next run does not start after an end": 33,
-    "removed items are still counted": 6,
-    "plans are not checked": 8,
-    "a delivery that ends keeps its items": 13,
-    "a delivery keeps settled items": 13,
-}
+def violations_in(scene) -> list[str]:
+    """Return the violations after the first command that causes any."""
+    state, history = cluster("a", "b"), History()
+    for command in scene(state):
+        verdict = apply(state, command, scenes.NEXT if state.jobs else NOW)
+        if error := internal_error(state, verdict):
+            return format_exception(error)
+        if problems := history.violations(state, command):
+            return problems
+    return []
 
 
 @pytest.mark.parametrize("rule", MUTATIONS)
 def test_a_broken_rule_violates_the_invariants(rule: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    module, name, instead = MUTATIONS[rule]
-    monkeypatch.setattr(module, name, instead)
-    seeds = [FIRST_SEEDS.get(rule, 0), *range(90)]
-    assert any(first_violation(Random(seed)) for seed in seeds), f"no invariant was violated: {rule}"
+    scene, *mutation = MUTATIONS[rule]
+    assert violations_in(scene) == []
+    monkeypatch.setattr(*mutation)
+    assert violations_in(scene)

@@ -11,16 +11,22 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import Fire
+from peercron.core.commands.locks import AcquireLock
+from peercron.core.commands.runs import RunJob
+from peercron.core.model.locks import Claim
+from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry
+from peercron.core.model.runs import AttemptState
+from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.planner import Planner
 from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.reconciler.assignments import assignments
 from tests.core.apply.test_snapshot_restore import restored
-from tests.core.builders import NOW, internal_error, place
+from tests.core.builders import NOW, finished, internal_error, place, put
 from tests.core.invariants import History, violations
 from tests.core.progress import overlooked
 from tests.core.random_workers import some_command_with_workers
-from tests.core.worker_builders import with_workers
+from tests.core.worker_builders import by_worker, opening, with_workers
 
 PLANS_MAX = 200
 
@@ -114,16 +120,64 @@ def test_a_snapshot_with_live_work_goes_on_with_other_workers(seed):
     assert [problem for problem in overlooked(state, NOW) if problem.startswith("PlaceRun")] == []
 
 
+def the_first_worker_of_a_group_joins(state):
+    yield RunJob(put(state, trigger=ManualTrigger(), workers=("db",)).key)
+    yield opening("d", group="db")
+
+
+def end_of_an_attempt(state, *outcome):
+    run = next(run for run in state.runs.values() if run.live_attempt)
+    return by_worker(run, finished(run, *outcome))
+
+
+def one_of_the_full_workers_gets_room(state):
+    """The end grants a lock to a client, so it cannot also give its room away."""
+    for name in "wxyz":
+        yield RunJob(put(state, name, trigger=ManualTrigger(), workers=("web",), lock="default/m" * (name == "w")).key)
+    yield AcquireLock("default", "m", Claim("client", 60_000, "1"), wait=True, member="id-a", session=1)
+    yield end_of_an_attempt(state)
+
+
+def shards_take_turns_and_one_fails(state):
+    keys = {"mode": Mode.PARALLEL, "concurrency": Concurrency(per_job=1), "retry": Retry(1, base_ms=100)}
+    yield RunJob(put(state, trigger=ManualTrigger(), workers=("web",), **keys).key)
+    for outcome in (AttemptState.SUCCEEDED, AttemptState.SUCCEEDED, AttemptState.FAILED):
+        yield end_of_an_attempt(state, outcome)
+
+
+def shards_wait_for_those_of_another_run(state):
+    keys = {"mode": Mode.PARALLEL, "concurrency": Concurrency(per_job=1), "overlap": Overlap.ALLOW}
+    key = put(state, trigger=ManualTrigger(), workers=("web",), **keys).key
+    yield from (RunJob(key), RunJob(key))
+    for _ in range(4):
+        yield end_of_an_attempt(state)
+
+
+def overlooked_in(scene):
+    play = Play(0)
+    play.interfere = lambda: None
+    for command in scene(play.state):
+        play.follower = as_from_snapshot(play.state)
+        play.apply(command)
+        play.now_ms += 1_000
+        play.planner.observe()
+        play.plan()
+        if found := play.problems + overlooked(play.state, play.now_ms):
+            return str(found)
+    return ""
+
+
 @pytest.mark.parametrize(
-    ("owner", "name", "first_seed"),
+    ("owner", "name", "scene"),
     [
-        (WorkerPlanner, "woken_jobs", 7),
-        (WorkerPlanner, "runs_to_place", 7),
-        (BlockedShards, "changed", 0),
-        (BlockedShards, "add", 9),
+        (WorkerPlanner, "woken_jobs", the_first_worker_of_a_group_joins),
+        (WorkerPlanner, "runs_to_place", one_of_the_full_workers_gets_room),
+        (BlockedShards, "changed", shards_take_turns_and_one_fails),
+        (BlockedShards, "add", shards_wait_for_those_of_another_run),
     ],
 )
-def test_a_planner_that_misses_a_kind_of_change_is_noticed(owner, name, first_seed, monkeypatch):
+def test_a_planner_that_misses_a_kind_of_change_is_noticed(owner, name, scene, monkeypatch):
+    assert overlooked_in(scene) == ""
     real = getattr(owner, name)
     monkeypatch.setattr(owner, name, lambda *args: [] if name == "add" else real(*args)[:0])
-    assert any("progress" in first_problem(seed) for seed in range(first_seed, 100))
+    assert "progress" in overlooked_in(scene)

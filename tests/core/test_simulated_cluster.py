@@ -379,13 +379,77 @@ def test_no_slot_is_repeated_while_nodes_join_and_leave(seed: int) -> None:
     assert play(seed, scene=UnstableNodes) == []
 
 
+class NoAccidents(Random):
+    def random(self) -> float:
+        return 0.5
+
+
+class Scene(Play):
+    """A cluster in which only the test causes faults."""
+
+    def __init__(self) -> None:
+        super().__init__(NoAccidents())
+
+    def step_nodes(self) -> None:
+        for node in self.nodes:
+            for instruction in decide(assignments(self.state, f"id-{node.name}", node.session), node.running):
+                self.obey(node, instruction)
+
+    def work(self, after_ms: int = 0) -> None:
+        """Let time pass, commit all that is due, and let the nodes act once."""
+        self.now_ms += after_ms
+        self.plan()
+        while self.log:
+            self.apply(self.log.pop(0))
+            self.plan()
+        self.step_nodes()
+
+    def verdict(self) -> str:
+        self.settle_down()
+        return "; ".join(self.judge())
+
+
+def sessions_end_before_the_starts_are_reported(*, processes_survive: bool = False) -> str:
+    scene = Scene()
+    scene.work(2_000)
+    scene.log.clear()
+    for node in scene.nodes:
+        scene.apply(ExpireSession(f"id-{node.name}", node.session))
+        node.session, node.running = node.session + 1, node.running if processes_survive else {}
+        scene.log.append(OpenSession(info(node.name), node.session))
+    scene.work()
+    return scene.verdict()
+
+
+def seven_seconds_pass() -> str:
+    scene = Scene()
+    for _ in range(7):
+        scene.work(1_000)
+    return scene.verdict()
+
+
+def the_run_of_an_item_fails() -> str:
+    scene = Scene()
+    scene.work(1_000)
+    for node in scene.nodes:
+        for key in [key for key in node.running if key[0].startswith(f"{scene.mails_uid}/")]:
+            scene.report(node, key, AttemptState.FAILED)
+    return scene.verdict()
+
+
+@pytest.mark.parametrize(
+    "scene", [sessions_end_before_the_starts_are_reported, seven_seconds_pass, the_run_of_an_item_fails]
+)
+def test_nothing_is_noticed_while_no_rule_is_broken(scene) -> None:
+    assert scene() == ""
+
+
 def test_a_process_that_starts_before_its_start_is_recorded_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def hasty(attempt, here):  # type: ignore[no-untyped-def]
         return None if here or attempt.cancel_reason else Start(attempt.run_id, attempt.token)
 
     monkeypatch.setattr(attempts, "_next_instruction", hasty)
-    seeds = range(11, 40)  # the first seeds do not show the error
-    assert any("was started 2 times" in problem for seed in seeds for problem in play(seed, scene=UnstableNodes))
+    assert "was started 2 times" in sessions_end_before_the_starts_are_reported()
 
 
 class MissingLeader(Play):
@@ -400,20 +464,8 @@ def test_slots_of_a_long_time_without_a_leader_are_decided_once(seed: int) -> No
     assert play(seed, turns=150, scene=MissingLeader) == []
 
 
-class SurvivingProcesses(Play):
-    """A cluster with a bug: processes of disconnected nodes keep running."""
-
-    def lose_node(self) -> None:
-        node = self.dice.choice(self.nodes)
-        if node.up:
-            node.up = False
-            self.log.append(ExpireSession(f"id-{node.name}", node.session))
-
-
 def test_processes_that_outlive_their_session_are_noticed() -> None:
-    assert any(
-        "while it still runs on" in problem for seed in range(20) for problem in play(seed, scene=SurvivingProcesses)
-    )
+    assert "while it still runs on" in sessions_end_before_the_starts_are_reported(processes_survive=True)
 
 
 def test_a_planner_that_forgets_a_slot_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -424,7 +476,7 @@ def test_a_planner_that_forgets_a_slot_is_noticed(monkeypatch: pytest.MonkeyPatc
         return replace(fire, slots=()) if len(fire.slots) == 1 and fire.slots[0] % 7_000 == 0 else fire
 
     monkeypatch.setattr(planner, "next_fire", forgetful)
-    assert any("does not have exactly the slots" in problem for seed in range(5) for problem in play(seed))
+    assert "does not have exactly the slots" in seven_seconds_pass()
 
 
 @pytest.mark.parametrize(("pause_ms", "expected"), [(0, "too early"), (3_600_000, "runs are left")])
@@ -432,4 +484,4 @@ def test_an_item_that_pauses_for_another_time_than_promised_is_noticed(
     pause_ms: int, expected: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queue_deliveries, "item_pause_ms", lambda retry, deliveries: pause_ms)
-    assert any(expected in problem for seed in range(10) for problem in play(seed))
+    assert expected in the_run_of_an_item_fails()

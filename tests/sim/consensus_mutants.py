@@ -229,7 +229,7 @@ MUTANTS: dict[str, tuple[Any, Any, str]] = {
         "state machine safety",
     ),
     "votes twice in a term": (part("Elections", VotesTwice), scenes.two_campaign_in_one_term, "election safety"),
-    "votes for older logs": (part("Elections", VotesForOldLogs), scenes.only_an_old_log_campaigns, "stale read"),
+    "votes for older logs": (part("Elections", VotesForOldLogs), scenes.only_an_old_log_campaigns, "SafetyViolation"),
     "votes with an incomplete journal": (
         part("ElectionRules", VotesWithIncompleteJournal),
         scenes.the_only_other_copy_is_wiped,

@@ -105,6 +105,7 @@ def two_campaign_in_one_term(scene: Scene) -> None:
 def _third_misses_a_write_and_the_leader_dies(scene: Scene) -> None:
     scene.third.kill()
     scene.write(scene.first)
+    scene.run(0.2)
     scene.first.kill()
     scene.third.start()
 

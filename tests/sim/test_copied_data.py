@@ -52,6 +52,7 @@ def violations_after_a_copy() -> set[str]:
     return kinds | {finding.kind for finding in cluster.findings}
 
 
+@pytest.mark.usefixtures("any_seed")
 def test_a_copy_takes_the_work_over_only_after_the_attempts_of_the_original_have_ended() -> None:
     assert violations_after_a_copy() == set()
 
@@ -64,6 +65,7 @@ async def ends_at_once(_) -> bool:
     ("rule", "broken", "kind"),
     [("_last_has_ended", ends_at_once, "two attempts"), ("_is_of_copy", lambda *_: False, "copied")],
 )
+@pytest.mark.usefixtures("any_seed")
 def test_a_broken_rule_for_copies_is_noticed(rule: str, broken, kind: str) -> None:
     with instead(NodeSessions, rule, broken)():
         assert kind in violations_after_a_copy()
@@ -89,10 +91,12 @@ def writes_lost_to_a_copy_of_the_leader() -> list[str]:
     return [key for key in (LONG.key,) if key not in quiet.api(quiet.leader).state.job_uids]
 
 
+@pytest.mark.usefixtures("any_seed")
 def test_a_copy_of_the_leader_helps_to_elect_no_member_that_lacks_acknowledged_writes() -> None:
     assert writes_lost_to_a_copy_of_the_leader() == []
 
 
+@pytest.mark.usefixtures("any_seed")
 def test_a_copy_that_votes_at_once_loses_acknowledged_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("peercron.consensus.replica.COPY_S", 0)
     assert writes_lost_to_a_copy_of_the_leader() == [LONG.key]

@@ -109,12 +109,14 @@ def test_a_late_founder_of_the_previous_release_joins_and_its_upgrade_raises_the
     scene.check_all_agree(LEVEL)
 
 
+@pytest.mark.usefixtures("any_seed")
 def test_mutant_a_placeholder_with_the_newest_level_locks_that_founder_out() -> None:
     with patch("peercron.node.late_founders.LATE_FOUNDER_LEVEL", LEVEL):
         scene = late_founder_of_the_previous_release()
     assert "upgrade it" in scene.late.api.status()["halted"]
 
 
+@pytest.mark.usefixtures("any_seed")
 def test_mutant_a_rule_for_placeholders_at_the_older_level_lets_that_founder_diverge() -> None:
     with patch.object(rules, "LATE_FOUNDER_HEALTH", rules.from_level(PREVIOUS.level)):
         scene = late_founder_of_the_previous_release()

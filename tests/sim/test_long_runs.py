@@ -323,6 +323,7 @@ def test_an_attempt_is_dead_when_the_log_loses_it(play: Callable[[], Scene]) -> 
 
 
 @pytest.mark.parametrize("name", SCENES)
+@pytest.mark.usefixtures("any_seed")
 def test_a_rule_that_protects_against_two_attempts_is_needed(name: str) -> None:
     with MUTANTS[name]():
         scene = SCENES[name]()

@@ -354,11 +354,13 @@ MUTANTS = {
 
 
 @pytest.mark.parametrize("scene", dict.fromkeys(scene for scene, *_ in MUTANTS.values()))
+@pytest.mark.usefixtures("any_seed")
 def test_the_promise_holds(scene):
     scene()
 
 
 @pytest.mark.parametrize("name", MUTANTS)
+@pytest.mark.usefixtures("any_seed")
 def test_a_broken_rule_breaks_its_promise(name):
     scene, *change = MUTANTS[name]
     with instead(*change)(), pytest.raises(AssertionError):

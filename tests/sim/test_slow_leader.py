@@ -135,6 +135,7 @@ MUTANTS = {
 
 
 @pytest.mark.parametrize(("mutant", "test"), MUTANTS.values(), ids=MUTANTS)
+@pytest.mark.usefixtures("any_seed")
 def test_a_broken_rule_is_noticed(mutant: Broken, test: Callable[[], None]) -> None:
     with mutant(), pytest.raises(AssertionError):
         test()

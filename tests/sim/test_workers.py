@@ -152,6 +152,7 @@ SCENES = {
 
 
 @pytest.mark.parametrize("name", MUTANTS)
+@pytest.mark.usefixtures("any_seed")
 def test_a_scene_ends_well_unless_its_rule_is_broken(name) -> None:
     play, violation = SCENES[name]
     assert play().findings == set()

@@ -235,11 +235,13 @@ MUTANTS = [
 
 
 @pytest.mark.parametrize("scenario", dict.fromkeys(mutant[0] for mutant in MUTANTS))
+@pytest.mark.usefixtures("any_seed")
 def test_the_schedule_survives(scenario) -> None:
     scenario()
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: f"{mutant[0].__name__}-{mutant[2]}")
+@pytest.mark.usefixtures("any_seed")
 def test_a_broken_rule_is_found(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     scenario, *patch = mutant
     monkeypatch.setattr(*patch)

@@ -13,6 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, ReleaseLock
 from peercron.core.commands.members import OpenSession
+from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Backfill, PlaceRun, RunJob
 from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Overlap
@@ -22,7 +23,7 @@ from peercron.core.planner.constants import REST_MS
 from peercron.core.planner.planner import Planner
 from peercron.core.queries import locks
 from peercron.views.doctor.stalled_runs import STALLED_MS, of_stalled_run
-from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, info, only_run, outcomes, put
+from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, info, job, only_run, outcomes, put
 from tests.core.progress import begins_flows_unmarked, overlooked
 from tests.core.random_commands import some_command
 from tests.core.random_long_runs import some_command_with_long_runs
@@ -127,11 +128,50 @@ def test_nothing_that_could_start_stays_waiting(seed: int, some: Some) -> None:
     assert first_overlooked(seed, some) == ""
 
 
-#: Error -> (module, function, replacement that causes the error, a seed that shows it).
+def a_flow_ends_while_its_last_job_has_another_run(state):
+    put(state, "extract", trigger=ManualTrigger())
+    put(state, "load", trigger=ManualTrigger(), after=("default/extract",), overlap=Overlap.QUEUE_ALL)
+    yield Backfill("default/extract", (1, 2, 3), at_once=2)
+    for name in ("extract", "extract", "load"):
+        yield finished(state.runs[state.live_runs[job(state, name).uid][0]])
+
+
+def two_runs_share_one_place(state):
+    yield SetPool("db", 1)
+    for name in ("first", "second"):
+        yield RunJob(put(state, name, trigger=ManualTrigger(), pool="db").key)
+
+
+def a_place_becomes_free(state):
+    yield from two_runs_share_one_place(state)
+    yield finished(only_run(state, "first"))
+
+
+def a_full_pool_grows(state):
+    yield from two_runs_share_one_place(state)
+    yield SetPool("db", 2)
+
+
+def overlooked_in(scene) -> str:
+    leader = Leader(Random(0))
+    done(leader.state, OpenSession(info("a"), 1))
+    for command in scene(leader.state):
+        done(leader.state, command)
+        if found := leader.come_to_rest():
+            return str(found)
+    return ""
+
+
+#: Error -> (module, function, replacement that causes the error, the scene that shows it).
 MUTATIONS = {
-    "the end of a flow": (downstream_jobs, "begin_waiting_flows", begins_flows_unmarked, 14),
-    "the end of an attempt in a pool": (attempts, "notify_pool_queue", lambda *_: None, 10),
-    "a change of a pool": (pools, "notify_pool_queue", lambda *_: None, 13),
+    "the end of a flow": (
+        downstream_jobs,
+        "begin_waiting_flows",
+        begins_flows_unmarked,
+        a_flow_ends_while_its_last_job_has_another_run,
+    ),
+    "the end of an attempt in a pool": (attempts, "notify_pool_queue", lambda *_: None, a_place_becomes_free),
+    "a change of a pool": (pools, "notify_pool_queue", lambda *_: None, a_full_pool_grows),
 }
 
 
@@ -139,9 +179,10 @@ MUTATIONS = {
 def test_the_oracles_and_the_doctor_notice_an_event_that_does_not_wake_the_planner(
     event: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    module, name, instead, first_seed = MUTATIONS[event]
+    module, name, instead, scene = MUTATIONS[event]
+    assert overlooked_in(scene) == ""
     monkeypatch.setattr(module, name, instead)
-    found = next(filter(None, map(first_overlooked, [first_seed, *range(200)])), "")
+    found = overlooked_in(scene)
     assert "would make progress" in found
     assert "doctor: " in found
 

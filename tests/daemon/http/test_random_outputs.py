@@ -47,6 +47,8 @@ class Case(NamedTuple):
     chunks: list[bytes]
     masked: bytes
     bytes_max: int
+    #: How often the log may be read while the output is written.
+    reads: tuple[int, ...] = (0, 3, 30)
 
 
 def random_secret(chance):
@@ -119,7 +121,7 @@ def write_and_forward(case, path, data_dir, chance):
     output, log = Output(str(path), case.bytes_max, clock), ManualLog(data_dir, clock)
     output.hide(Mask(case.secrets))
     log.forwarder.follow(path.name, origin := Origin("default/hello", "7f/1", 1))
-    reads_per_chunk = chance.choice([0, 3, 30]) / len(case.chunks)
+    reads_per_chunk = chance.choice(case.reads) / len(case.chunks)
     for chunk in case.chunks:
         output.write(chunk)
         clock.advance(0.001)
@@ -136,7 +138,7 @@ def write_and_forward(case, path, data_dir, chance):
 
 def check_files(case, path):
     kept = {}
-    for file in path.parent.glob(f"{path.name}*"):
+    for file in sorted(path.parent.glob(f"{path.name}*")):
         _, number, has_times = parse_name(file.name)
         check_no_secret(case, data := file.read_bytes(), "a file")
         if not has_times:
@@ -187,8 +189,8 @@ async def check(start_site, tmp_path):
     owner, other = await two_sites(start_site, tmp_path)
     await owner.put_job(nodes=["n1"])
 
-    async def check_seed(seed):
-        case, chance, dropped_before = random_case(seed), random.Random(seed), LOG_DROPS.job_bytes
+    async def check_seed(seed, case=None):
+        case, chance, dropped_before = case or random_case(seed), random.Random(seed), LOG_DROPS.job_bytes
         run_id = (await owner.run_job())["id"]
         path = owner.node.folder / f"{await owner.node.start_attempt(run_id)}.log"
         (data_dir := tmp_path / f"seed{seed}").mkdir()
@@ -209,6 +211,17 @@ async def check(start_site, tmp_path):
 async def test_no_secret_leaks_and_each_kept_byte_is_at_its_true_offset(check, first):
     for seed in range(first, first + 4):
         await check(seed)
+
+
+def fixed_case():
+    """A password from a document is cut in two. The log is read only after a segment has been dropped."""
+    lines = b"".join(b"%0999d\n" % number for number in range(4 * SEGMENT // 1_000))
+    chunks, masked = [b"ABCDE", b"FGHIJ\n", lines], MASK + b"\n" + lines
+    return Case(['{"password": "ABCDEFGHIJ"}'], [b"ABCDEFGHIJ"], chunks, masked, SEGMENT, reads=(0,))
+
+
+async def test_nothing_is_noticed_while_no_rule_is_broken(check):
+    await check(0, fixed_case())
 
 
 def masks_each_chunk_alone(patch):
@@ -246,6 +259,5 @@ def forwards_across_a_gap(patch):
 )
 async def test_a_broken_rule_is_noticed(check, monkeypatch, break_rule, failure):
     break_rule(monkeypatch)
-    with pytest.raises(AssertionError, match=failure):  # noqa: PT012
-        for seed in range(0, 20, 4):
-            await check(seed)
+    with pytest.raises(AssertionError, match=failure):
+        await check(0, fixed_case())

@@ -106,9 +106,10 @@ class Model:
 
 
 class Week:
-    def __init__(self, seed, folder):
+    def __init__(self, seed, folder, jobs=()):
         self.dice = dice = Random(seed)
         self.model = Model(dice)
+        self.model.jobs = {each.name: each for each in jobs} or self.model.jobs
         self.cluster = cluster = NightlyCluster(folder)
         cluster.must(SetCalendar("holidays", ("wed",)))
         for each in self.model.jobs.values():
@@ -334,6 +335,32 @@ def test_nights_do_not_mix_all_that_can_run_does_and_the_report_is_honest(seed, 
     run_week(seed, tmp_path)
 
 
+def run_fixed_week(folder):
+    """One of two jobs before a join fails in the second night. The report is followed, and the run is retried again."""
+    folder.mkdir()
+    jobs = scheduled("early", "30 1 * * *"), scheduled("late", "0 2 * * *"), step("join", "early late")
+    week = Week(0, folder, jobs)
+    with closing(cluster := week.cluster):
+        cluster.outcome = lambda run: AttemptState("failed" if week.place(run) == ("early", 1) else "succeeded")
+        cluster.run_until(MONDAY + 2 * DAY + 12 * HOUR)
+        assert overlooked(cluster.state, cluster.now_ms) == []
+        week.check_nights_do_not_mix()
+        week.repair_all()
+        week.check_nights_do_not_mix()
+        week.check_all_has_run()
+        (failed,) = (row for row in cluster.rows() if row.outcome == "failed")
+        cluster.do(RunJob(failed.job_key, again=failed.run_id))
+        cluster.backfill("early", MONDAY, cluster.now_ms)
+        cluster.settle()
+        week.check_all_has_run()
+        # A run of the fourth night lasts through the fifth. Nothing fails, so only skipped runs are left to report.
+        cluster.outcome = lambda run: None if week.place(run) == ("early", 3) else AttemptState.SUCCEEDED
+        cluster.run_until(cluster.now_ms + 2 * DAY)
+        cluster.outcome = lambda _: AttemptState.SUCCEEDED
+        cluster.run_until(cluster.now_ms + HOUR)
+        week.check_report()
+
+
 def day_before(partner_slot):
     return lambda *given: partner_slot(*given) - DAY
 
@@ -343,7 +370,7 @@ BROKEN = {
     "the partner is of the same night": (join_planner, "partner_slot", day_before, "saw two nights|lacks night"),
     "a retry completes its night": (
         joins,
-        "_update_night",
+        "_update_join_slot",
         lambda update: lambda state, job, night, *rest: None if night.ends else update(state, job, night, *rest),
         "never ran|ran in night .* without",
     ),
@@ -375,8 +402,8 @@ BROKEN = {
 @pytest.mark.parametrize("rule", BROKEN)
 def test_the_model_notices_a_broken_rule(rule, tmp_path, monkeypatch):
     where, name, broken, complaint = BROKEN[rule]
-    monkeypatch.setattr(where, name, broken(getattr(where, name)))
     monkeypatch.setattr(downstream_jobs, "note_end", lambda *_: None)  # an open problem would hide a silent report
-    with pytest.raises(AssertionError, match=complaint):  # noqa: PT012
-        for seed in range(200):
-            run_week(seed, tmp_path)
+    run_fixed_week(tmp_path / "whole")
+    monkeypatch.setattr(where, name, broken(getattr(where, name)))
+    with pytest.raises(AssertionError, match=complaint):
+        run_fixed_week(tmp_path / "broken")
