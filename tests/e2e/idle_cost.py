@@ -47,11 +47,13 @@ def processes_of(node: Node) -> list[int]:
 
 
 def cpu_seconds(node: Node) -> float:
-    total = 0
-    for pid in processes_of(node):
-        fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
-        total += int(fields[11]) + int(fields[12])
-    return total / os.sysconf("SC_CLK_TCK")
+    """Read the CPU clocks of the processes. /proc counts only in ticks of 10 ms."""
+    return sum(time.clock_gettime(_cpu_clock(pid)) for pid in processes_of(node))
+
+
+def _cpu_clock(pid: int) -> int:
+    """Return what clock_getcpuclockid(3) does on Linux."""
+    return ~pid << 3 | 2
 
 
 def sizes(node: Node) -> dict[str, tuple[int, int]]:

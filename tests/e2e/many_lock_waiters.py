@@ -39,7 +39,6 @@ GRANT_TIMEOUT_S = 10.0
 #: The CPU time per release of the lock is measured at the beginning, with a long queue, and at the end, with a short
 #: one. Each of the two measurements covers this share of all releases.
 SAMPLE_SHARE = 0.1
-SAMPLE_TURNS_MIN = 50
 
 
 @dataclass(slots=True)
@@ -204,8 +203,7 @@ def violations(report: Report, granted: Sequence[int], order: Sequence[int]) -> 
         found.append(f"{report.log_entries} log entries were added while all waiters were in the queue")
     if report.commands != len(report.turns_ms):
         found.append(f"{report.commands} commands for {len(report.turns_ms)} turns, instead of one each")
-    # The kernel counts CPU time in ticks of 10 ms, so few turns cannot be compared.
-    if len(order) * SAMPLE_SHARE >= SAMPLE_TURNS_MIN and report.first_ms > 3 * report.last_ms + 1:
+    if report.first_ms > 3 * report.last_ms + 1:
         found.append("a turn costs more CPU time with a longer queue")
     for name, percent in report.full_percent.items():
         if percent > report.empty_percent[name] + CPU_PERCENT_MAX:

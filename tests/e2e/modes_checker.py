@@ -93,6 +93,20 @@ def settled_phase(record: ClusterRecord, job: Job, slot_ms: int) -> Phase | None
     return phase if inside and job.from_ms <= slot_ms <= job.to_ms else None
 
 
+def has_checked_slot(job: Job, settled_ms: int, to_ms: int, stalls: list[tuple[float, float]]) -> bool:
+    """Return whether a phase that ended at `to_ms` would have a slot of this job that is checked."""
+    phases = [Phase("", settled_ms, to_ms, settled_ms)]
+    record = ClusterRecord((), 0, phases, [job], uids={}, ledgers={}, attempts=(), stalls=stalls)
+    slots = range(settled_ms // job.every_ms * job.every_ms, to_ms, job.every_ms)
+    return any(settled_phase(record, job, slot) for slot in slots)
+
+
+def unchecked(record: ClusterRecord, result: CheckResult) -> list[tuple[str, str]]:
+    """Return each (job, name of a phase) in which nothing was checked."""
+    names = dict.fromkeys(phase.name for phase in record.phases)
+    return [(job.name, name) for job in record.jobs for name in names if not result.checked[job.name, name]]
+
+
 #: A violation as (time in ms, description).
 Violations = Iterator[tuple[float, str]]
 #: Yields the violations of one rule. The docstring of the function is the rule.

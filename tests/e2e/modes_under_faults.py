@@ -6,7 +6,7 @@ Jobs of every mode fire every 0.5 to 2 seconds. One node after another is killed
 clock, and comes back. Then one process of each job hangs. `modes_checker` compares the promises of the modes with the
 recorded data, and the program prints a table with one cell per job and fault. With two nodes, each failure takes away
 the majority: slices continue, and all other jobs wait and follow their misfire policy. The exit status is 0 if no cell
-has a violation. The program needs root (network namespaces) to cut a node off; otherwise it skips that fault.
+is empty or has a violation. Only root (network namespaces) can cut a node off; otherwise that fault is skipped.
 """
 
 from __future__ import annotations
@@ -27,7 +27,15 @@ from pathlib import Path
 from typing import Any
 
 from tests.e2e.ledger_checker import read_recorder_log
-from tests.e2e.modes_checker import PROCESS_HUNG, SLACK_MS, CheckResult, check_modes, column
+from tests.e2e.modes_checker import (
+    PROCESS_HUNG,
+    SLACK_MS,
+    CheckResult,
+    check_modes,
+    column,
+    has_checked_slot,
+    unchecked,
+)
 from tests.e2e.modes_record import WRONG_CLOCK, ClusterRecord, HungProcess, Job, Phase, attempts_from
 from tests.e2e.netns import Network, unavailable_reason
 from tests.e2e.processes import Cluster, Node, running, wait_for
@@ -174,13 +182,20 @@ class ModesUnderFaults:
 
     def _run_without_fault(self, name: str, settled_ms: int, seconds: float, returned: str = "") -> None:
         from_ms = self.phases[-1].to_ms if self.phases else now_ms()
-        self._wait(seconds)
+        self._wait(seconds, settled_ms)
         to_ms, joined_ms = now_ms(), self._joined_ms(returned) if returned else 0
         self.phases.append(Phase(name, from_ms, to_ms, settled_ms, joined_ms=joined_ms))
 
-    def _wait(self, seconds: float) -> None:
-        """Wait this long, plus one second for each node above three, so that every node gets some runs."""
+    def _wait(self, seconds: float, settled_ms: int) -> None:
+        """Wait this long, plus one second for each node above three, so that every node gets some runs.
+
+        Slots during a stall of the machine are not checked. So go on until each job has had another one.
+        """
         time.sleep(seconds + max(0, self.cluster.size - 3))
+        wait_for(
+            lambda: all(has_checked_slot(job, settled_ms, now_ms(), self.stall_detector.stalls) for job in self.jobs),
+            "a slot of each job without a stall of the machine",
+        )
 
     def _joined_ms(self, name: str) -> int:
         """Return the start time of the node's session."""
@@ -191,7 +206,7 @@ class ModesUnderFaults:
     def _run_with_fault(self, victim: Node, fault: str) -> None:
         from_ms = now_ms()
         self._begin(victim, fault)
-        self._wait(FAILED_S)
+        self._wait(FAILED_S, from_ms + TAKEOVER_MS)
         # The phase ends before the repair. The next phase contains the recovery.
         self.phases.append(Phase(fault, from_ms, now_ms(), from_ms + TAKEOVER_MS, victim.name, fault))
         self._end(victim, fault)
@@ -348,6 +363,7 @@ def report(record: ClusterRecord, result: CheckResult) -> str:
     slots = sum(len(rows) for rows in record.ledgers.values())
     counts = f"{len(record.nodes)} nodes, {slots} slots, {len(record.attempts)} attempts"
     found = [f"{column(record, v.at_ms)}, {v.job}, at {v.at_ms:.0f}: {v.text}" for v in sorted(result.violations)]
+    found += [f"{name}, {job}: nothing was checked" for job, name in unchecked(record, result)]
     total = f"{len(found)} violations" if found else "no violation"
     return "\n".join([table(record, result), counts, together, *found[:60], total])
 
@@ -358,15 +374,17 @@ def main(arguments: list[str]) -> int:
     parser.add_argument(
         "--seconds", type=float, default=40, help="approximate run time; each fault occurs at least once"
     )
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS)
+    parser.add_argument("--folder", type=Path, help="for data and logs; default: a new temporary one")
     options = parser.parse_args(arguments)
-    folder = Path(tempfile.mkdtemp(prefix="peercron-modes-"))
+    folder = options.folder or Path(tempfile.mkdtemp(prefix="peercron-modes-"))
     print(f"data and logs are in {folder}", flush=True)
     with cluster_with_modes(folder, options.nodes) as work:
-        record, result = work.run(options.seconds)
+        record, result = work.run(options.seconds, options.faults)
     print(report(record, result))
     if reason := unavailable_reason():
         print(f"SKIPPED: the fault that cuts a node off: {reason}")
-    return 1 if result.violations else 0
+    return 1 if result.violations or unchecked(record, result) else 0
 
 
 if __name__ == "__main__":

@@ -142,9 +142,9 @@ def check_schedules(cluster: Cluster, old: ClusterState, beats: list[dict[str, A
 def check_long_run(cluster: Cluster) -> None:
     """Check that the run of `long`, which was live in the snapshot, gets a new attempt after confirm-down."""
     (run,) = cluster.runs("long")
-    last = run["attempts"][-1]  # on a starved machine, the old cluster may have lost an earlier one
-    assert (last["state"], last["token"] < SECOND_GENERATION) == ("started", True), "its host may still run it"
-    ok(*cluster.nodes, args=("member", "confirm-down", last["node"]))
+    assert [attempt["state"] for attempt in run["attempts"]] == ["started"], "its host may still run it"
+    assert run["attempts"][0]["token"] < SECOND_GENERATION
+    ok(*cluster.nodes, args=("member", "confirm-down", run["attempts"][0]["node"]))
     check_new_attempt(cluster)
 
 

@@ -127,12 +127,13 @@ def test_new_options_replace_the_node_once_and_wrong_ones_are_logged(app) -> Non
     app.wait_for_slots()
     assert app.nodes() == [second] != [first]
     assert app.log.count("node_replaced") == 1
+    stop(oldest)  # it might start the next node first, which the second process would rightly replace
     wrong = app.attached(APP_OPTIONS="--log-levle info")
     until(lambda: "No such option" in app.log, "the reason")
     until(lambda: app.log.count("INFO 127.0.0.1 node_started") == 2, "a node with the newest valid options")
     app.wait_for_slots()
     assert app.log.count(f"node_replaced pid={wrong.pid} ") == 1
-    # Any process may start the next node. If the oldest is first, the second replaces that node, but never the reverse.
+    assert app.log.count("node_replaced") == 2
     assert f"node_replaced pid={oldest.pid} " not in app.log
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.modes_checker import PROCESS_HUNG, RULES, check_modes
+from tests.e2e.modes_checker import PROCESS_HUNG, RULES, check_modes, has_checked_slot
 from tests.e2e.modes_record import WRONG_CLOCK, Attempt, ClusterRecord, HungProcess, Job, Phase
 
 Row = dict[str, Any]
@@ -306,3 +306,9 @@ def test_a_rolling_run_may_go_on_after_a_lost_shard_was_done_again() -> None:
     record.add(lost, number=2, start_ms=9_120, last_ms=9_220)
     lost.ended = False
     assert not [each for each in record.violations() if "continued after" in each]
+
+
+def test_a_stall_makes_a_phase_last_until_another_slot_is_checked() -> None:
+    job, stalls = Job("job", "single", 1_000, to_ms=10_000), [(1_100.0, 1_500.0)]
+    assert has_checked_slot(job, 500, 2_000, [])
+    assert [has_checked_slot(job, 500, to_ms, stalls) for to_ms in (2_000, 3_800, 3_801)] == [False, False, True]

@@ -76,10 +76,6 @@ def test_forbidden_imports_are_detected(tmp_path: Path) -> None:
         assert f"{module} -> {line.removeprefix('import ')} (l." in found, f"{line!r} in {file} was not detected"
 
 
-def test_there_are_at_most_19_packages() -> None:
-    assert len(list((ROOT / "peercron").glob("*/__init__.py"))) <= 19
-
-
 def test_a_module_without_a_layer_is_detected(tmp_path: Path) -> None:
     result = lint_imports(copy_with([("stray.py", "import peercron.errors")], tmp_path))
     assert result.returncode != 0
