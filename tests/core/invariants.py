@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from itertools import pairwise
 
@@ -54,6 +54,7 @@ from peercron.core.queries.capacity import count_all
 from peercron.core.queries.disconnected_attempts import is_of_old_cluster
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import unpack_entry, unpack_run
+from peercron.core.row_copies import replace
 from tests.core.application_invariants import application_violations
 from tests.core.lock_invariants import lock_violations, valid_grants
 from tests.core.queue_invariants import queue_violations
@@ -104,8 +105,22 @@ def violations(state: ClusterState) -> list[str]:
 
 def _known_runs(state: ClusterState) -> list[Run]:
     """Return the live and ended runs that the state still has, and the ended shards of these runs."""
-    kept = [*state.runs.values(), *(run for uid in state.ended_runs for run in _ended_runs(state, uid))]
-    return kept + [shard for run in kept for shard in _ended_shards(run)]
+    known = [each for run in state.runs.values() for each in (run, *_ended_shards(run))]
+    for uid, rows in state.ended_runs.items():
+        key = _key_of(state, uid)
+        for packed in rows:
+            known += _with_shards(uid, key, packed)
+    return known
+
+
+@lru_cache(10_000)
+def _with_shards(uid: str, key: str, packed: bytes) -> tuple[Run, ...]:
+    run = _unpacked_run(uid, key, packed)
+    return run, *_ended_shards(run)
+
+
+def _key_of(state: ClusterState, uid: str) -> str:
+    return state.jobs[uid].key if uid in state.jobs else state.deleted_jobs.get(uid, "")
 
 
 def _ended_shards(run: Run) -> list[Run]:
@@ -116,7 +131,7 @@ def _ended_shards(run: Run) -> list[Run]:
 
 
 def _ended_runs(state: ClusterState, uid: str) -> list[Run]:
-    key = state.jobs[uid].key if uid in state.jobs else state.deleted_jobs.get(uid, "")
+    key = _key_of(state, uid)
     return [_unpacked_run(uid, key, packed) for packed in state.ended_runs[uid]]
 
 
@@ -705,7 +720,7 @@ class History:
             if attempt.token in self.ended_attempts:
                 yield f"attempt {name} has ended and is live again"
         else:
-            plain = replace(attempt, note="")
+            plain = replace(attempt, note="") if attempt.note else attempt
             if self.ended_attempts.setdefault(attempt.token, plain) != plain:
                 yield f"the ended attempt {name} has changed"
 

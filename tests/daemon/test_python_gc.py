@@ -18,6 +18,14 @@ class Cycle:
         self.me = self
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _freeze_again() -> Iterator[None]:
+    """Otherwise each full collection would walk all modules, and stall a later test."""
+    yield
+    gc.collect()
+    gc.freeze()
+
+
 @pytest.fixture(autouse=True)
 def _restore_thresholds() -> Iterator[None]:
     before = gc.get_threshold()

@@ -286,6 +286,8 @@ def test_limits_hold_and_every_run_gets_its_turn(dice: Random) -> None:
     state.now_ms += 10**6
     for _ in range(200):
         plan(state)
+        if not state.runs:
+            break
         for run_id in running(state):
             end(state, run_id)
     assert (state.runs, NOW) == ({}, NOW)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import ast
+import re
 from pathlib import Path
 
 import pytest
@@ -57,8 +57,6 @@ def test_other_errors_are_warnings_and_other_warnings_are_notes() -> None:
 def test_each_event_with_an_explanation_is_logged_by_the_code() -> None:
     texts = set()
     for path in Path(peercron.__file__).parent.rglob("*.py"):
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
-            if isinstance(node, ast.Call) and ast.unparse(node.func).startswith("log.") and node.args:
-                texts.add(ast.unparse(node.args[0]).strip("'"))
+        texts.update(re.findall(r'(?m)^ +log\.\w+\(\s*"(\w+)"', path.read_text(encoding="utf-8")))
     assert set(EXPLANATIONS) - {"loopback_only"} <= texts
     assert texts >= REPORTED_ELSEWHERE

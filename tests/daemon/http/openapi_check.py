@@ -6,12 +6,10 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, quote
 
 import msgspec
-from jsonschema import Draft202012Validator
-from referencing import Registry
-from referencing.jsonschema import DRAFT202012
+from jsonschema_rs import Draft202012, Draft202012Validator, Registry
 
 from peercron.daemon.http.app import ROUTES
 from peercron.daemon.http.openapi.document import document
@@ -20,7 +18,7 @@ from peercron.formats.api.endpoint import Endpoint
 #: The document as a client reads it.
 DOCUMENT: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(document(ROUTES)))
 _URI = "urn:openapi"
-_REGISTRY: Registry[Any] = Registry().with_resource(_URI, DRAFT202012.create_resource(DOCUMENT))
+_REGISTRY = Registry([(_URI, DOCUMENT)], draft=Draft202012)
 _PLACE = re.compile(r"\{(\w+)(?::((?:[^{}]|\{[^{}]*\})+))?\}")
 
 
@@ -95,13 +93,13 @@ def _check_query(where: str, query: str) -> None:
 
 
 def _validate(where: str, value: Any) -> None:
-    problems = [f"{error.json_path}: {error.message:.300}" for error in _validator(where).iter_errors(value)]
+    problems = [f"{error.instance_path}: {error.message:.300}" for error in _validator(where).iter_errors(value)]
     assert not problems, f"does not match {where}: {problems}\n{value}"
 
 
 @cache
 def _validator(where: str) -> Draft202012Validator:
-    return Draft202012Validator({"$ref": f"{_URI}#{where}"}, registry=_REGISTRY)
+    return Draft202012Validator({"$ref": f"{_URI}#{quote(where)}"}, registry=_REGISTRY)
 
 
 @cache

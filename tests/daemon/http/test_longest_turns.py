@@ -390,6 +390,8 @@ def daemon_gc() -> Iterator[None]:
     yield
     tuning.stop()
     gc.unfreeze()
+    gc.collect()
+    gc.freeze()  # as after the collection of the tests: otherwise each full collection would stall a later one
 
 
 @pytest.mark.alone  # the work of `reference_ms` needs little memory, so other tests slow it less than these turns

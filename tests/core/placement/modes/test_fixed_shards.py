@@ -80,7 +80,8 @@ def test_a_retry_runs_the_failed_and_skipped_shards_on_any_node():
 def test_a_run_at_the_limit_ends_and_keeps_few_tails():
     state, run_id = split("ab", SHARDS_MAX, concurrency=Concurrency(per_job=4))
     for _ in range(SHARDS_MAX):
-        shard = working(state, run_id)[0]
+        live = [state.runs[each] for held in state.live_attempts.values() for each in held]
+        shard = min(live, key=lambda each: each.shard)
         done(state, finished(shard, FAILED if shard.shard % 4 else AttemptState.SUCCEEDED, output_tail="x"))
     tails = [each.n for each in run_row(state, run_id).ended if each.attempts[-1].output_tail]
     assert tails == [n for n in range(SHARDS_MAX) if n % 4][:SHARD_TAILS_KEPT]
