@@ -15,6 +15,7 @@ import hypothesis
 import pytest
 
 from peercron.client import application
+from tests.idle_time import idle_time, loop_of_test  # noqa: F401 - fixtures
 from tests.open_resources import AFTER_TEST
 
 TESTS = Path(__file__).parent
@@ -47,6 +48,7 @@ def pytest_collection_finish() -> None:
     """Take the modules and the collected tests out of the garbage collector's walks, which would stall later tests."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(20_000, 10, 10)
 
 
 @pytest.fixture(autouse=True)

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 PAUSE_S = 0.002
+#: A task that polls without a pause never rests. `until_idle` gives it this many turns.
+TURNS_MAX = 100
 SOURCE_CHARS_MAX = 300
 
 
@@ -36,3 +38,12 @@ def _source_of(condition: Callable[[], Any]) -> str:
         return " ".join(inspect.getsource(condition).split())[:SOURCE_CHARS_MAX]
     except (OSError, TypeError):  # the condition has no source file
         return repr(condition)
+
+
+async def until_idle() -> None:
+    """Let the loop run until no callback is ready. A test can then assert that something has not happened."""
+    loop: Any = asyncio.get_running_loop()
+    for _ in range(TURNS_MAX):
+        await asyncio.sleep(0)
+        if not loop._ready:
+            return

@@ -37,6 +37,8 @@ from tests.core.builders import NOW, cluster, done, finished, only_run, place, p
 from tests.polling import until
 from tests.reserved_ports import free_port
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 def message() -> Message:
     """Return the message about a failed run."""

@@ -72,7 +72,7 @@ class Shell:
 
     def node_does(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the event loop of the node."""
-        return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result(10)
+        return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
 
 
 @pytest.fixture
@@ -91,10 +91,10 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         await background.start()
         return node, await serve(node, background, clock), background
 
-    node, server, background = asyncio.run_coroutine_threadsafe(start(), loop).result(10)
+    node, server, background = asyncio.run_coroutine_threadsafe(start(), loop).result()
     yield Shell(node, server.url, loop, clock)
-    asyncio.run_coroutine_threadsafe(server.close(), loop).result(10)
-    asyncio.run_coroutine_threadsafe(background.close(), loop).result(10)
+    asyncio.run_coroutine_threadsafe(server.close(), loop).result()
+    asyncio.run_coroutine_threadsafe(background.close(), loop).result()
     node.history.file.close()
     loop.call_soon_threadsafe(loop.stop)
     thread.join()

@@ -23,6 +23,8 @@ from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, Refused
 from tests.client.refused_addresses import REFUSING, refusing_address
 from tests.system.net.tls.certificate_authority import Authority
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 Reply = Callable[[BaseHTTPRequestHandler], None]
 Stub = Callable[..., str]
 
@@ -176,11 +178,13 @@ def test_a_write_without_an_answer_is_sent_to_the_next_node_with_the_same_key(st
     assert second["Idempotency-Since"] == "40"
 
 
-def test_a_write_is_not_sent_to_a_node_that_hangs(stub: Stub) -> None:
+def test_a_write_is_not_sent_to_a_node_that_hangs(stub: Stub, idle_time: ManualClock) -> None:
     go_on, seen = threading.Event(), list[Any]()
     hung = stub(lambda handler: (go_on.wait(30), hang_up(handler))[1], seen)
     try:
-        answer = Connection((hung, stub(with_status(respond(200, {})))), timeout_s=0.6).request("PUT", "/v1/x", b"v")
+        answer = Connection(
+            (hung, stub(with_status(respond(200, {})))), timeout_s=0.6, clock=idle_time, pause=idle_time.advance
+        ).request("PUT", "/v1/x", b"v")
     finally:
         go_on.set()
     assert answer.status == 200
@@ -437,10 +441,11 @@ def test_a_stream_may_pause_for_longer_than_the_timeout(stub: Stub, silence_s: f
         handler.send_header("Peercron-Index", "7")
         handler.end_headers()
         handler.wfile.write(b"one")
-        threading.Event().wait(0.2)
+        timed_out.wait(0.2 if silence_s is None else 60)
         with suppress(OSError):
             handler.wfile.write(b"two")
 
+    timed_out = threading.Event()
     pieces = connection(stub(slow), timeout_s=0.1).stream("/log", silence_s=silence_s)
     assert next(pieces) == b"one"
     if silence_s is None:
@@ -448,6 +453,7 @@ def test_a_stream_may_pause_for_longer_than_the_timeout(stub: Stub, silence_s: f
     else:
         with pytest.raises(Unreachable, match="the response broke off: timed out"):
             next(pieces)
+        timed_out.set()
 
 
 def test_a_node_that_has_received_an_upload_has_more_time_to_answer(stub: Stub) -> None:
@@ -457,12 +463,14 @@ def test_a_node_that_has_received_an_upload_has_more_time_to_answer(stub: Stub) 
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
-def test_a_node_without_a_leader_has_time_to_say_so_beside_dead_nodes(stub: Stub, method: str) -> None:
+def test_a_node_without_a_leader_has_time_to_say_so_beside_dead_nodes(
+    stub: Stub, idle_time: ManualClock, method: str
+) -> None:
     """The dead nodes must not use up the live node's time: the error is NoLeader, not Unreachable or OutcomeUnknown."""
     url = stub(with_status(after(0.5, respond(503, problem("no_leader")))))
     dead = [f"http://{refusing_address()}" for _ in range(4)]
     with pytest.raises(NoLeader, match="why"):
-        Connection((url, *dead), timeout_s=2.2).request(method, "/v1/x")
+        Connection((url, *dead), timeout_s=2.2, clock=idle_time, pause=idle_time.advance).request(method, "/v1/x")
 
 
 def test_the_most_informative_error_of_all_rounds_is_raised(stub: Stub) -> None:
@@ -482,12 +490,14 @@ def test_a_repeatable_write_is_sent_to_the_next_node_when_the_first_hangs_up(stu
     assert connection(*addresses).request("POST", "/v1/x", again=True).status == 200
 
 
-def test_a_node_that_hangs_leaves_time_for_the_next_one(stub: Stub) -> None:
+def test_a_node_that_hangs_leaves_time_for_the_next_one(stub: Stub, idle_time: ManualClock) -> None:
 
     go_on = threading.Event()
     hung = stub(lambda handler: (go_on.wait(30), hang_up(handler))[1])
     try:
-        answer = Connection((hung, stub(respond(200, {}))), timeout_s=0.4).request("POST", "/v1/x", again=True)
+        answer = Connection(
+            (hung, stub(respond(200, {}))), timeout_s=0.4, clock=idle_time, pause=idle_time.advance
+        ).request("POST", "/v1/x", again=True)
     finally:
         go_on.set()
     assert answer.status == 200

@@ -26,6 +26,8 @@ from tests.client.refused_addresses import REFUSING, REFUSING_TOO
 from tests.core.builders import done
 from tests.daemon.http.conftest import Site, StartSite
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 @pytest.fixture
 async def client(site: Site) -> AsyncIterator[Client]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from types import SimpleNamespace
@@ -20,6 +19,8 @@ from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Unreacha
 from peercron.formats.api.frames import ResponseFrame
 from tests.local_server import serving
 from tests.manual_time_loop import run_in_manual_time
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 
 @pytest.mark.parametrize(
@@ -48,13 +49,13 @@ async def test_the_first_node_leaves_time_for_those_that_may_be_asked_after_it(
     assert timeouts_s[-1] == pytest.approx(600 / parts, abs=5)
 
 
-async def test_a_cancellation_at_the_moment_of_a_timeout_is_not_lost() -> None:
+async def test_a_cancellation_at_the_moment_of_a_timeout_is_not_lost(idle_time) -> None:
     """If a program cancels a request just as the request times out, the program must not wait for ever."""
     with socket.create_server(("127.0.0.1", 0)) as silent:  # accepts connections, and never answers
         connection = AsyncConnection([f"http://127.0.0.1:{silent.getsockname()[1]}"], timeout_s=0.2)
         asking, loop = asyncio.create_task(connection.request("GET", "/v1/status")), asyncio.get_running_loop()
         # The event loop is busy when the timeout and the cancellation are due, so it handles both together.
-        loop.call_later(0.1, time.sleep, 0.2)  # noqa: TID251 - it must block the event loop
+        loop.call_later(0.1, idle_time.advance, 0.2)
         loop.call_later(0.25, asking.cancel)
         await asyncio.wait([asking])
         assert asking.cancelled()

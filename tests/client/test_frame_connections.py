@@ -30,6 +30,8 @@ from peercron.node import disconnects, lock_waiters
 from tests.client.frame_connections import frames_to, requests_of
 from tests.daemon.http.conftest import Site, StartSite
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 @pytest.fixture
 async def client(site: Site) -> AsyncIterator[Client]:

@@ -26,6 +26,7 @@ from peercron.client.request_encoding import Request
 from peercron.errors import OutcomeUnknown, PeercronError, Unreachable
 from peercron.formats.api.frames import ACCEPTED, RequestFrame, Requests, ResponseFrame, Responses
 from tests.manual_time_loop import run_in_manual_time
+from tests.polling import until_idle
 
 NODE = "http://a:1"
 
@@ -85,8 +86,7 @@ def run(test: Coroutine[object, object, None]) -> None:
 
 
 async def turn() -> None:
-    for _ in range(5):
-        await asyncio.sleep(0)
+    await until_idle()
 
 
 def test_requests_of_one_turn_are_one_message_and_each_gets_its_answer() -> None:

@@ -15,6 +15,8 @@ from peercron.client.session import SessionManager
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.client.scripted_connection import ScriptedConnection
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 ACQUIRE, RELEASE, RENEW = (f"locks/default/db:{action}" for action in ("acquire", "release", "renew"))
 GRANT = {"token": 5, "expires_in": None}
 

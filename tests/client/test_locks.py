@@ -17,6 +17,8 @@ from tests.client.refused_addresses import REFUSING
 from tests.client.stalling_proxy import held_answers
 from tests.daemon.http.conftest import Site, StartSite
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 @pytest.fixture
 async def client(site: Site) -> AsyncIterator[Client]:

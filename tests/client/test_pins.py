@@ -21,6 +21,8 @@ from peercron.system.redaction.secret_forms import forms_of
 from tests.client.recording_server import BARE, issued, serving, token_of
 from tests.client.refused_addresses import REFUSING
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 SENT = {f"Bearer {BARE}"}
 
 
@@ -63,9 +65,14 @@ def aclosing_connection(addresses, token, ca_file=None, timeout_s=5.0):
 each_way = pytest.mark.parametrize("ask", [blocking, blocking_stream, awaited, awaited_stream])
 
 
+def time_to_fail_s(ask) -> float:
+    """An awaited request tries until its idle time is over. A blocking one has real timeouts, and fails at once."""
+    return 0.5 if ask in (awaited, awaited_stream) else 30
+
+
 async def refusal(ask, server, token=None, addresses=None) -> str:
     with pytest.raises(Unreachable) as caught:
-        await ask(addresses or [server.address], token or token_of("a"), timeout_s=0.5)
+        await ask(addresses or [server.address], token or token_of("a"), timeout_s=time_to_fail_s(ask))
     assert not server.credentials
     return str(caught.value)
 
@@ -171,11 +178,12 @@ async def test_an_endless_answer_ends_by_its_size_or_its_time(ask, piece, words)
                 await asyncio.sleep(0.01)
         writer.transport.abort()
 
+    timeout_s = 0.5 if words == "timed out" else time_to_fail_s(ask)
     async with await asyncio.start_server(
         talk, "127.0.0.1", 0, ssl=issued("a").load(is_first=True).http_server
     ) as server:
         with pytest.raises(Unreachable, match=words):
-            await ask([f"127.0.0.1:{server.sockets[0].getsockname()[1]}"], token_of("a"), timeout_s=0.5)
+            await ask([f"127.0.0.1:{server.sockets[0].getsockname()[1]}"], token_of("a"), timeout_s=timeout_s)
 
 
 async def test_a_burst_fetches_once_and_the_shared_websocket_has_the_pin_too():

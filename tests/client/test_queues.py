@@ -14,6 +14,8 @@ from peercron.core.commands.leases import ExpireLease
 from peercron.errors import LeaseLost, Refused, Unreachable
 from tests.daemon.http.conftest import Site
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 @pytest.fixture
 async def client(site: Site) -> AsyncIterator[Client]:

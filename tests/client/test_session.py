@@ -19,6 +19,8 @@ from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, 
 from tests.daemon.http.conftest import Site, StartSite
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 @pytest.fixture
 def session_ttl() -> str:

@@ -14,7 +14,9 @@ from peercron.consensus import dialer
 from peercron.consensus.dialer import Address, Dialer
 from tests.consensus.loopback_transports import Network, ScriptedAdmission
 from tests.manual_time_loop import run_in_manual_time
-from tests.polling import until
+from tests.polling import until, until_idle
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 HINT = ("hint", 7400)
 
@@ -134,8 +136,7 @@ async def test_an_address_that_is_no_target_any_more_is_not_dialed(pauses: list[
     made.set_targets({}, [])
     await asyncio.sleep(0)
     before = len(pauses)
-    for _ in range(10):
-        await asyncio.sleep(0)
+    await until_idle()
     assert len(pauses) == before
 
 
@@ -143,8 +144,7 @@ async def test_a_connected_peer_is_not_dialed(pauses: list[float]) -> None:
     pool = Pool(found="a")
     pool.connected.add("a")
     made = await run(pool, {"a": HINT}, [])
-    for _ in range(10):
-        await asyncio.sleep(0)
+    await until_idle()
     made.set_targets({}, [])
     assert (pool.dialed, len(pauses)) == ([], 1)
 

@@ -28,7 +28,10 @@ from peercron.consensus.transport import Transport
 from peercron.errors import DiskFull, NoLeader, TooOld
 from peercron.formats.wire.frames import Credentials, secret_key
 from tests.consensus.replica_harness import Timing, Values, caught_up_disk, command, voters
+from tests.polling import until_idle
 from tests.reserved_ports import free_port
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 HOST = "127.0.0.1"
 #: Small, so that a few entries are enough for a snapshot.
@@ -411,8 +414,7 @@ class LoneDriver:
 
 async def settle() -> None:
     """Run all callbacks that are ready."""
-    for _ in range(4):
-        await asyncio.sleep(0)
+    await until_idle()
 
 
 @pytest.fixture

@@ -18,6 +18,7 @@ from peercron.consensus.snapshot_store import SnapshotStore, split_header
 from peercron.consensus.snapshotter import Snapshotter
 from peercron.system.telemetry.counters import Counters
 from tests.consensus.replica_harness import ReplicaHarness
+from tests.polling import until_idle
 from tests.sim.simulated_disk import SimDisk
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
@@ -272,8 +273,7 @@ async def test_closing_waits_for_the_write_in_progress(
     scene.snapshotter.begin()
     await asyncio.to_thread(begun.wait, 30)
     closing = asyncio.create_task(scene.snapshotter.close())
-    for _ in range(10):
-        await asyncio.sleep(0)
+    await until_idle()
     assert not closing.done()
     before = len(ended)
     may_continue.set()

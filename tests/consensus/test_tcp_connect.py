@@ -12,6 +12,8 @@ from peercron.clock import ManualClock
 from peercron.consensus.tcp_connect import connect
 from tests.consensus.loopback_transports import HOST, Network
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 LOOK_UP_TIMEOUT_S = 15.0
 DIAL_TIMEOUT_S = 1.0

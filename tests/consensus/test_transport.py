@@ -21,6 +21,8 @@ from tests.consensus.loopback_transports import HOST, KEY, Network, RecordingLis
 from tests.consensus.scripted_peer import ScriptedPeer
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 GUESTS_MAX = 8
 UNPROVEN_MAX = 64

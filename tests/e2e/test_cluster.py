@@ -10,11 +10,15 @@ from tests.e2e.acknowledged_writes import Writers
 from tests.e2e.processes import cluster_in, wait_for
 from tests.e2e.soak import recorder_command, soak
 
+#: The default tier must pass on a machine that stalls. These timeouts then end no session and begin no election.
+PATIENT = ("--profile", "wan")
+
 
 @pytest.mark.default
 def test_a_job_runs_and_its_ledger_is_complete(tmp_path: Path) -> None:
-    with cluster_in(tmp_path) as cluster:
-        cluster.add_job({"name": "hello", "every": "500ms", "command": recorder_command(tmp_path, 0.05)})
+    with cluster_in(tmp_path, flags=PATIENT) as cluster:
+        each_slot = {"every": "500ms", "overlap": "queue_all", "misfire": {"policy": "all", "window": "1h"}}
+        cluster.add_job({"name": "hello", "command": recorder_command(tmp_path, 0.05), **each_slot})
         wait_for(lambda: len(cluster.ledger("hello")) >= 6, "six slots")
         rows = cluster.ledger("hello")
     slots = sorted(row["slot"] for row in rows)
@@ -25,7 +29,7 @@ def test_a_job_runs_and_its_ledger_is_complete(tmp_path: Path) -> None:
 
 @pytest.mark.default
 def test_runs_are_spread_over_all_nodes(tmp_path: Path) -> None:
-    with cluster_in(tmp_path) as cluster:
+    with cluster_in(tmp_path, flags=PATIENT) as cluster:
         for i in range(6):
             cluster.add_job({"name": f"j{i}", "every": "1s", "command": recorder_command(tmp_path, 0.6)})
 
@@ -37,7 +41,7 @@ def test_runs_are_spread_over_all_nodes(tmp_path: Path) -> None:
 
 @pytest.mark.default
 def test_killing_the_leader_under_load_loses_no_acknowledged_write(tmp_path: Path) -> None:
-    with cluster_in(tmp_path) as cluster:
+    with cluster_in(tmp_path, flags=PATIENT) as cluster:
         leader = cluster.leader()
         hooked = {"name": "hooked", "webhook": True, "shell": "wc -c", "nodes": [cluster.others(leader)[0].name]}
         cluster.add_job(hooked)

@@ -32,6 +32,8 @@ from tests.embedded import in_process_jobs as jobs
 from tests.execution.test_job_classes import JobClassHarness
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 MODULE = jobs.__name__
 
 

@@ -10,6 +10,8 @@ from peercron.embedded.node_log import NodeLog
 from peercron.execution.attached.messages import LogLine, PauseLog
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 LINES = [f"{number:0999}" for number in range(200)]
 
 

@@ -32,6 +32,8 @@ from tests.execution.conftest import Harness
 from tests.local_server import serving
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 

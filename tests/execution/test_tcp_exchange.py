@@ -20,6 +20,8 @@ from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.tcp_exchange import exchange
 from tests.manual_time_loop import run_in_manual_time
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 Serve = Callable[[Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]], Awaitable[int]]
 
 

@@ -21,6 +21,8 @@ from tests.core.builders import cluster
 from tests.manual_time_loop import run_in_manual_time
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 CLOCK_RATE_SHARE = 0.02
 CHECK_S = 0.05

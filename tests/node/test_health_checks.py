@@ -23,6 +23,8 @@ from peercron.node.state_machine import StateMachine
 from tests.core.builders import NOW, definition, done, info
 from tests.manual_time_loop import run_in_manual_time
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 PORT = Check("port", EndpointProbe("", 80), interval_ms=200, rise=1, fall=1)
 
 

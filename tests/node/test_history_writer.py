@@ -29,6 +29,8 @@ from tests.node.history.rows import open_file, row
 from tests.polling import until
 from tests.system.host.retention_mutant import ageing_by_the_wall_clock
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 #: Timeout of a query. Only a query that would never end takes so long.
 ANSWER_S = 20.0
 

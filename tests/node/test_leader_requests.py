@@ -15,7 +15,9 @@ from peercron.node import leader_requests
 from peercron.node.leader_requests import LeaderRequests
 from tests.manual_time_loop import run_in_manual_time
 from tests.node.fake_consensus import Driver, driver
-from tests.polling import until
+from tests.polling import until, until_idle
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 HANDLED_MAX = 64
@@ -197,8 +199,7 @@ async def test_an_answered_request_makes_room_for_another() -> None:
     a = Stage("a")
     for number in range(HANDLED_MAX + 5):
         a.requests.on_mail("b", "ask", (number, "admit", number))
-        for _ in range(3):
-            await asyncio.sleep(0)
+        await until_idle()
     assert [body for _, _, body in a.handled] == list(range(HANDLED_MAX + 5))
 
 

@@ -24,7 +24,9 @@ from peercron.node.data_dir import SESSION_STEP, Identity
 from peercron.node.member_sessions import NodeSessions
 from peercron.system.config.timeouts import PROFILES
 from tests.node.fake_consensus import driver
-from tests.polling import until
+from tests.polling import until, until_idle
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 INFO = MemberInfo("a", "one", "a:1", "a:2", incarnation="born")
 
@@ -221,8 +223,7 @@ async def test_a_session_opens_again_when_the_disk_has_space(monkeypatch: pytest
     await at.wait_open(1)
     at.disk_full = True
     at.apply(ExpireSession("a", 1))
-    for _ in range(5):
-        await asyncio.sleep(0)
+    await until_idle()
     assert not at.running.done()
     assert not at.sessions.is_open
     at.disk_full = False
@@ -351,8 +352,7 @@ async def test_a_node_that_has_ended_its_session_opens_no_other(monkeypatch: pyt
     at = Boot(monkeypatch)
     await at.wait_open(1)
     await at.sessions.leave()
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert (at.sessions.is_open, at.numbers, at.refused) == (False, [], [])
     at.running.cancel()
 
@@ -415,8 +415,7 @@ async def test_a_node_pauses_before_it_tries_again_to_open_a_session(
             at.apply(OpenSession(info, 1))
         at.sessions._has_caught_up = True
         monkeypatch.setattr(at.sessions._driver, "read_barrier", count(at.read_barrier))
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert len(tries) == 1
     assert not at.sessions.is_open
     at.running.cancel()
@@ -436,12 +435,10 @@ async def test_changed_settings_are_reported_once(monkeypatch: pytest.MonkeyPatc
 
     at.proposals.submit = answer_later
     await until(lambda: len(sent) > 1)
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     answered.set()
     await until(lambda: at.state.members["a"].info.runs_max == 7)
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert len(sent) == 2, "one command opens the session, and one reports the settings"
     at.running.cancel()
 

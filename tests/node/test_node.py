@@ -23,6 +23,7 @@ from peercron.node.membership.rejoin import ENDED
 from peercron.node.node import Node
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import load
+from tests.polling import until_idle
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 LEARNER_LEAVE_S = 1.0
@@ -245,8 +246,7 @@ async def test_a_stopping_node_waits_for_its_attempts(monkeypatch: pytest.Monkey
     )
     waiting = asyncio.ensure_future(Node._wait_for_attempts(node, lambda: running))
     if end != "time":
-        for _ in range(9):
-            await asyncio.sleep(0)
+        await until_idle()
         assert not waiting.done()
         {"attempts": running.clear, "hurry": hurry.set, "failed": failed.set, "expelled": ended.set}[end]()
     async with asyncio.timeout(10):

@@ -27,7 +27,9 @@ from peercron.node.cluster_clock import ClusterClock
 from peercron.node.planner_loop import PlannerLoop
 from peercron.node.state_machine import StateMachine
 from tests.core.builders import NOW, cluster, done, put
-from tests.polling import until
+from tests.polling import until, until_idle
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 SLEEP_S_MAX = 1.0
@@ -66,8 +68,7 @@ class Stage:
         for command, answer in zip(commands, self.answers, strict=True):
             answer.set_result(done(self.machine.state, command))
         self.answers = []
-        for _ in range(3):
-            await asyncio.sleep(0)
+        await until_idle()
 
     def fire(self) -> Fire:
         (command,) = self.proposed
@@ -194,8 +195,7 @@ async def test_answers_that_arrive_together_are_followed_by_one_plan(monkeypatch
     monkeypatch.setattr(Planner, "plan", lambda planner, now_ms: plans.append(now_ms) or plan(planner, now_ms))
     for answer in stage.answers:
         answer.set_exception(OutcomeUnknown())
-    for _ in range(3):
-        await asyncio.sleep(0)
+    await until_idle()
     assert (len(plans), len(stage.proposed)) == (1, 6)
     stage.loop.stop()
 

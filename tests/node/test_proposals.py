@@ -19,6 +19,8 @@ from peercron.formats.wire.codec import unpack_proposal
 from peercron.node.proposals import Proposals
 from peercron.system.telemetry.counters import Counters
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 PENDING_MAX = 4_096
 

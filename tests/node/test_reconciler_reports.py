@@ -28,6 +28,9 @@ from peercron.node.state_assignments import StateAssignments
 from peercron.node.state_machine import StateMachine
 from tests.core.builders import NOW, cluster, fired, put
 from tests.manual_time_loop import run_in_manual_time
+from tests.polling import until_idle
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 DETAILS_LEVEL = 3
@@ -133,8 +136,7 @@ async def test_a_start_is_reported_until_the_cluster_knows_it(monkeypatch: pytes
     (key,) = stage.running
     stage.has_leader = False
     stage.start(key)
-    for _ in range(9):
-        await asyncio.sleep(0)
+    await until_idle()
     assert stage.reports == []
     stage.has_leader = True
     assert await settled(stage) == [AttemptStarted]
@@ -157,8 +159,7 @@ async def test_starts_are_reported_sooner_while_the_node_is_full(monkeypatch: py
     first, second, *_ = stage.running
     for key in (first, second):
         stage.start(key)
-        for _ in range(3):
-            await asyncio.sleep(0)
+        await until_idle()
     assert [type(report) for report in stage.reports] == [AttemptStarted]
     stage.reconciler.close()
 
@@ -274,8 +275,7 @@ async def test_ends_that_follow_shortly_after_another_are_reported_together(monk
     stage = Stage(3)
     for key in tuple(stage.running):
         stage.finish(key)
-        for _ in range(3):
-            await asyncio.sleep(0)
+        await until_idle()
     assert len(stage.reports) == 1
     timer = stage.reconciler._ends_timer
     assert await settled(stage) == [AttemptFinished] * 3
@@ -323,8 +323,7 @@ async def test_an_ended_attempt_does_not_start_again_before_the_cluster_knows_it
     stage.reconciler.after_turn(1)
     assert stage.launched == [key]
     stage.reconciler.close()
-    for _ in range(3):
-        await asyncio.sleep(0)
+    await until_idle()
     assert not stage.reconciler._tasks, "a closed reconciler reports nothing"
 
 

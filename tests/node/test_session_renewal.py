@@ -22,7 +22,9 @@ from peercron.node.member_sessions import NodeSessions
 from peercron.node.state_machine import StateMachine
 from peercron.system.config.timeouts import Timers
 from tests.node.fake_consensus import Driver, driver
-from tests.polling import until
+from tests.polling import until, until_idle
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 LATE_AFTER = 1.5
@@ -120,8 +122,7 @@ async def test_the_lease_of_the_only_member_gets_an_end_as_soon_as_its_log_has_a
 async def sent_in_some_turns(stage: Stage, leader: str = "a") -> int:
     """Return how many renewals the node sends to the leader while the event loop makes 20 turns."""
     before = len(stage.sent_to(leader))
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     return len(stage.sent_to(leader)) - before
 
 
@@ -190,8 +191,7 @@ async def test_a_leader_that_has_stopped_leading_confirms_no_renewal(*, again: b
     if again:
         stage.sessions.lead()
     proof.set()
-    for _ in range(9):
-        await asyncio.sleep(0)
+    await until_idle()
     assert stage.driver.replica.mails == []
 
 
@@ -207,8 +207,7 @@ async def test_a_closed_node_confirms_no_renewal() -> None:
     await asyncio.sleep(0)
     stage.sessions.close()
     proof.set()
-    for _ in range(5):
-        await asyncio.sleep(0)
+    await until_idle()
     assert (stage.driver.replica.mails, list(stage.sessions._tasks)) == ([], [])
 
 

@@ -10,6 +10,8 @@ import peercron
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.system.background_tasks import Tasks, start_task
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 async def die() -> None:
     raise RuntimeError("a fault")

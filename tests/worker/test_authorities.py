@@ -18,6 +18,8 @@ from peercron.worker.websockets import WebSocketConnector
 from peercron.worker.worker import Worker
 from tests.client.recording_server import BARE, issued, serving, token_of
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 def settings_in(folder, address, token):
     return load_worker({"addr": address, "name": "web", "data_dir": str(folder)}, {"PEERCRON_TOKEN": token})

@@ -13,6 +13,8 @@ from peercron.worker.connections import ConnectFailed
 from peercron.worker.websockets import WebSocketConnector, _failure
 from tests.system.net.tls.certificate_authority import Authority
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 @asynccontextmanager
 async def serving(folder, handler, tls=None, **settings):

@@ -22,6 +22,8 @@ from tests.client.refused_addresses import REFUSING
 from tests.core.state_digest import digest
 from tests.formats.wire.test_snapshot_file import HEADER, SMALL, sealed
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:

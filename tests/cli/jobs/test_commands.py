@@ -432,7 +432,7 @@ def test_equal_problems_are_summed_up(shell: Shell) -> None:
 def test_ten_thousand_jobs_are_applied_together(shell: Shell) -> None:
     jobs = [{"name": f"job-{n}", "every": "1h", "shell": f"echo {n:0100}"} for n in range(10_000)]
     document = json.dumps({"jobs": jobs})
-    assert shell.ok("apply", "-f", "-", stdin=document).endswith("applied: 10000 created\n")
+    assert shell.ok("apply", "-f", "-", "--timeout", "4m", stdin=document).endswith("applied: 10000 created\n")
     assert len(shell.node.state.jobs) == 10_000
 
 

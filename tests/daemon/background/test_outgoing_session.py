@@ -7,6 +7,8 @@ import pytest
 from peercron.daemon.background import outgoing_session
 from peercron.daemon.background.tasks import BackgroundTasks
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 async def test_a_slow_handshake_of_a_service_outlasts_the_limit_for_nodes(site, monkeypatch):
     monkeypatch.setattr(outgoing_session, "PEER_CONNECT_S", 0.01)

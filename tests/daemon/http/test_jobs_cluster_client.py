@@ -15,6 +15,8 @@ from peercron.jobs import cluster_client
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from tests.daemon.http.conftest import Site
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 
 async def environment(site: Site, **changes: str) -> dict[str, str]:
     await site.put_job()

@@ -21,6 +21,8 @@ from tests.core.builders import cluster, done
 from tests.daemon.http.conftest import Site, StartSite
 from tests.daemon.http.openapi_check import check_line
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 STATE = "/v1/state/default/"
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 import os
 import signal
@@ -22,7 +21,7 @@ from peercron.execution.interfaces import ExecutionConfig
 from peercron.execution.supervisor import Supervisor
 from tests.execution.conftest import Harness, is_dead
 from tests.execution.test_old_node_after_upgrade import GUARDIAN
-from tests.polling import until
+from tests.polling import until, until_idle
 from tests.upgrade.releases import WITH_WHEEL
 
 pytestmark = pytest.mark.processes
@@ -220,7 +219,7 @@ async def test_the_death_of_the_new_guardian_spares_adopted_attempts(node: Resta
     own, _ = await node.extended("b")
     os.kill(node.supervisor.guardian_pid, signal.SIGKILL)
     assert (await node.result(own)).outcome is AttemptState.LOST
-    await asyncio.sleep(0)
+    await until_idle()
     assert (key in node.supervisor.running, is_dead(command)) == (True, False)
 
 

@@ -12,6 +12,7 @@ from peercron.core.model.health_results import CheckProgress
 from peercron.execution.probes.limits import PROBES_AT_ONCE_MAX
 from peercron.execution.probes.schedule import ProbeSchedule, target
 from peercron.execution.probes.single_probe import Result
+from tests.polling import until_idle
 
 PORT = Check("port", EndpointProbe("", 80), interval_ms=3_000, fall=2, rise=1)
 PID = Check("pid", ProcessProbe(name="x"))
@@ -51,8 +52,7 @@ class Stage:
 
     async def settle(self) -> None:
         """Let the event loop run all tasks that are ready."""
-        for _ in range(10):
-            await asyncio.sleep(0)
+        await until_idle()
 
     async def round(self) -> None:
         """End the interval of every probe."""

@@ -22,6 +22,8 @@ from tests.local_server import serving
 from tests.polling import until
 from tests.reserved_ports import free_port
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 ALIVE_S = 10.0
 
 

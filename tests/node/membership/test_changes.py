@@ -18,7 +18,7 @@ from peercron.node.leader_requests import LeaderRequests
 from peercron.node.membership import changes
 from peercron.node.membership.changes import MembershipChanges
 from tests.node.fake_consensus import Driver, driver
-from tests.polling import until
+from tests.polling import until, until_idle
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 LEARNER_LEVEL = 3
@@ -111,8 +111,7 @@ async def test_a_delayed_change_is_tried_again() -> None:
     at = driver("a", "b")
     at.replica.holds = "leadership is being handed over"
     asking = asyncio.ensure_future(changes_of(at).admit("b", newcomer()))
-    for _ in range(10):
-        await asyncio.sleep(0)
+    await until_idle()
     assert not asking.done()
     at.replica.holds = None
     await asking

@@ -12,6 +12,7 @@ from peercron.errors import NoLeader
 from peercron.node.membership.dead_removal import DeadMemberRemoval
 from peercron.node.membership.last_seen import LastSeen
 from tests.node.fake_consensus import Driver, driver
+from tests.polling import until_idle
 
 
 def last_seen_of(at: Driver, *, silent_s: float) -> LastSeen:
@@ -102,8 +103,7 @@ async def test_a_removal_that_fails_is_tried_again() -> None:
     for _ in range(2):
         removal.check(61.0)
         removal.check(61.0)
-        for _ in range(3):
-            await asyncio.sleep(0)
+        await until_idle()
     assert tries == 2
 
 

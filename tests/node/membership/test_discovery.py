@@ -22,9 +22,11 @@ from peercron.system.config.settings import Settings, load
 from peercron.system.net.address import split_address
 from peercron.system.net.tls.certificates import NodeCertificates
 from tests.node.membership.test_join import SECRET, Member
-from tests.polling import until
+from tests.polling import until, until_idle
 from tests.reserved_ports import free_port
 from tests.system.net.tls.certificate_authority import Authority
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 
 def settings_of(folder: Path, address: str, expect: int = 3) -> Settings:
@@ -226,8 +228,7 @@ async def test_a_waiting_node_pauses_between_two_rounds(tmp_path: Path, monkeypa
 
     finding = asyncio.ensure_future(find_cluster(settings, NodeDependencies(settings), None, resolve))
     await until(lambda: rounds)
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert rounds == 1
     finding.cancel()
     await asyncio.gather(finding, return_exceptions=True)

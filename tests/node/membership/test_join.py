@@ -23,6 +23,8 @@ from tests.polling import until
 from tests.reserved_ports import free_port
 from tests.system.net.tls.certificate_authority import Authority
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 SECRET = "a-secret-of-good-length"
 
 

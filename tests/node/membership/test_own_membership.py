@@ -27,6 +27,7 @@ from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership
 from peercron.system.config.settings import load
 from tests.node.fake_consensus import driver
+from tests.polling import until_idle
 
 A, B, NEW = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:9"
 
@@ -142,8 +143,7 @@ def test_name_and_role_default_to_those_of_the_seat() -> None:
 async def test_changed_settings_are_sent_to_the_leader(flags: dict[str, str], body: tuple[str, str, str]) -> None:
     at = Stage(**flags)
     keeping = asyncio.ensure_future(at.own.keep_seat_current())
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert at.requests.asked == [("reseat", body)], "after an answer, the node pauses"
     keeping.cancel()
 
@@ -153,13 +153,11 @@ async def test_a_current_seat_causes_no_request() -> None:
     keeping = asyncio.ensure_future(at.own.keep_seat_current())
     at.seat(a=Seat("a", "one", A, Role.LEARNER, Role.VOTER))
     at.own.after_turn(reconfigured=True)
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert at.requests.asked == []
     at.seat()  # the configuration does not list this node: not yet, or not any more
     at.own.after_turn(reconfigured=True)
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert at.requests.asked == []
     keeping.cancel()
 
@@ -170,8 +168,7 @@ async def test_a_seat_that_another_node_has_changed_is_changed_back() -> None:
     await asyncio.sleep(0)
     at.seat(a=Seat("a", "other", A))
     at.own.after_turn(reconfigured=True)
-    for _ in range(20):
-        await asyncio.sleep(0)
+    await until_idle()
     assert at.requests.asked == [("reseat", ("one", A, ""))]
     keeping.cancel()
 
@@ -182,8 +179,7 @@ async def test_a_failed_request_is_repeated(monkeypatch: pytest.MonkeyPatch) -> 
     at.requests.answers = [NoLeader(), Refused("not_ready", "the name uno is taken")]
     keeping = asyncio.ensure_future(at.own.keep_seat_current())
     at.requests.done = lambda: at.seat(a=Seat("a", "uno", A)) if len(at.requests.asked) == 4 else None
-    for _ in range(60):
-        await asyncio.sleep(0)
+    await until_idle()
     assert len(at.requests.asked) == 4, "the first answer without an error had no effect, and the second had"
     keeping.cancel()
 

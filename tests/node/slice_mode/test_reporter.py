@@ -18,7 +18,10 @@ from peercron.errors import NoLeader
 from peercron.node.slice_mode import reporter as reporting
 from peercron.node.slice_mode.journal import SliceJournal
 from peercron.node.slice_mode.reporter import SliceReporter
+from tests.polling import until_idle
 from tests.sim.simulated_disk import SimDisk
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 
 class Stage:
@@ -43,8 +46,7 @@ class Stage:
 
 
 async def some_turns() -> None:
-    for _ in range(9):
-        await asyncio.sleep(0)
+    await until_idle()
 
 
 @pytest.fixture

@@ -37,8 +37,10 @@ from peercron.node.slice_mode.journal import NAME, SliceJournal
 from peercron.node.slice_mode.runner import SliceRunner
 from tests.core.builders import NOW, SECOND, definition, info
 from tests.daemon.http.openapi_check import check_schema
-from tests.polling import until
+from tests.polling import until, until_idle
 from tests.sim.simulated_disk import SimDisk
+
+pytestmark = pytest.mark.usefixtures("idle_time")
 
 TEN = 10 * SECOND
 SPEC = AttemptSpec("", 0, 1, "", 0, definition().task, 0, 0, {})
@@ -509,8 +511,7 @@ async def test_a_refused_report_is_repeated_after_a_pause(stage: Stage, monkeypa
     stage.connected = True
     stage.refusals = [Refused(9, Refusal.STALE_SESSION, "not open")] * 2
     stage.end(stage.supervisor.launched[0])
-    for _ in range(9):
-        await asyncio.sleep(0)
+    await until_idle()
     assert len(stage.refusals) == 1
 
 

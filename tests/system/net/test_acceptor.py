@@ -16,6 +16,8 @@ from peercron.system.net import acceptor
 from peercron.system.net.acceptor import Acceptor
 from tests.reserved_ports import free_port
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 HOST = "127.0.0.1"
 
 

@@ -33,6 +33,8 @@ from tests.daemon.http.conftest import NOW_MS, Site
 from tests.formats.wire.test_snapshot import some_state
 from tests.formats.wire.test_snapshot_file import file_of, sealed
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 HEADER = Header("other", 9, 1, 2, 3, "0.1.0", 4, 5, 6, 7, 8)
 
 

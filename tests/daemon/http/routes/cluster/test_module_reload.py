@@ -11,6 +11,8 @@ from peercron.daemon.http.routes.cluster import module_reload
 from peercron.node.jobs_from_modules import ModuleResult
 from tests.daemon.http.conftest import StartSite
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 PATH = "/v1/modules:reload"
 
 

@@ -19,6 +19,8 @@ from tests.daemon.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.daemon.http.routes.monitoring.test_metrics import value
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 LOCK = "/v1/locks/reports/db"
 
 

@@ -16,6 +16,8 @@ from peercron.errors import NoLeader
 from tests.daemon.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.polling import until
 
+pytestmark = pytest.mark.usefixtures("idle_time")
+
 MAIL = "/v1/queues/default/mail"
 
 
