@@ -135,12 +135,16 @@ def stop_voter_behind_dead_addresses(site: Site, is_calm: bool) -> None:
     site.require(lambda: serves(host), f"a voter for {host.name}")
     name, since_s = urlsplit(host.process.worker.session.url).hostname, site.now_s
     site.wait(15, lambda: any(one.host == host.name and one.start_s > since_s for one in site.watch.alive))
-    voter, young = site.cluster.hosts[name], [one for one in site.watch.alive if one.start_s > since_s]
+    young = [one for one in site.watch.alive if one.host == host.name and one.start_s > since_s]
+    stop_voter_and_keep(site, site.cluster.hosts[name], young if is_calm else [])
+
+
+def stop_voter_and_keep(site: Site, voter: MemberHost, attempts: list[AttemptRecord]) -> None:
     site.stop(voter)
     site.wait(site.fleet.lease_s)
     voter.switch_on()
-    for one in young:
-        if is_calm and one.host == host.name and one.end_s < math.inf and not one.succeeded:
+    for one in attempts:
+        if one.end_s < math.inf and not one.succeeded:
             site.fail("ended by a stop", f"{voter.name} has stopped in order, and {one} has ended")
 
 

@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from unittest.mock import patch
+from urllib.parse import urlsplit
 
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.node.snapshot_restore import restore_snapshot
+from peercron.worker.voter_addresses import VoterAddresses
 from tests.sim.nodes.clients import put_job, write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.modes.jobs import NEVER_OF_TERM, chance
@@ -33,8 +36,7 @@ class FirstChoices:
     def uniform(self, least, _):
         return least
 
-    def randint(self, _, most):
-        return most
+    randint = uniform
 
     def random(self):
         return 0.0
@@ -83,10 +85,15 @@ def all_voters_get_other_names(site: Site) -> None:
 
 
 def a_voter_stops_behind_dead_addresses(site: Site) -> None:
-    task, keys = chance(60, 60), {"workers": (WEB,), "nodes": ("web1",), "lost_after_ms": 0}
-    first_ms = site.voters[0].wall_ms() + 10_000
-    site.ask(put_job(Definition("young", EveryTrigger(1_000_000, first_ms), task, **keys)), "job add")
-    mistakes.stop_voter_behind_dead_addresses(site, True)
+    """The worker shuffles its addresses. Here the dead ones come first."""
+    _add_long_job(site, workers=(WEB,), lost_after_ms=0)
+    host, to_try = _begin_long_run(site), VoterAddresses.to_try
+    url, dead = host.process.worker.session.url, ("gone0", "gone1", "gone2")
+    voter = site.cluster.hosts[urlsplit(url).hostname]
+    site.cluster.network.powered_off.update(dict.fromkeys(dead))
+    dead_urls = [url.replace(voter.name, name) for name in dead]
+    with patch.object(VoterAddresses, "to_try", lambda *given: dead_urls + to_try(*given)):
+        mistakes.stop_voter_and_keep(site, voter, [one for one in site.watch.alive if one.host == host.name])
 
 
 def a_busy_voter_is_removed(site: Site, **keys) -> None:
