@@ -17,7 +17,7 @@ from peercron.core.planner import planner
 from peercron.core.queries import runs as run_queries
 from tests.core.invariants import violations
 
-JOBS = 60
+JOBS, FEW_JOBS = 60, 20
 BOUNDS = {
     "RUNS_KEPT_PER_JOB": (ledger, 4),
     "LEDGER_KEPT_PER_JOB": (ledger, 12),
@@ -33,8 +33,8 @@ def _small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, "RECENT_RUNS_KEPT", 50)
 
 
-def sizes_by_minute(minutes: int) -> list[dict[str, int]]:
-    cluster, sizes = SimulatedCluster(JOBS), []
+def sizes_by_minute(minutes: int, jobs: int = JOBS) -> list[dict[str, int]]:
+    cluster, sizes = SimulatedCluster(jobs), []
     for _ in range(minutes):
         for _ in range(60):
             cluster.pass_second()
@@ -63,11 +63,15 @@ BROKEN: dict[str, tuple[Any, str, Any]] = {
 }
 
 
+def test_these_tables_do_not_grow_with_their_limits() -> None:
+    assert BROKEN.keys().isdisjoint(grown(sizes_by_minute(24, FEW_JOBS)))
+
+
 @pytest.mark.parametrize("table", BROKEN)
 def test_a_table_without_a_limit_is_noticed(table: str, monkeypatch: pytest.MonkeyPatch) -> None:
     where, name, instead = BROKEN[table]
     monkeypatch.setattr(where, name, instead)
-    assert table in grown(sizes_by_minute(24))
+    assert table in grown(sizes_by_minute(24, FEW_JOBS))
 
 
 def test_the_simulated_cluster_keeps_the_invariants(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -70,10 +70,13 @@ class Leader:
 def lines_of(work):
     count = 0
 
-    def trace(frame, event, _):
+    def count_line(_, event, __):
         nonlocal count
         count += event == "line"
-        return trace if frame.f_globals.get("__name__", "").startswith("peercron.") else None
+        return count_line
+
+    def trace(frame, *_):
+        return count_line if frame.f_globals.get("__name__", "").startswith("peercron.") else None
 
     before = sys.gettrace()
     sys.settrace(trace)

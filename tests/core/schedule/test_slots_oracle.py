@@ -74,8 +74,11 @@ def offset(zone: ZoneInfo, at: int) -> int:
 @cache
 def changes(name: str) -> tuple[Change, ...]:
     zone = ZoneInfo(name)
-    days = [(low, high) for low, high in pairwise(range(FIRST, LAST, DAY)) if offset(zone, low) != offset(zone, high)]
-    return tuple(change_between(zone, low, high) for low, high in days)
+    days, one_day = range(FIRST, LAST, DAY), timedelta(days=1)
+    shown = pairwise([datetime.fromtimestamp(at, zone) for at in days])  # within one zone, Python subtracts local times
+    return tuple(
+        change_between(zone, at, at + DAY) for at, (a, b) in zip(days, shown, strict=False) if b - a != one_day
+    )
 
 
 def change_between(zone: ZoneInfo, low: int, high: int) -> Change:
