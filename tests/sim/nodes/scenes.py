@@ -85,6 +85,7 @@ def a_follower_dies_before_it_writes() -> Scene:
     scene = Scene()
     leader, (dying, behind) = scene.leader, scene.followers
     behind.kill()
+    scene.run(10)  # its session ends, so that the next entry is the write
     dying.disk.before = lambda _: dying.process.crash_here()
     scene.operate(leader, "put")
     leader.kill()
