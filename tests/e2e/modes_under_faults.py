@@ -374,13 +374,11 @@ def main(arguments: list[str]) -> int:
     parser.add_argument(
         "--seconds", type=float, default=40, help="approximate run time; each fault occurs at least once"
     )
-    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS)
-    parser.add_argument("--folder", type=Path, help="for data and logs; default: a new temporary one")
     options = parser.parse_args(arguments)
-    folder = options.folder or Path(tempfile.mkdtemp(prefix="peercron-modes-"))
+    folder = Path(tempfile.mkdtemp(prefix="peercron-modes-"))
     print(f"data and logs are in {folder}", flush=True)
     with cluster_with_modes(folder, options.nodes) as work:
-        record, result = work.run(options.seconds, options.faults)
+        record, result = work.run(options.seconds)
     print(report(record, result))
     if reason := unavailable_reason():
         print(f"SKIPPED: the fault that cuts a node off: {reason}")
