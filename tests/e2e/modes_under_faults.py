@@ -204,6 +204,11 @@ class ModesUnderFaults:
         return round(datetime.fromisoformat(since).timestamp() * 1_000)
 
     def _run_with_fault(self, victim: Node, fault: str) -> None:
+        if fault == WRONG_CLOCK:
+            # Runs may begin late until the leader has handed over. Let that time end just after a slot, so that they
+            # have a whole period before the first slot that is checked.
+            every_ms = max(job.every_ms for job in self.jobs)
+            time.sleep(-(now_ms() + TAKEOVER_MS) % every_ms / 1_000 + POLL_S)
         from_ms = now_ms()
         self._begin(victim, fault)
         self._wait(FAILED_S, from_ms + TAKEOVER_MS)
