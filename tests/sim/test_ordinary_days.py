@@ -222,10 +222,12 @@ def power_cut_after_a_lease_has_grown():
         host.kill(power=True)
     for host in hosts:
         host.start()
+    elected = []  # a look at the leader can miss the holder, which hands over at once
+    day.cluster.on_election = elected.append
     day.run_until(lambda: day.cluster.leader() and all(host.node.leadership.leader for host in hosts), 10)
-    if day.cluster.leader() is not day.holder:
+    if day.holder not in elected:
         day.cluster.leader().node.leadership.begin_hand_over(day.holder.address)
-    day.run_until(lambda: day.cluster.leader() is day.holder, 1)
+    day.run_until(lambda: day.holder in elected, 1)
     day.run(2 * day.cluster.plan.timers.lease_ms / 1000)
     assert [host for host in hosts if not host.node.sessions.is_open] == [day.holder]
     day.put_job(Definition("job", EveryTrigger(1_000), CommandTask(("work", "0.1", "0.1", "0", "1")), mode=Mode.TURNS))
