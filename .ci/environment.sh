@@ -34,7 +34,7 @@ open_environment() {
   [[ -z ${CI-} ]] || trap 'remove "$scratch"' EXIT
   remove "$scratch"/{tmp,results,files}
   mkdir -m 1777 "$scratch"/{tmp,results}
-  mkdir -p "$scratch/unfinished"
+  mkdir -p "$scratch"/{unfinished,recordings}
   # The tests start thousands of Python processes, which must not compile peercron again each time.
   unset PYTHONDONTWRITEBYTECODE PYTHONPYCACHEPREFIX PYTHONPATH
   export TMPDIR=$scratch/tmp PATH=$scratch/programs/bin:$PATH MYPY_CACHE_DIR=$scratch/mypy

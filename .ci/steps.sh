@@ -79,6 +79,16 @@ with_one_repeat() {
   run_failed_tests "$1"
 }
 
+# recording COMMAND…: runs the default tier, and lets the tests of the core record their commands for `replaying`.
+recording() {
+  remove "$scratch/recordings" && mkdir "$scratch/recordings" && replaying "$@"
+}
+
+# replaying COMMAND…: gives the recordings to tests/upgrade, which would otherwise run the tests of the core again.
+replaying() {
+  PEERCRON_TEST_RECORDINGS=$scratch/recordings "$@"
+}
+
 # list_files PYTHON ARGUMENTS…: collects the tests, unless that is done, and lists the files of each tier.
 list_files() {
   [[ -d $scratch/files ]] && return

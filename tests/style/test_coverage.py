@@ -21,7 +21,8 @@ PURE = ("core", "views", "formats/jobspec", "formats/wire")
 LEFT_OUT = ("tests/core/test_simulated_cluster.py", "tests/core/schedule/test_slots_oracle.py")
 
 
-# Measuring coverage makes the tests several times slower, so they take minutes.
+# The tests run again for this. In the default tier, a test of another package could fill a cache first, so that the
+# result would depend on the order. And before Python 3.14, measuring makes the tests several times slower.
 @pytest.mark.timeout(900)
 def test_every_file_of_the_pure_packages_is_covered(tmp_path: Path) -> None:
     environment = {**os.environ, "COVERAGE_FILE": str(tmp_path / "data")}
@@ -35,7 +36,7 @@ def test_every_file_of_the_pure_packages_is_covered(tmp_path: Path) -> None:
 
     folders = [f"tests/{part}" for part in PURE]
     left_out = [f"--ignore={path}" for path in LEFT_OUT]
-    coverage("run", "-m", "pytest", "-q", "-p", "no:cacheprovider", *left_out, *folders)
+    coverage("run", "-m", "pytest", "-q", "-n", "2", "-p", "no:cacheprovider", *left_out, *folders)
     coverage("combine", "-q")
     included = ",".join(f"peercron/{part}/*" for part in PURE)
     coverage("json", "-q", f"--include={included}", "-o", str(tmp_path / "report.json"))
