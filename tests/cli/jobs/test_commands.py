@@ -378,9 +378,7 @@ def test_plan_and_add_show_likely_mistakes(shell: Shell) -> None:
 def test_a_repeated_apply_reports_the_changes_of_its_first_attempt(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(
-        "peercron.client.blocking_connection.key_header", lambda method, path: {"Idempotency-Key": "same"}
-    )
+    monkeypatch.setattr("peercron.client.idempotency.key_header", lambda method, path: {"Idempotency-Key": "same"})
     both = {"PEERCRON_ADDR": f"{shell.url},{shell.url}"}
     assert "applied: 2 created" in shell.ok("apply", "-f", "-", stdin=FILE, **both)
     assert "applied: 2 jobs (the first answer was lost)" in shell.ok("apply", "-f", "-", stdin=FILE, **both)
