@@ -7,6 +7,7 @@ import os
 from collections.abc import Generator
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -42,7 +43,7 @@ def pytest_configure(config: pytest.Config) -> None:
     # Some tests run pytest themselves. That run must not get the options of this one.
     os.environ.pop("PYTEST_ADDOPTS", None)
     path = config.getoption("results")
-    if path:
+    if path or getattr(config, "workerinput", {}).get("is_recorded"):
         config.pluginmanager.register(Meter())
     if path and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Recorder(path))
@@ -74,6 +75,10 @@ class Recorder:
         self._path = path
         self._reports: dict[str, list[pytest.TestReport]] = {}
         path.touch()
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_configure_node(self, node: Any) -> None:
+        node.workerinput["is_recorded"] = True  # a worker of xdist does not get PYTEST_ADDOPTS
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if not report.passed:

@@ -180,3 +180,10 @@ def test_long(n):
 def test_each_worker_begins_with_a_long_test(tmp_path):
     done = script(tmp_path, '"$PYTHON" -m pytest -n 2 --dist worksteal', {"tests/test_a.py": LONG})
     assert (done.returncode, "9 passed" in done.stdout) == (0, True), done.stdout
+
+
+def test_the_report_has_the_processor_time_of_a_test_in_a_worker(tmp_path):
+    busy = "from time import process_time as now\ndef test_a():\n end = now() + 0.2\n while now() < end: pass"
+    commands = 'open_environment fresh\nstep nodes "$PYTHON" -m pytest -n 1\nfinish "$PYTHON" run'
+    told = script(tmp_path, commands, {"tests/test_a.py": busy}).stdout
+    assert float(told.partition("duration, cases):")[2].split()[0]) >= 0.2
