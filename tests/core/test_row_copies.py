@@ -13,7 +13,14 @@ from peercron.core.row_copies import replace
 from peercron.core.struct_rows import as_struct
 
 
-@pytest.mark.parametrize("as_row", [as_struct, dataclass(frozen=True, slots=True)], ids=["struct", "dataclass"])
+def as_dataclass_of_python_3_11(kind):
+    row = dataclass(frozen=True, slots=True)(kind)
+    if hasattr(row, "__replace__"):
+        del row.__replace__
+    return row
+
+
+@pytest.mark.parametrize("as_row", [as_struct, dataclass(frozen=True, slots=True), as_dataclass_of_python_3_11])
 def test_a_copy_differs_only_in_the_given_fields(as_row):
     @as_row
     class Cell:
