@@ -26,6 +26,10 @@ TESTS_MIN, STEPS_MIN = 2_500, 80_000
 SHORT_STEPS_MAX = 50
 #: An older release gets this many short recordings of each test function.
 CASES_FOR_OLDER_RELEASES = 3
+#: A test of an old level that later releases got wrong -> that level. Only its own release can judge such a test.
+JUDGED_AT_LEVEL: Final = {
+    "tests/core/apply/test_idempotency.py::test_level_2_stores_the_refusals_of_keys_in_the_words_of_its_release": 2,
+}
 
 
 def recordings_of_core(scratch: Path) -> list[Recording]:
@@ -85,6 +89,8 @@ class Replay:
         #: Branch -> (rank, recording, fingerprints) of the recordings that reach it, and agree with the release.
         self._reached: dict[Branch, list[tuple[int, Recording, list[bytes]]]] = defaultdict(list)
         for original in recordings:
+            if JUDGED_AT_LEVEL.get(original.test, self.level) != self.level:
+                continue
             recording = original._replace(steps=reduced(original.steps, self.level))
             with switched() as asked:
                 ours = self._fingerprints(recording)

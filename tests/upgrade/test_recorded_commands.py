@@ -13,7 +13,8 @@ from tests.core.builders import cluster, done, refused
 from tests.core.recording import VARIABLE, read_recordings, recorded
 from tests.upgrade import recorded_commands
 from tests.upgrade.early_rules import RELEASES, TESTS, checks_of
-from tests.upgrade.recorded_commands import Replay, of_the_gate, recordings_of_core
+from tests.upgrade.recorded_commands import JUDGED_AT_LEVEL, Replay, of_the_gate, recordings_of_core
+from tests.upgrade.releases import WITH_WHEEL
 from tests.upgrade.rule_switches import CHECKED, Branch
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(1_800)]  # a test may have to run tests/core first
@@ -32,6 +33,13 @@ def test_a_release_agrees_and_no_rule_of_the_next_level_could_come_early(release
     checks = checks_of([Branch(name) for name, level in CHECKED.items() if level == release.level + 1], replay)
     unnoticed = [branch.rule for branch, check in checks.items() if not check]
     assert unnoticed == [], "add a short test to tests/core, or a test of the old behaviour to `early_rules.TESTS`"
+
+
+@pytest.mark.parametrize(("test", "level"), JUDGED_AT_LEVEL.items(), ids=range(len(JUDGED_AT_LEVEL)))
+def test_the_release_of_a_level_agrees_where_later_ones_were_wrong(test, level, process_of, shared_folder):
+    (release,) = (each for each in WITH_WHEEL if each.level == level)
+    (recording,) = (each for each in recordings_of_core(shared_folder) if each.test == test)
+    require_equal(Replay(process_of(release), [recording]))
 
 
 @pytest.mark.exhaustive
