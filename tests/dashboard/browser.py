@@ -110,7 +110,12 @@ class Page:
         await self.tell("Fetch.enable", patterns=[{"urlPattern": f"*{part}*"}])
 
     async def open(self, url: str) -> None:
-        await self.tell("Page.navigate", url=url)
+        """Go to an address, and wait until its page has replaced the old one. Before that, Chromium cannot go on."""
+        self._navigated.clear()
+        result = await self.tell("Page.navigate", url=url)
+        is_new_document = "loaderId" in result and result.get("errorText") != "net::ERR_ABORTED"
+        if is_new_document:
+            await asyncio.wait_for(self._navigated.wait(), START_S)
 
     async def reload(self) -> None:
         """Reload, and wait until the new page has replaced the old one, which fails a script that is running."""

@@ -79,7 +79,6 @@ async def test_a_browser_that_lacks_a_feature_is_told_which_browsers_work(proxy,
         await page.says("body", "This browser is too old")
         assert "peercron status" in await page.text()
         await page.open("about:blank")
-        await page.wait("location.href === 'about:blank'")
         await page.tell("Page.removeScriptToEvaluateOnNewDocument", **script)
     assert ([url for url in page.asked if "/v1/" in url], page.wrong) == ([], [])
 
