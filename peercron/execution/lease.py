@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 import mmap
-import struct
 import sys
 import time
 from typing import NamedTuple
@@ -17,7 +16,7 @@ from peercron.clock import LeaseClock, SystemClock
 from peercron.execution.constants import CONTAINER_KILL_LEAD_S
 from peercron.execution.guardian.protocol import Launch
 
-_PAIR = struct.Struct("dd")
+_STOP_AT, _KILL_AT = 0, 1
 
 
 def now() -> float:
@@ -61,14 +60,16 @@ class SharedLease:
     """
 
     def __init__(self) -> None:
-        self._page = mmap.mmap(-1, mmap.PAGESIZE)
+        self._page = memoryview(mmap.mmap(-1, mmap.PAGESIZE)).cast("d")
         self.set(stop_at=-math.inf, kill_at=-math.inf)
 
     def set(self, *, stop_at: float, kill_at: float) -> None:
         """Store new deadlines. If `kill_at` is earlier than `stop_at`, it is raised to `stop_at`."""
         # The doubles are aligned. So a reader sees the old or the new value of each, never a mixture.
-        _PAIR.pack_into(self._page, 0, stop_at, max(stop_at, kill_at))
+        # `struct.pack_into` would write zeros first, which a reader takes for a lease that has ended.
+        self._page[_KILL_AT] = max(stop_at, kill_at)
+        self._page[_STOP_AT] = stop_at
 
     @property
     def deadlines(self) -> Deadlines:
-        return Deadlines(*_PAIR.unpack_from(self._page))
+        return Deadlines(self._page[_STOP_AT], self._page[_KILL_AT])
