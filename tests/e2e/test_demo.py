@@ -135,7 +135,8 @@ def test_the_shop_fails_in_its_first_minute_and_can_be_repaired(tmp_path: Path) 
     try:
         address = line_with("open http://").split()[1]
         line_with("etl/publish", " ok ")
-        assert "batch 2 of 50" in peercron("job", "logs", "shop/reindex")
+        # The newest run may have just begun: the job has a slot every 30 s.
+        wait_for(lambda: "batch 2 of 50" in peercron("job", "logs", "shop/reindex"), "the output of shop/reindex")
         line_with("etl/fx-rates", "on purpose: JSONDecodeError")
         peercron("job", "rollback", "billing/charge", "1", "--yes")
         line_with("billing/charge", " ok ")

@@ -45,7 +45,7 @@ async def test_all_processes_count_together(node: Harness) -> None:
 async def test_reserved_memory_does_not_count_and_shared_memory_counts_once(node: Harness) -> None:
     """Node.js and Java reserve far more address space than they use. Their jobs must not fail because of that."""
     reserve = "space = mmap.mmap(-1, 8 << 30, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | 0x4000)"
-    forks = "[os.fork() for _ in range(2)]; time.sleep(0.5)"
+    forks = "[os.fork() or (time.sleep(0.5), os._exit(0)) for _ in range(3)]; [os.wait() for _ in range(3)]"
     result = await node.run(limited(python(60, f"{reserve}; {forks}"), 150))
     assert (result.outcome, result.reason) == (AttemptState.SUCCEEDED, "")
 
