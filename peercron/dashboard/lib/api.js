@@ -8,6 +8,8 @@ const TIMEOUT_MS = 8000;
 const PASSING = [0, 502, 503, 504];
 /** Statuses of refusals that the cluster stores with the Idempotency-Key, so they also hold for the earlier tries. */
 const REFUSED = [409, 412, 422];
+/** Below this feature level the cluster ignores the Idempotency-Key: `IDEMPOTENCY_KEYS` in core/rules.py. */
+const KEYS_LEVEL = 2;
 const TRIES = 10;
 const PAUSE_MS = 1500;
 const RESPONSES_KEPT = 30;
@@ -18,6 +20,8 @@ const USERS_DATA = ["params", "declared_params", "env", "result", "http", "paylo
 
 /** The index of the state that the last response was made from. */
 let lastIndex = 0;
+/** The feature level of that state. */
+let lastLevel = 0;
 
 /** An error response. Status 0: the node did not respond. */
 export class Problem extends Error {
@@ -81,6 +85,7 @@ export async function send(path, options = {}, timeout = TIMEOUT_MS) {
   }
   recordDate(response.headers.get("Date"));
   lastIndex = Number(response.headers.get("Peercron-Index")) || lastIndex;
+  lastLevel = Number(response.headers.get("Peercron-Level")) || lastLevel;
   if (!response.ok && response.status !== 304) throw await problemOf(response);
   return response;
 }
@@ -191,6 +196,7 @@ export async function write(path, body, options = {}) {
   if (body !== undefined) headers["Content-Type"] = type;
   const content = body === undefined || typeof body === "string" ? body : JSON.stringify(body);
   const since = String(lastIndex);
+  const honoursKeys = lastLevel >= KEYS_LEVEL;
   let mayBeDone = false;
   for (let tried = 1; ; tried++) {
     try {
@@ -200,7 +206,7 @@ export async function write(path, body, options = {}) {
       const isPassing = PASSING.includes(error.status);
       mayBeDone ||= isPassing && error.status !== 503;
       error.isUnknown = mayBeDone;
-      if (!isPassing || tried === tries) throw error;
+      if (!isPassing || tried === tries || (mayBeDone && !honoursKeys)) throw error;
       // A busy cluster may have dropped the result of the first try. Then it refuses this one.
       if (mayBeDone) headers["Idempotency-Since"] = since;
       await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
