@@ -16,7 +16,7 @@ import pytest
 from peercron.cli.cluster.demo.nodes import DemoNode
 from peercron.cli.cluster.demo.scenario import Scenario
 from peercron.system.net.address import split_address
-from tests.e2e.processes import wait_for
+from tests.e2e.processes import entries, wait_for
 
 
 def children(pid: int) -> set[int]:
@@ -136,7 +136,8 @@ def test_the_shop_fails_in_its_first_minute_and_can_be_repaired(tmp_path: Path) 
         address = line_with("open http://").split()[1]
         line_with("etl/publish", " ok ")
         # The newest run may have just begun: the job has a slot every 30 s.
-        wait_for(lambda: "batch 2 of 50" in peercron("job", "logs", "shop/reindex"), "the output of shop/reindex")
+        *_, first = entries(json.loads(peercron("run", "list", "--job", "shop/reindex", "-o", "json")))
+        assert "batch 2 of 50" in peercron("run", "logs", first["id"])
         line_with("etl/fx-rates", "on purpose: JSONDecodeError")
         peercron("job", "rollback", "billing/charge", "1", "--yes")
         line_with("billing/charge", " ok ")
