@@ -19,9 +19,11 @@ def test_a_reader_sees_only_deadlines_that_were_written():
         try:
             for n in range(RENEWALS):
                 lease.set(stop_at=written[n % 2], kill_at=written[n % 2])
-        finally:
             os._exit(0)
+        finally:
+            os._exit(1)
     seen = set()
-    while not os.waitpid(guardian, os.WNOHANG)[0]:
+    while not (ended := os.waitpid(guardian, os.WNOHANG))[0]:
         seen.update(*(lease.deadlines for _ in range(1_000)))
+    assert ended == (guardian, 0)
     assert seen - set(written) == set()
