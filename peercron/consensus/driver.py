@@ -147,11 +147,13 @@ class Driver:
             await asyncio.sleep(self._heartbeat_s / 5)
         raise NoLeader
 
-    def take_snapshot(self) -> asyncio.Task[None] | None:
+    def take_snapshot(self, *, is_optional: bool = False) -> asyncio.Task[None] | None:
         """Write a snapshot in the background, unless one is being written already. This also works after `stop`.
 
         Returns the writing task, or None if nothing is new or no snapshot can begin. A node that has halted may have
         applied only a part of an entry, so its state is never saved.
+
+        `is_optional`: a disk error does not halt the node, as long as the journal can go on in its old segment.
         """
         is_new = self.replica.kernel.applied > self.replica.storage.snapshot_index
         if self.halt_error is not None or self._is_closed or not is_new:
@@ -159,7 +161,8 @@ class Driver:
         try:
             return self._snapshotter.begin()
         except Exception as error:  # noqa: BLE001 - the journal could not begin a segment
-            if isinstance(error, OSError) and (error.errno in TRANSIENT_ERRORS or self.halt_reason is not None):
+            may_fail = self.halt_reason is not None or (is_optional and not self.replica.journal.has_failed_to_publish)
+            if isinstance(error, OSError) and (error.errno in TRANSIENT_ERRORS or may_fail):
                 self._snapshotter.postpone(error)
             else:
                 self._halt(error)

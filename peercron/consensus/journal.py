@@ -69,6 +69,8 @@ class Journal:
         self._segment_base = 1
         #: Size of the torn tail that was cut off when the journal was opened; 0 if there was none.
         self.cut_bytes = 0
+        #: True: publishing a segment has failed. The disk may have it, and a restart would then ignore later writes.
+        self.has_failed_to_publish = False
         #: True: this member may have forgotten a vote, or an entry that it had acknowledged. Either a torn tail was cut
         #: off, or the disk had no journal and may have been wiped. The flag is cleared when this member has caught up
         #: with a leader, or has become the leader.
@@ -234,10 +236,12 @@ class Journal:
             for part in split_records(records):
                 self._append(name + ".new", part)
             self._disk.sync(name + ".new")
+            self.has_failed_to_publish = True
             self._disk.publish(name + ".new", name)
         except OSError:
             self.bytes = size
             raise
+        self.has_failed_to_publish = False
         self._segments.append(name)
         self._segment_base = index
 

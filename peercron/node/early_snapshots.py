@@ -77,13 +77,14 @@ class EarlySnapshots:
 
     def _is_harmless(self) -> bool:
         state, replica, use = self._machine.state, self._driver.replica, self._disk_use()
-        if problem_of(state, ProblemKind.DIVERGED, name_of(state, replica.me)) is not None:
+        is_named = problem_of(state, ProblemKind.DIVERGED, name_of(state, replica.me)) is not None
+        if is_named or any(problem.kind is ProblemKind.STATES_DIFFER for problem in state.problems.values()):
             return False  # the log may still give the right state
         needed = 2 * (self._driver.counters.snapshot_bytes + replica.journal.bytes) + SPARE_BYTES
         return use is None or use.free_bytes >= needed
 
     async def _write(self) -> None:
-        state, writing = self._machine.state, self._driver.take_snapshot()
+        state, writing = self._machine.state, self._driver.take_snapshot(is_optional=True)
         if writing is None:
             return
         assert state.event_log is not None, "a node records events from its start"

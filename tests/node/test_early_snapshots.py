@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from random import Random
 
 import pytest
@@ -22,6 +23,7 @@ from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.host import SimDependencies
 from tests.sim.nodes.previous_release import install_previous, install_this_version
+from tests.sim.simulated_disk import SimDisk
 
 # A killed node leaves coroutines that are never awaited.
 pytestmark = pytest.mark.filterwarnings(
@@ -64,7 +66,7 @@ def test_after_an_orderly_stop_a_node_applies_nothing_again_and_has_its_events(m
         assert after.after(before.floor, len(kept)) == kept != []
 
 
-@pytest.mark.parametrize("harm", ["large", "slow", "full", "history", "halted", "diverged"])
+@pytest.mark.parametrize("harm", ["large", "slow", "full", "history", "halted", "diverged", "states_differ"])
 def test_a_stop_writes_no_snapshot_that_could_do_harm(monkeypatch, harm):
     if harm == "full":
         monkeypatch.setattr(SimDependencies, "disk_use", lambda _: DiskUse(1 << 30, 1 << 20))
@@ -82,6 +84,8 @@ def test_a_stop_writes_no_snapshot_that_could_do_harm(monkeypatch, harm):
             host.node.driver.halt_error = MemoryError()
         case "diverged":
             open_problem(host.api.state, ProblemKind.DIVERGED, host.api.name)
+        case "states_differ":
+            open_problem(host.api.state, ProblemKind.STATES_DIFFER, host.api.settings.cluster)
     restart(quiet, host)
     assert (snapshot_index(host), list(host.api.state.keys["default"])) == (1, ["k"])
 
@@ -104,6 +108,27 @@ def test_a_node_can_go_back_until_the_level_rises_and_then_each_writes_one_snaps
     quiet.put_job()
     quiet.run(15)
     assert written(quiet) == [1, 1, 1]
+
+
+@pytest.mark.parametrize(("operation", "goes_on"), [("append", True), ("publish", False)])
+def test_a_failed_snapshot_of_a_new_level_halts_a_node_only_if_its_journal_is_in_doubt(monkeypatch, operation, goes_on):
+    quiet = QuietCluster(1)
+    host, original = quiet.leader, getattr(SimDisk, operation)
+    driver = host.node.driver
+
+    def fail_for_new_segments(disk, name, other):
+        if name.endswith(".log.new"):
+            raise OSError(errno.ENOSPC, "no inode is free")
+        original(disk, name, other)
+
+    monkeypatch.setattr(SimDisk, operation, fail_for_new_segments)
+    host.node.machine.has_new_level = True
+    quiet.run(15)
+    assert (driver.halt_reason is None, driver.counters.snapshots["failed"]) == (goes_on, goes_on)
+    if goes_on:
+        quiet.ask(host, write(PutKey("default", "k", b"v")))
+        restart(quiet, host, lambda _: monkeypatch.setattr(SimDisk, operation, original))
+        assert list(host.api.state.keys["default"]) == ["k"]
 
 
 def test_damaged_events_and_those_of_another_snapshot_are_ignored():
