@@ -53,6 +53,14 @@ _PROXY_ADVICE: Final = {
 }
 
 
+class ResultDropped(OutcomeUnknown):
+    """The cluster may have dropped the result of an earlier try, so it refuses all further tries."""
+
+
+class CredentialEnded(Refused):
+    """The credential belongs to an attempt that has ended. The node has not looked at the request."""
+
+
 def more_informative(first: PeercronError, second: PeercronError) -> PeercronError:
     """Return the error that tells more about the request.
 
@@ -91,7 +99,9 @@ def error_of(status: int, body: bytes, where: str, method: str = "GET") -> Peerc
         case "busy":
             return Busy(detail)
         case "unknown_outcome":
-            return OutcomeUnknown(detail)
+            return ResultDropped(detail) if "index" in problem else OutcomeUnknown(detail)
+        case "stale_token" if status == http.client.UNAUTHORIZED:
+            return CredentialEnded(code, detail)
         case "compacted":
             return Compacted(int(problem.get("index", 0)), detail)
         case _ if found:

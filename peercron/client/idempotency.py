@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from peercron.client.errors import SAFE
+from peercron.client.errors import SAFE, CredentialEnded, ResultDropped
 from peercron.core import rules
 from peercron.errors import OutcomeUnknown, PeercronError
 
@@ -108,6 +108,8 @@ class RepeatRule:
     def record_unknown(self, error: OutcomeUnknown) -> None:
         """Record that a try may have been carried out."""
         self.unknown = error
+        if isinstance(error, ResultDropped):
+            self._was_refused = True
         if self.is_recognized:
             # The cluster drops old results. It refuses the next try if that of this one may have been among them.
             self.headers["Idempotency-Since"] = str(self.progress.state_index)
@@ -115,6 +117,7 @@ class RepeatRule:
     def record_refusal(self, refusal: PeercronError) -> PeercronError:
         """Record that a try was refused, which ends the request. Returns the error of the whole request."""
         self._was_refused = True
-        if self.unknown is None or self._is_read or refusal.code in _FINAL_CODES:
+        is_final = refusal.code in _FINAL_CODES and not isinstance(refusal, CredentialEnded)
+        if self.unknown is None or self._is_read or is_final:
             return refusal
         return OutcomeUnknown(f"{self.unknown.message}; a later try was refused: {refusal.message}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from peercron.client.errors import ResultDropped
 from peercron.client.failover import PAUSE_S, Failover
 from peercron.client.idempotency import RepeatRule
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Unreachable
@@ -89,7 +90,7 @@ class RetryLoop:
         self._rule.record_unknown(error)
         if self._rule.may_send:
             return
-        if len(self._round) == 1:
+        if len(self._round) == 1 or isinstance(error, ResultDropped):
             raise error
         why = "the client asked no other node, so that the request is not carried out twice"
         raise OutcomeUnknown(f"{error}; {why}") from None

@@ -13,7 +13,7 @@ from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
 from peercron.daemon.http.interfaces import node_of
-from peercron.errors import Compacted, ConfigError, PeercronError, Problem
+from peercron.errors import Compacted, ConfigError, PeercronError, Problem, Refused
 from peercron.node.disconnects import ClientDisconnected
 
 log = logging.getLogger(__name__)
@@ -110,6 +110,8 @@ def response_to(error: PeercronError, request: web.Request) -> web.Response:
         status = HTTPStatus.PRECONDITION_FAILED
     problems = getattr(error, "problems", ()) if isinstance(error, BadRequest | ConfigError) else ()
     extra = {"index": error.index} if isinstance(error, Compacted) else {}
+    if isinstance(error, Refused) and code == "unknown_outcome":  # unlike after a timeout, no retry can tell more
+        extra = {"index": error.index}
     detail = error.message + (_similar_job(request) if code == "not_found" else "")
     return problem_response(request, status, code, detail, problems=problems, extra=extra)
 

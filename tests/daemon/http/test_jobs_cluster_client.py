@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
+from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, LeaseLost, NoLeader, OutcomeUnknown, Refused
 from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
@@ -100,6 +102,45 @@ async def test_an_attempt_that_waits_for_its_cluster_goes_on_beyond_the_timeouts
     problems += [NoLeader()] * 5
     assert await reach.client.state.incr("n") == 1
     await reach.close()
+
+
+async def test_an_attempt_stops_repeating_a_write_whose_result_was_dropped(site: Site, monkeypatch) -> None:
+    reach = ClusterClient(await environment(site), "", waits_for_cluster=True)
+    monkeypatch.setattr("peercron.core.apply.idempotency.ANSWERS_KEPT", 1)
+    propose, tries = site.node.propose, []
+
+    async def lose_first_answer(*given: Any, **named: Any) -> Any:
+        tries.append(given)
+        assert len(tries) < 5, "the client would go on for ever"
+        await propose(*given, **named)
+        await propose(PutKey("default", "other", b""), 5, once=Once("other", b""))
+        raise OutcomeUnknown
+
+    monkeypatch.setattr(site.node, "propose", lose_first_answer)
+    with pytest.raises(OutcomeUnknown, match="no longer kept"):
+        await reach.client.state.incr("n")
+    await reach.close()
+    assert len(tries) == 2
+
+
+async def test_a_write_stays_unknown_if_its_attempt_ends_between_two_tries(site: Site, monkeypatch) -> None:
+    environ = await environment(site)
+    reach, propose = ClusterClient(environ, ""), site.node.propose
+
+    async def lose_answer(*given: Any, **named: Any) -> Any:
+        monkeypatch.setattr(site.node, "propose", propose)
+        await propose(*given, **named)
+        await site.node.finish_attempt(environ["PEERCRON_RUN_ID"])
+        raise OutcomeUnknown
+
+    await propose(CreateToken("ops", digest_of(fresh_token()), (Scope.ADMIN,)), 5)
+    monkeypatch.setattr(site.node, "propose", lose_answer)
+    with pytest.raises(OutcomeUnknown, match="has ended"):
+        await reach.client.state.incr("n")
+    with pytest.raises(Refused) as caught:
+        await reach.client.state.incr("n")
+    await reach.close()
+    assert (caught.value.code, site.node.state.keys["default"]["n"].value) == ("stale_token", b"1")
 
 
 async def test_coroutines_and_threads_can_use_the_shared_state(site: Site) -> None:

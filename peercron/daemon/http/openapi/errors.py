@@ -57,8 +57,9 @@ class ProblemDetails(JsonObject):
     code: name of the error, for programs
     retryable: true if nothing has changed and the same request may succeed later
     errors: parts of the request that are wrong
-    index: present only if `code` is `compacted`, which means that the cluster no longer has some of the requested
-        changes; the client must list everything again, and then ask for the changes after this index
+    index: present if `code` is `compacted`, which means that the cluster no longer has some of the requested
+        changes; the client must list everything again, and then ask for the changes after this index. With
+        `unknown_outcome`, it is present if the result of an earlier try may have been dropped, so no retry can succeed
     """
 
     type: Annotated[str, Meta(pattern="^urn:peercron:problem:")]
