@@ -117,11 +117,12 @@ export function repairButton(repair, { of, ...look } = {}) {
 }
 
 /** Return the address of the page that shows what a repair concerns. @param {Api.RepairView} repair */
-export function pageOfRepair({ run, flow, job, queue, node, node_kind, group, faulty }) {
+export function pageOfRepair({ kind, run, flow, job, queue, node, node_kind, group, faulty }) {
   if (run || flow) return run ? href("run", run) : href("flow", flow);
   if (job || queue) return job ? href("job", job) : href("queue", queue);
   if (group) return href("cluster", "", { tab: "hosts", group, state: faulty ? "faulty" : "lost" });
-  if (node) return href("cluster", "", node_kind === "worker" ? { tab: "hosts", q: node } : {});
+  if (node && kind !== "replace_member")
+    return href("cluster", "", node_kind === "worker" ? { tab: "hosts", q: node } : {});
   return href("cluster", "", { tab: "findings" });
 }
 

@@ -9,7 +9,7 @@ import { inNotation } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
 import { card, foot, page } from "../parts/layout.js";
 import { empty } from "../parts/states.js";
-import { nameLink, stateIcon } from "../parts/status.js";
+import { nameLink, stateIcon, withCode } from "../parts/status.js";
 import { pageOfObject } from "./events.js";
 
 /** Each severity with its title and its look. */
@@ -61,9 +61,9 @@ function row({ where, what, advice, last_line, repair }, look) {
     h(
       "div",
       {},
-      h("h3", {}, subject, ": ", withCode(inNotation(what), /(`[^`]+`)/)),
+      h("h3", {}, subject, ": ", withCode(inNotation(what))),
       advice &&
-        h("p", { class: "small muted" }, withCode(advice.startsWith("peercron") ? advice : capitalized(advice))),
+        h("p", { class: "small muted" }, withCode(advice.startsWith("peercron") ? advice : capitalized(advice), CODE)),
     ),
     h(
       "div",
@@ -74,10 +74,6 @@ function row({ where, what, advice, last_line, repair }, look) {
     last_line && h("code", { class: "error-line" }, last_line),
   );
 }
-
-/** @param {string} sentence */
-const withCode = (sentence, code = CODE) =>
-  sentence.split(code).map((part, index) => (index % 2 ? h("code", {}, part.replace(/^`(.*)`$/s, "$1")) : part));
 
 /** Return the parts of a subject such as "job etl/extract", and its page if it has one. @param {string} where */
 function subjectOf(where) {

@@ -23,8 +23,9 @@ const ENDINGS = { timed_out: "timed out", lost: "was lost" };
 
 /** @param {Group} problem @param {AllJobs} allJobs */
 export function problemBlock(problem, allJobs) {
-  const { id, wording, last_line, silenced_until } = problem;
-  const note = problem.repair?.note && `repair: ${problem.repair.note}`;
+  const { id, wording, last_line, silenced_until, repair } = problem;
+  const command = repair?.kind === "replace_member" && [h("code", {}, repair.command), "; "]; // it has no button
+  const note = repair?.note && ["repair: ", command, repair.note];
   const silenced = silenced_until && ["silenced until ", time(silenced_until)];
   return h(
     "article",

@@ -5,7 +5,7 @@ import { live } from "../lib/live.js";
 import { capitalized, counted, numberText } from "../lib/text.js";
 import { button } from "./buttons.js";
 import { notice } from "./layout.js";
-import { time } from "./status.js";
+import { time, withCode } from "./status.js";
 
 /** States of members that need no attention. */
 const WELL = ["leader", "follower", "learner", "invited", "removed"];
@@ -80,7 +80,7 @@ export function alarms() {
     status.notes.map((note, index) => {
       const code = status.note_codes[index];
       if (["no_leader", "member_unreachable"].includes(code)) return null;
-      return notice(GRAVE_NOTES.includes(code) ? "bad" : "warn", capitalized(note));
+      return notice(GRAVE_NOTES.includes(code) ? "bad" : "warn", withCode(capitalized(note)));
     }),
     isOld && notice("warn", [h("b", {}, "This page is not up to date. "), capitalized(viewProblem.message)], tryNow),
   ];

@@ -74,5 +74,9 @@ export function time(instant, options = {}) {
   return h("time", { datetime, title: exactMoment(instant) }, options.capital ? capitalized(text) : text);
 }
 
+/** Draw a sentence of the node, with the parts that match `code` as code. @param {string} sentence */
+export const withCode = (sentence, code = /(`[^`]+`)/) =>
+  sentence.split(code).map((part, index) => (index % 2 ? h("code", {}, part.replace(/^`(.*)`$/s, "$1")) : part));
+
 /** Put " · " between the parts that are not empty. @param {...import("../lib/dom.js").Child} parts */
 export const dotted = (...parts) => parts.filter(Boolean).map((each, index) => [index > 0 && " · ", each]);
