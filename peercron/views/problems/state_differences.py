@@ -14,6 +14,8 @@ from peercron.views.name_lists import first_names
 
 #: The problems that only a comparison opens and closes.
 OF_COMPARISONS: Final = frozenset({ProblemKind.DIVERGED, ProblemKind.STATES_DIFFER})
+#: Begins the reason of a tie among all members. Later leaders recognize such a tie by these words.
+_ALL_ANSWERED: Final = "all members have answered, but "
 
 
 def open_differences(state: ClusterState, cluster: str) -> list[OpenAlert]:
@@ -35,6 +37,9 @@ def judge(state: ClusterState, cluster: str, answers: Mapping[str, Mapping[str, 
         by_digests.setdefault(frozenset(by_name[name].items()), []).append(name)
     groups = sorted(by_digests.values(), key=len, reverse=True)
     counted = sum(seat.role in VOTING or seat.id in answers for seat in state.seats.values())
+    tie = problem_of(state, ProblemKind.STATES_DIFFER, cluster)
+    if len(groups) > 1 and tie is not None and tie.reason.startswith(_ALL_ANSWERED):
+        return []  # a new member proves nothing, because it can be a copy of the leader
     reports = []
     if groups and len(groups[0]) > counted // 2:
         for name, digests in sorted(by_name.items()):
@@ -45,7 +50,8 @@ def judge(state: ClusterState, cluster: str, answers: Mapping[str, Mapping[str, 
             reports.append(ProblemReport(ProblemKind.STATES_DIFFER, cluster, False))
     elif sum(not all(problem_of(state, ProblemKind.DIVERGED, name) for name in group) for group in groups) > 1:
         sides, tables = " against ".join(map(first_names, groups)), _differing_tables(*by_name.values())
-        reason = f"no majority shows which state is right: {sides} (tables: {tables})"
+        prefix = _ALL_ANSWERED if len(answers) == len(state.seats) else ""
+        reason = f"{prefix}no majority shows which state is right: {sides} (tables: {tables})"
         reports.append(ProblemReport(ProblemKind.STATES_DIFFER, cluster, True, reason=reason))
     return [each for each in reports if each.is_open != (problem_of(state, each.kind, each.subject) is not None)]
 

@@ -65,3 +65,12 @@ def test_a_difference_is_critical_and_only_a_majority_advises_a_removal(digits, 
     finding = finding_of(state, problem_of_alert(state, alert, {}), 0, 1)
     assert (finding.severity, finding.repair.command) == (Severity.CRITICAL, command)
     assert finding.what.endswith("(tables: jobs)")
+
+
+def test_a_new_member_decides_no_tie_because_it_can_be_a_copy_of_the_leader():
+    state = compared("vvv", "")
+    state.problems.update(compared("vv", "12").problems)
+    answers = {"a": {"jobs": 1}, "b": {"jobs": 2}, "c": {"jobs": 2}}
+    assert judge(state, "all", answers) == []
+    (report,) = judge(state, "all", answers | {"a": {"jobs": 2}})
+    assert (report.kind, report.is_open) == ("states_differ", False)
