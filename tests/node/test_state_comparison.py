@@ -23,9 +23,9 @@ def judged(monkeypatch):
     """Compare as often as possible. Returns the digests of the members in each comparison."""
     rounds, judge = [], state_comparison.judge
 
-    def noting(state, cluster, answers):
+    def noting(state, cluster, answers, *more):
         rounds.append(list(answers.values()))
-        return judge(state, cluster, answers)
+        return judge(state, cluster, answers, *more)
 
     monkeypatch.setattr(state_comparison, "judge", noting)
     monkeypatch.setattr(state_comparison, "COMPARE_EVERY_S", 0)
@@ -71,6 +71,47 @@ def test_two_members_that_differ_blame_neither_until_the_third_is_back():
     assert differences(quiet.leader) == [("states_differ", odd.api.settings.cluster)]
     away.switch_on()
     quiet.run(3 * ROUND_S)
+    assert differences(quiet.leader) == [("diverged", odd.api.name)]
+
+
+def return_by_snapshot(quiet, away):
+    """Start a member after the leader has dropped the entries that it lacks."""
+    journal = quiet.leader.node.driver.replica.journal
+    last_known = journal.last[0]
+    for _ in range(1_000):
+        if journal.base[0] <= last_known + 1:
+            quiet.ask(quiet.leader, write(PutKey("default", "k", b"")))
+    assert journal.base[0] > last_known + 1
+    away.switch_on()
+    quiet.run(3 * ROUND_S)
+
+
+@pytest.mark.parametrize("was_named", [False, True])
+def test_a_copy_of_the_odd_leader_does_not_outvote_the_right_member_even_after_a_restart(was_named):
+    quiet = QuietCluster()
+    odd, (away, _) = quiet.leader, quiet.followers
+    odd.api.state.pools["ghost"] = 1
+    quiet.run(was_named * ROUND_S)
+    away.switch_off()
+    quiet.run(state_comparison.ANSWER_S + ROUND_S)
+    return_by_snapshot(quiet, away)
+    assert "ghost" in away.api.state.pools
+    expected = [("diverged", odd.api.name)] * was_named + [("states_differ", odd.api.settings.cluster)]
+    assert differences(odd) == expected
+    away.switch_off()
+    away.switch_on()
+    quiet.run(state_comparison.ANSWER_S + ROUND_S)
+    assert differences(odd) == expected
+
+
+def test_a_copy_counts_again_once_all_members_have_agreed():
+    quiet = QuietCluster()
+    away, odd = quiet.followers
+    away.switch_off()
+    return_by_snapshot(quiet, away)
+    quiet.run(state_comparison.ANSWER_S)
+    odd.api.state.pools["ghost"] = 1
+    quiet.run(ROUND_S)
     assert differences(quiet.leader) == [("diverged", odd.api.name)]
 
 
