@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from peercron.core.model.jobs import Definition
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import Run
 from peercron.core.row_copies import replace
 from peercron.formats.wire.snapshot import BLOCK_BYTES, replicated_fields
@@ -60,7 +60,14 @@ def _rows(annotation: Any, value: Any) -> Iterable[Any]:
     of_rows, rows = typing.get_args(annotation)[1], value.items()
     if typing.get_origin(of_rows) is dict:
         return ((outer, row) for outer, table in rows for row in table.items())
+    if of_rows is Job:
+        return ((key, job, _type_of_trigger(job.definition)) for key, job in rows)
     return _runs(rows) if of_rows is Run else iter(rows)
+
+
+def _type_of_trigger(definition: Definition | None) -> str:
+    """The bytes lack the type of a row, and two types of trigger have the same fields."""
+    return "" if definition is None else type(definition.trigger).__name__
 
 
 def _runs(rows: Iterable[tuple[str, Run]]) -> Iterator[Any]:
@@ -68,5 +75,5 @@ def _runs(rows: Iterable[tuple[str, Run]]) -> Iterator[Any]:
     last: dict[str, tuple[Definition | None, int]] = {}
     for key, run in rows:
         if run.job_uid not in last or last[run.job_uid][0] is not run.definition:
-            last[run.job_uid] = run.definition, _hash(_pack(run.definition))
+            last[run.job_uid] = run.definition, _hash(_pack((run.definition, _type_of_trigger(run.definition))))
         yield key, last[run.job_uid][1], replace(run, definition=None)

@@ -5,6 +5,7 @@ from copy import deepcopy
 import pytest
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.triggers import EventTrigger, QueueTrigger
 from peercron.core.row_copies import replace
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot, replicated_fields
 from peercron.formats.wire.state_digests import fill_digests
@@ -48,6 +49,16 @@ def test_the_definitions_of_runs_count_by_value():
 
     assert with_second(DEFINITION) == with_second(deepcopy(DEFINITION))
     assert len({with_second(each) for each in (DEFINITION, None, replace(DEFINITION, name="other"))}) == 3
+
+
+@pytest.mark.parametrize("table", ["jobs", "runs"])
+def test_triggers_with_the_same_fields_differ_by_their_type(table):
+    row = next(iter(getattr(golden_state(), table).values()))
+    on_event, on_queue = (
+        ClusterState(**{table: {"1": replace(row, definition=replace(DEFINITION, trigger=kind("default", "x")))}})
+        for kind in (EventTrigger, QueueTrigger)
+    )
+    assert digests_of(on_event) != digests_of(on_queue)
 
 
 def test_the_state_may_change_between_the_steps_and_each_python_has_the_same_result():
