@@ -22,6 +22,18 @@ def test_a_file_leads_to_its_tests(changed, expected):
     assert touched_tests.paths_for(changed) == expected
 
 
+@pytest.mark.parametrize(
+    ("changed", "test"),
+    [
+        ("peercron/core/rules.py", "tests/upgrade/test_recorded_commands.py"),
+        ("peercron/node/state_comparison.py", "tests/e2e/test_state_comparison.py"),
+        ("tests/dashboard/chromium.py", "tests/dashboard/test_cluster.py"),
+    ],
+)
+def test_a_file_also_leads_to_tests_that_do_not_import_it(changed, test):
+    assert test in touched_tests.paths_for([changed])
+
+
 def test_each_package_has_tests_and_each_further_path_exists():
     root = touched_tests.ROOT
     paths = [f"tests/{path.parent.name}" for path in root.glob("peercron/*/__init__.py")]

@@ -9,13 +9,14 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = "tests/style/test_scripts.py"
-#: A folder -> its tests beside those that mirror it.
+#: A folder or a file -> its tests beside those that mirror it.
 FURTHER = {
     ".ci": ("tests/gate", SCRIPTS),
     ".github": (SCRIPTS,),
     "deploy": ("tests/deploy", SCRIPTS),
     "docs": ("tests/style/test_site.py",),
     "peercron/core": ("tests/upgrade/test_same_state_as_releases.py",),
+    "peercron/core/rules.py": ("tests/upgrade/test_recorded_commands.py",),
     "peercron/embedded": ("tests/e2e/test_embedded.py",),
     "peercron/worker": ("tests/e2e/test_worker_process.py",),
 }
@@ -24,29 +25,34 @@ FURTHER = {
 def paths_for(changed: Iterable[str], root: Path = ROOT) -> list[str]:
     """Return the existing paths of the tests for these files, which may have been deleted."""
     found: set[str] = set()
-    for path in map(Path, changed):
+    for path in _with_importers(map(Path, changed), root):
         found.update(test for folder, tests in FURTHER.items() if path.is_relative_to(folder) for test in tests)
         match path.parts:
             case ["peercron", module]:
                 found.add(f"tests/test_{module}")
             case ["peercron", package, *_]:
-                found.add(f"tests/{package}")
+                found.update((f"tests/{package}", f"tests/e2e/test_{path.name}"))
             case ["tests", *_] if path.match("test_*.py"):
                 found.add(path.as_posix())
-            case ["tests", *_] if path.suffix == ".py" and path.stem != "conftest":
-                found.update(_importers(path, root))
-            case ["tests", folder, _, *_]:
+            case ["tests", folder, _, *_] if not _is_imported_by_tests(path):
                 found.add(f"tests/{folder}")
     outermost = (path for path in found if not found.intersection(map(str, Path(path).parents)))
     return sorted(path for path in outermost if (root / path).exists())
 
 
-def _importers(module: Path, root: Path) -> list[str]:
-    """Return the test modules that name a module of the tests."""
-    package, name = re.escape(".".join(module.parent.parts)), re.escape(module.stem)
-    naming = re.compile(rf"\b{package}(\.| import .*\b){name}\b".encode())
-    tests = (root / "tests").rglob("test_*.py")
-    return [test.relative_to(root).as_posix() for test in tests if naming.search(test.read_bytes())]
+def _is_imported_by_tests(path: Path) -> bool:
+    return path.is_relative_to("tests") and path.suffix == ".py" and not path.stem.startswith(("test_", "conftest"))
+
+
+def _with_importers(changed: Iterable[Path], root: Path) -> list[Path]:
+    """Add the files that name a changed module of the tests, directly or through other modules."""
+    found = list(changed)
+    sources = {path.relative_to(root): path.read_text("utf-8") for path in (root / "tests").rglob("*.py")}
+    for module in filter(_is_imported_by_tests, found):  # the list grows meanwhile
+        package, name = re.escape(".".join(module.parent.parts)), re.escape(module.stem)
+        naming = re.compile(rf"{package}(\.| import .*\b){name}\b")
+        found += [path for path, text in sources.items() if naming.search(text) and path not in found]
+    return found
 
 
 if __name__ == "__main__":
