@@ -24,6 +24,11 @@ TESTS = Path(__file__).parent
 hypothesis.settings.register_profile("repeatable", deadline=None, derandomize=True)
 hypothesis.settings.load_profile("repeatable")
 
+# The shell may have the address and the token of a real cluster. No test may use them.
+for _name in list(os.environ):
+    if _name.startswith("PEERCRON_") and not _name.startswith("PEERCRON_TEST_"):
+        del os.environ[_name]
+
 # A shell ignores these signals in a command that it starts in the background, and so would each process of a test.
 for _signal in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
     if signal.getsignal(_signal) is signal.SIG_IGN:
