@@ -21,6 +21,7 @@ import pytest
 
 from peercron.cli.root import cli
 from peercron.core import limits
+from peercron.core.model.alerts import ProblemKind
 from peercron.daemon.http.app import BODY_BYTES_MAX
 from peercron.execution import constants as execution_limits
 from peercron.formats.jobspec.keys import split_annotation
@@ -328,3 +329,9 @@ def test_the_example_of_a_key_is_valid(key: str, example: str, tmp_path: Path) -
         (tmp_path / "report.py").write_text("print(1)")
         assert not insert_script_files(document, str(tmp_path))
         read_document(document)
+
+
+def test_the_reference_lists_each_kind_of_problem_that_sends_alerts():
+    lines = (ROOT / "docs/reference/alert-rules.md").read_text(encoding="utf-8").splitlines()
+    first_cells = "".join(line.split("|")[1] for line in lines if line.startswith("|"))
+    assert [kind for kind in ProblemKind if f"`{kind}`" not in first_cells] == []
