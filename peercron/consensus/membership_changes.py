@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from peercron.consensus.configurations import encode, objection
@@ -18,13 +19,20 @@ class MembershipChanges:
     Args:
         round_s: a learner is promoted once it finishes a round of catching up in less than this many seconds; see
             `promote_learners`.
+        stamp_ms: returns `Configuration.at_ms` for a change that happens now.
     """
 
     def __init__(
-        self, kernel: Kernel, outbox: Outbox, membership: Membership, transfer: LeadershipTransfer, round_s: float
+        self,
+        kernel: Kernel,
+        outbox: Outbox,
+        membership: Membership,
+        transfer: LeadershipTransfer,
+        round_s: float,
+        stamp_ms: Callable[[], int],
     ) -> None:
         self._kernel, self._outbox, self._membership, self._transfer = kernel, outbox, membership, transfer
-        self._round_s = round_s
+        self._round_s, self._stamp_ms = round_s, stamp_ms
         #: Learner -> its current round: (log index that the learner must reach, start of the round in monotonic
         #: seconds).
         self._rounds: dict[str, tuple[int, float]] = {}
@@ -44,7 +52,7 @@ class MembershipChanges:
         acting = self._membership.acting
         reason = objection(acting, seats, self._kernel.me)
         if reason is None:
-            entry = self._kernel.append_configuration(encode(replace(acting, seats=seats)))
+            entry = self._kernel.append_configuration(encode(replace(acting, seats=seats, at_ms=self._stamp_ms())))
             self._membership.log_changed(entry[1] - 1, [entry])
         return reason
 

@@ -83,6 +83,8 @@ class Replica:
         self.clocks = ClockOffsets()
         #: Called before each entry that can change the state. `kernel.applied` is then the entry before it.
         self.before_apply: Callable[[], None] = lambda: None
+        #: Returns whether all members can read a configuration that has a time.
+        self.may_date_changes: Callable[[], bool] = lambda: False
         #: Kind of mail -> a handler that gets it at once, before the next step applies entries. It must not raise.
         self.urgent_mail: dict[str, Callable[[str, Any], None]] = {}
         #: When the last message or step came, in monotonic seconds.
@@ -93,7 +95,9 @@ class Replica:
         self._elections = Elections(kernel, outbox, self._election_rules, self._membership)
         self._syncs = sync_times.SyncTimes(timing.heartbeat_ms)
         self._transfer = LeadershipTransfer(kernel, outbox, self.clocks, self._membership, self._syncs)
-        self._changes = MembershipChanges(kernel, outbox, self._membership, self._transfer, min_timeout_s)
+        self._changes = MembershipChanges(
+            kernel, outbox, self._membership, self._transfer, min_timeout_s, self._change_ms
+        )
         self._proposals = ProposalQueue(kernel, outbox, self.clocks, self._transfer)
         self._reads = LinearizableReads(kernel, outbox, self._read_index)
         self._snapshots = SnapshotInstall(kernel, outbox, self._membership, storage, machine)
@@ -232,6 +236,9 @@ class Replica:
     def change(self, seats: tuple[Seat, ...]) -> str | None:
         """Change the members. Returns None on success, or why the change is refused; see `MembershipChanges.change`."""
         return self._changes.change(seats)
+
+    def _change_ms(self) -> int:
+        return self.clocks.stamp_ms(self.kernel.now_s) if self.may_date_changes() else 0
 
     def begin_snapshot(self) -> SnapshotWriter:
         """Start a snapshot of the state as it is now; see `LogStorage.begin_snapshot`."""

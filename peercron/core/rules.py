@@ -194,6 +194,8 @@ WORKER_NAME_RETURN: Final = from_level(5)
 
 # Level 6
 
+#: A change of the members carries its time.
+DATED_CONFIGURATIONS: Final = from_level(6)
 #: The state keeps the interruptions of each node.
 INTERRUPTIONS: Final = from_level(6)
 #: A late founder does not inherit the failure of its placeholder.

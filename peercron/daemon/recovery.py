@@ -22,6 +22,7 @@ from peercron.consensus.journal import Journal, JournalDamaged
 from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
+from peercron.core import rules
 from peercron.core.model.members import Configuration, Role
 from peercron.core.struct_rows import as_struct
 from peercron.errors import DataDirError
@@ -99,13 +100,18 @@ class SurvivingMember:
             configuration.recoveries,
         )
 
-    def force_new_cluster(self) -> None:
+    def force_new_cluster(self, now_ms: int = 0) -> None:
         """Make this member the only one of a new cluster. The new cluster has all entries of the member's log.
 
         The new cluster id is saved first, and the new configuration second. In the other order, a crash between the two
         writes would let this member lead the old cluster alone. After a crash, the recovery must be repeated.
+
+        Args:
+            now_ms: the wall clock, for the events of the recovery. 0: they get the time of the last command.
         """
         configuration = self._alone()
+        if self._machine.state.level in rules.DATED_CONFIGURATIONS:  # the level of the newest snapshot
+            configuration = replace(configuration, at_ms=now_ms)
         self._data_dir.remove_note(RETIRED)
         self._data_dir.write(replace(self._identity, cluster=self._next_cluster(configuration.recoveries)))
         journal = self._journal
@@ -138,7 +144,7 @@ class SurvivingMember:
         return FolderDisk(folder)
 
     def _open(self, store: SnapshotStore) -> Replica:
-        machine = StateMachine(self._identity.member)
+        self._machine = machine = StateMachine(self._identity.member)
         storage = LogStorage(self._journal, store)
         return Replica(self._identity.member, storage, machine, PROFILES["lan"], random.Random(0), now_s=0.0)
 

@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
 
+from peercron.clock import SystemClock
 from peercron.core.model.members import VOTING, Role
 from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, SurvivingMember
 from peercron.errors import ConfigError, Problem
@@ -122,7 +123,7 @@ class Replica:
         """Make the stopped node the only member of a new cluster. Raises DataDirError and OSError."""
         with closing(SurvivingMember(self._settings.data_dir)) as survivor:
             members = ", ".join(survivor.findings.members)
-            survivor.force_new_cluster()
+            survivor.force_new_cluster(SystemClock().wall_ms())
         reason = f"this node has recovered the cluster of {members} from its own log; later changes are lost"
         log.error("cluster_recovered", extra={"reason": reason})
 

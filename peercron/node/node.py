@@ -115,6 +115,7 @@ class Node:
         self.machine = StateMachine(self.member_id, release_gradually)
         replica = open_replica(dependencies, identity, self.machine)
         replica.clocks.cluster_ms = lambda: self.machine.state.now_ms
+        replica.may_date_changes = lambda: self.machine.state.level in rules.DATED_CONFIGURATIONS
         self._place, self._hardware = self._data_dir.place(), self._data_dir.machine()
         self._was_moved = self._data_dir.was_moved()
         identity = self._identity = self._data_dir.next_session(identity)

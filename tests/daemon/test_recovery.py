@@ -81,6 +81,17 @@ def test_the_new_cluster_has_one_leader_and_all_entries_of_its_log(survivor: Pat
     assert machine.state.keys["default"]["paid"].value == b"yes"
 
 
+@pytest.mark.parametrize(("level", "at_ms"), [(5, 1_000), (6, 9_000)])
+def test_the_lost_members_leave_at_the_time_of_the_recovery(survivor: Path, level: int, at_ms: int) -> None:
+    found = SurvivingMember(survivor)
+    found._machine.state.level = level
+    found.force_new_cluster(now_ms=9_000)
+    found.close()
+    events = restarted(survivor)[1].state.event_log
+    assert events is not None
+    assert [event.at_ms for event in events.last(9) if event.what in ("recovered", "left")] == [at_ms] * 3
+
+
 def test_a_member_alone_does_not_lead_without_recovery(survivor: Path) -> None:
     replica, machine = restarted(survivor)
     assert not replica.kernel.is_leader

@@ -34,7 +34,11 @@ TESTS: Final = {
         "node/workers/test_host_reports.py::test_no_fault_is_proposed_at_level_4",
         "node/workers/test_updates.py::test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output",
     ),
-    5: ("node/test_state_comparison.py::test_members_compare_nothing_at_level_5",),
+    5: (
+        "daemon/test_recovery.py::test_the_lost_members_leave_at_the_time_of_the_recovery",
+        "node/membership/test_event_times.py::test_a_change_has_no_time_at_level_5",
+        "node/test_state_comparison.py::test_members_compare_nothing_at_level_5",
+    ),
 }
 
 

@@ -12,6 +12,7 @@ import click
 from peercron.cli.errors import FAILED, OK, USAGE
 from peercron.cli.options import common, options_of
 from peercron.cli.output import print_line, print_record
+from peercron.clock import SystemClock
 from peercron.system.host.systems import require_linux
 from peercron.units import counted
 
@@ -66,7 +67,7 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
             return OK
         if not _is_confirmed(found.cluster, confirm):
             return USAGE if confirm is None and not sys.stdin.isatty() else FAILED
-        survivor.force_new_cluster()
+        survivor.force_new_cluster(SystemClock().wall_ms())
     finally:
         survivor.close()
     print_line(f"{found.member} is now the only member of a new cluster {found.cluster}.", err=True)

@@ -29,6 +29,7 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
     member may still be running jobs.
     """
     state.index += 1
+    state.now_ms = max(state.now_ms, configuration.at_ms)
     if configuration.recoveries != state.recoveries:
         state.recoveries = configuration.recoveries
         _forget_directories(state)

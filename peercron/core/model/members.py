@@ -61,6 +61,8 @@ class Configuration:
     seats: tuple[Seat, ...] = ()
     #: How many times the cluster was recovered after the loss of its majority.
     recoveries: int = 0
+    #: When the members were changed. 0: unknown, so the events of the change get the time of the last command.
+    at_ms: int = since(6, default=0)
 
     def seat(self, id: str) -> Seat | None:  # noqa: A002 - named like the field of `Seat`
         return next((seat for seat in self.seats if seat.id == id), None)

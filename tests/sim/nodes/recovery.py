@@ -33,5 +33,5 @@ def recover(host: Host) -> int:
     survivor._replica = survivor._open(SnapshotStore(host.disk))
     index = survivor.findings.index
     host.cluster.forget_log(after=index)
-    survivor.force_new_cluster()
+    survivor.force_new_cluster(host.wall_ms())
     return index
