@@ -15,11 +15,13 @@ from peercron.consensus.clock_offsets import MovedClock
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import LEVEL, RELEASES, members_behind, with_missing_members
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import VOTING, Invitation, Role, Seat
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.late_founders import joined_member
 from peercron.core.queries.pauses import shown_end_ms
+from peercron.core.queries.streaks import problem_of
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.formats.api.cluster import Status
@@ -226,7 +228,7 @@ class ClusterStatus:
         status = statuses.get(seat.id, MemberStatus(None, None, None, silent_ms))
         commit = max((each.match or 0 for each in statuses.values()), default=0)
         member_state = self._state_of(seat, leader, status.match, fresh=bool(statuses))
-        return {
+        view: MemberView = {
             "name": self.name_of(seat.id),
             "id": seat.id,
             "address": seat.address,
@@ -249,6 +251,9 @@ class ClusterStatus:
             "version": row.info.version if row else None,
             "level": row.info.level if row else None,
         }
+        if problem_of(state, ProblemKind.DIVERGED, view["name"]) is not None:
+            view["diverged"] = True
+        return view
 
     def _state_of(self, seat: Seat, leader: str | None, match: int | None, *, fresh: bool) -> MemberState:
         is_self = seat.id == self._driver.replica.me

@@ -2,13 +2,15 @@
 
 from peercron.core.feature_level import LEVEL
 from tests.dashboard.browser import browser
-from tests.dashboard.steps import IN_A_BROWSER, open_on
+from tests.dashboard.steps import IN_A_BROWSER, go, open_on
 from tests.e2e.processes import Cluster, running, wait_for
 from tests.e2e.test_state_comparison import change_snapshot
 
 pytestmark = IN_A_BROWSER
 
 CODE = "[...document.querySelectorAll('.notice.bad code, .problem code')].map((each) => each.textContent)"
+FINDINGS_CODE = "[...document.querySelectorAll('.findings code')].map((each) => each.textContent)"
+MEMBER_ICONS = "[...document.querySelectorAll('.hosts tbody tr')].map((row) => row.querySelector('svg').outerHTML)"
 
 
 async def test_home_shows_the_commands_that_repair_a_different_state(tmp_path) -> None:
@@ -31,4 +33,10 @@ async def test_home_shows_the_commands_that_repair_a_different_state(tmp_path) -
             assert await page.look(CODE) == ["peercron doctor", "peercron member remove n3"]
             await page.click(".problem a.button", "Open")
             await page.says(".findings", "peercron member remove n3")
+            repair = "peercron member remove n3 # once n3 is removed, start it with --join and an empty --data-dir"
+            assert repair in await page.look(FINDINGS_CODE)
+            await go(page, "#/cluster", "Cluster")
+            await page.says("table.hosts", "has a different state")
+            first, second, third = await page.look(MEMBER_ICONS)
+            assert first == second != third
             assert page.wrong == []

@@ -14,8 +14,8 @@ import { pageOfObject } from "./events.js";
 
 /** Each severity with its title and its look. */
 const SEVERITIES = { critical: ["Critical", "bad"], warning: ["Warnings", "warn"], note: ["Notes", "idle"] };
-/** Code in a sentence of the node: it stands in backticks, or is a command up to the end of its clause. */
-const CODE = /(`[^`]+`|(?<=^| )peercron [a-z].*?(?=$|;|, | (?:shows|sends|creates|on each) ))/;
+/** Code in a sentence of the node: it stands in backticks, or is a command up to the end of its clause or comment. */
+const CODE = /(`[^`]+`|(?<=^| )peercron [a-z].*?(?: # .*|(?=$|;|, | (?:shows|sends|creates|on each) )))/;
 
 /** @type {import("./view.js").Tab<Api.Diagnosis>} */
 export const findingsTab = {

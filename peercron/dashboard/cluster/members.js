@@ -59,6 +59,7 @@ function quorumText() {
 function lookOfMember(member) {
   if (member.state === "invited") return "waiting";
   if (member.state === "removed") return "idle";
+  if (member.diverged) return "bad";
   if (!isWell(member)) return "warn";
   return member.drained ? "drained" : "ok";
 }
@@ -78,12 +79,18 @@ export function memberName(member) {
 
 /** @param {Api.MemberView} member */
 export function stateText(member) {
-  const { state = "unknown", since, silent_ms, drained, stopping, suspect, session_open } = member;
+  const { state = "unknown", since, silent_ms, drained, stopping, suspect, diverged, session_open } = member;
   const isUp = ["leader", "follower", "learner"].includes(state) && since && session_open;
   const main = isUp
     ? h("span", { title: `Since ${exactMoment(since)}` }, `Up ${age(now() - toMs(since))}`)
     : `${capitalized(state)}${silent_ms ? ` for ${roughDuration(silent_ms)}` : ""}`;
-  return dotted(main, drained && "drained", stopping && "stopping", suspect && state !== "unreachable" && "suspect");
+  return dotted(
+    main,
+    diverged && "has a different state",
+    drained && "drained",
+    stopping && "stopping",
+    suspect && state !== "unreachable" && "suspect",
+  );
 }
 
 /** @param {number} ms */

@@ -26,6 +26,7 @@ class MemberView(TypedDict):
     drained: true if it gets no new work
     stopping: true if it is about to stop, and gets no new work
     suspect: true if the leader cannot reach it although its session is open; new runs prefer other members
+    diverged: true if its state differs from that of the majority; only in the status, and missing otherwise
     session: number of the member's session; each new session has a larger number
     applied: index of the last log entry that the member has confirmed
     behind: number of committed log entries that the member has not confirmed yet
@@ -54,6 +55,7 @@ class MemberView(TypedDict):
     drained: NotRequired[bool]
     stopping: NotRequired[bool]
     suspect: NotRequired[bool]
+    diverged: NotRequired[bool]
     session: NotRequired[Count | None]
     session_open: NotRequired[bool]
     applied: NotRequired[Count | None]
