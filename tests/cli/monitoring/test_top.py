@@ -354,7 +354,7 @@ def test_a_low_terminal_gives_up_groups_of_workers_and_keeps_the_events(busy: Sh
     counts = {"total": 2, "online": 2, "lost": 0, "stopped": 0, "drained": 0}
     groups = [{"name": f"group-{n}", "running": 0, "versions": {}, **counts} for n in range(4)]
     seen["status"]["workers"] = {"counts": counts, "groups": groups, "group_count": 4}
-    for height, shown in ((24, 0), (40, 4)):
+    for height, shown in ((22, 0), (40, 4)):
         lines = drawn(draw_to_fit(("http://a:8400", seen), "", 80, height), 80)
         assert (len(lines) <= height, sum(line.startswith("group-") for line in lines)) == (True, shown)
         assert any(line.startswith("workers  2 of 2 online") for line in lines)
@@ -376,6 +376,26 @@ def test_problems_fit_the_screen_and_the_selected_job_has_its_error_line_and_its
     lines = drawn(draw_jobs(latest, jobs, "", *size, problems), width)
     assert ("needs attention" in lines[0], lines[-2].strip()) == (True, f"→ peercron run retry {run_id}")
     assert width < 80 or any("fatal: no f" in line for line in lines)
+
+
+def test_problems_get_the_lines_that_empty_tables_do_not_use(shell: Shell) -> None:
+    seen = overview(shell)
+    seen["status"]["members"] *= 3
+    seen["status"]["notes"] = ["a note of two lines " * 5]
+    shell.ok("job", "add", "a", "--shell", "true")
+    shell.node_does(shell.node.finish_attempt(shell.json("job", "run", "a")["id"], "fatal: no a", 1))
+    seen["events"] = overview(shell)["events"] * 20
+    problems: Any = fetch_problems(Connection((shell.url,), 10))
+    problems["problems"][0]["repair"]["note"] = "a long repair " * 4 + "ends here"
+    lines = drawn(draw_to_fit(("http://a:8400", seen), "", 80, 24, problems), 80)
+    assert "a failed: exit code 1: fatal: no a" in lines
+    assert any(line.endswith("ends here") for line in lines)
+    assert len(lines) <= 24
+    problems["problems"] *= 20
+    seen["status"]["notes"] *= 2
+    for width in (80, 120):
+        for height in range(23, 40):
+            assert len(drawn(draw_to_fit(("http://a:8400", seen), "timeout", width, height, problems), width)) <= height
 
 
 @pytest.mark.parametrize("size", [(120, 40), (80, 24), (60, 10)])

@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from rich.console import Group, RenderableType
+from rich.console import Console, Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
@@ -34,10 +34,6 @@ if TYPE_CHECKING:
 
 #: If the terminal has at least this width, tables stand side by side.
 WIDE = 100
-#: Lines above the first table: two with the status, one for a note, and a blank line.
-HEAD_LINES = 4
-#: Lines of each table besides its rows: the title and a blank line.
-TABLE_LINES = 2
 #: Maximum number of groups of workers on the screen: those with the most lost workers, and then the largest.
 GROUPS_SHOWN = 4
 #: A printed screen has at most this many lines of problems.
@@ -79,20 +75,27 @@ def draw_to_fit(
     if latest is None:
         return warning or Text("connecting …")
     address, overview = latest
-    members = len(overview["status"]["members"])
-    blocks = 3 if width >= WIDE else 5
-    room = height - HEAD_LINES - (TABLE_LINES + members) - bool(error) - blocks * TABLE_LINES
-    # The problems get up to half of the room that the other tables can spare.
-    listed = _problems(problems, width, max(0, room - blocks) // 2)
-    room -= len(listed)
+    smallest = draw(address, overview, rows=1, width=width, groups_max=0, problems=problems, live_lines=())
+    spare = max(0, height - bool(error) - len(Console(width=width, height=height).render_lines(smallest, pad=False)))
+    has_rows = _blocks_with_rows(overview, width)
+    # Half of the spare lines are kept for the tables. The problems also get the shares of the empty ones.
+    listed = _problems(problems, width, spare - spare * sum(has_rows) // (2 * len(has_rows)))
+    spare -= len(listed)
     groups = GROUPS_SHOWN
     if workers := overview["status"].get("workers"):
         # A low terminal gives up groups of workers first. The line with their counts stays.
-        groups = max(0, min(len(workers["groups"]), GROUPS_SHOWN, room - blocks - TABLE_LINES - 1))
-        room -= TABLE_LINES + bool(groups) + groups
-    rows = max(1, room // blocks)
+        groups = max(0, min(len(workers["groups"]), GROUPS_SHOWN, spare - 1))
+        spare -= bool(groups) + groups
+    rows = 1 + spare // max(1, sum(has_rows))
     screen = draw(address, overview, rows=rows, width=width, groups_max=groups, problems=problems, live_lines=listed)
     return Group(warning, screen) if warning is not None else screen
+
+
+def _blocks_with_rows(overview: Overview, width: int) -> list[bool]:
+    """Return for each table, or each pair of tables that stand side by side, whether it has a row."""
+    runs, slots, queues, locks = _run_rows(overview), overview["coming"], overview["queues"], overview["locks"]
+    blocks = (runs or slots, queues or locks) if width >= WIDE else (runs, slots, queues, locks)
+    return [bool(rows) for rows in (*blocks, overview["events"])]
 
 
 def draw_jobs(
@@ -222,7 +225,8 @@ def _problems(problems: Fetched, width: int, lines_max: int) -> list[Text]:
     lines, shown = list[Text](), 0
     for row in problem_list.problem_rows(problems):
         more = _problem_lines(row, width)
-        if len(lines) + len(more) + 2 > lines_max:
+        has_more = bool(problem_list.left_out_text(problems, shown + 1))
+        if len(lines) + len(more) + has_more + 1 > lines_max:
             break
         lines, shown = lines + more, shown + 1
     left_out = problem_list.left_out_text(problems, shown).removeprefix("and " * (not shown))
