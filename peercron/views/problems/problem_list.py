@@ -288,10 +288,22 @@ def _disconnected(state: ClusterState, node_id: str) -> ListedProblem | None:
 
 
 def _absences(incidents: Iterable[Incident]) -> Iterator[ListedProblem]:
-    """Yield each absence of a node, or of workers of a group, that has ended."""
+    """Yield each absence of a node, or of workers of a group, that has ended.
+
+    A member that stops after its removal is not absent, even if a new member gets its name.
+    """
     ends = {"up": "down", "complete": "incomplete"}
     began_ms: dict[tuple[str, str], int] = {}
+    removed_ms: dict[str, int] = {}
     for incident in incidents:
+        if incident.what == "left":
+            removed_ms[incident.name] = incident.at_ms
+        elif incident.name in removed_ms:
+            if incident.what == "down":
+                continue
+            # Below level 6, a removal can have the same time as the last start before it.
+            if incident.what == "up" and incident.at_ms > removed_ms[incident.name]:
+                del removed_ms[incident.name]
         start = ends.get(incident.what, "")
         if (since_ms := began_ms.pop((start, incident.name), None)) is not None:
             reason = _absence(start, incident.at_ms - since_ms)

@@ -176,6 +176,20 @@ def test_only_an_absence_that_has_ended_is_listed_as_such() -> None:
     ]
 
 
+@pytest.mark.parametrize(
+    ("whats", "absences"),
+    [
+        ("left down joined up", []),
+        ("left joined down up", []),
+        ("left down joined up joined down up", [(5, 6)]),
+        ("down left joined up", [(0, 3)]),
+    ],
+)
+def test_a_member_that_stops_because_it_was_removed_was_not_away(whats, absences) -> None:
+    incidents = [Incident(NOW + ms, "member", what, "a") for ms, what in enumerate(whats.split())]
+    assert [(each.since_ms - NOW, each.last_ms - NOW) for each in listed(cluster("a"), incidents=incidents)] == absences
+
+
 def test_runs_that_wait_for_a_lost_node_are_counted_from_their_oldest_slot() -> None:
     state = cluster("a")
     put(state, nodes=("x",), overlap=Overlap.ALLOW, trigger=ManualTrigger())
