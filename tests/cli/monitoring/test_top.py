@@ -354,7 +354,7 @@ def test_a_low_terminal_gives_up_groups_of_workers_and_keeps_the_events(busy: Sh
     counts = {"total": 2, "online": 2, "lost": 0, "stopped": 0, "drained": 0}
     groups = [{"name": f"group-{n}", "running": 0, "versions": {}, **counts} for n in range(4)]
     seen["status"]["workers"] = {"counts": counts, "groups": groups, "group_count": 4}
-    for height, shown in ((22, 0), (40, 4)):
+    for height, shown in ((22, 0), (24, 2), (40, 4)):
         lines = drawn(draw_to_fit(("http://a:8400", seen), "", 80, height), 80)
         assert (len(lines) <= height, sum(line.startswith("group-") for line in lines)) == (True, shown)
         assert any(line.startswith("workers  2 of 2 online") for line in lines)
