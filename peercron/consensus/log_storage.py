@@ -5,7 +5,7 @@ Together they hold the whole log: a durable snapshot covers every entry that the
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from peercron.consensus.configurations import Configurations, decode, encode
@@ -52,6 +52,8 @@ class LogStorage:
         self.snapshot_wanted = False
         #: When a part of a snapshot was last sent to a follower, in monotonic seconds.
         self.snapshot_sent_s = float("-inf")
+        #: Called before a leader's snapshot becomes durable here. If it raises, the snapshot is not installed.
+        self.before_install: Callable[[], None] = lambda: None
 
     def restore(self, machine: ReplicatedStateMachine) -> Configurations:
         """Restore the state machine from the newest readable snapshot, if there is one.

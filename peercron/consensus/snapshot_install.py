@@ -88,6 +88,7 @@ class SnapshotInstall:
             TooOld: a newer version wrote the snapshot. The snapshot file is then removed, and the log stays unchanged.
         """
         storage = self._storage
+        storage.before_install()
         info = writer.finish()
         restore, self._restore = self._restore, None
         assert restore is not None, "_open_writer sets `_restore` for each writer"

@@ -23,6 +23,8 @@ OWN_SECRET_BYTES: Final = 32
 RETIRED: Final = "retired"
 #: Name of the file with the events that a snapshot covers; see `saved_events`.
 EVENTS: Final = "events.json"
+#: This file exists while the state comes from a leader's snapshot and no majority has confirmed it.
+STATE_COPIED: Final = "state-copied"
 #: Advice for users with a damaged data directory.
 REJOIN_ADVICE: Final = (
     "remove this node with `peercron member remove` at another node, then start it with an empty --data-dir and --join;"
@@ -196,6 +198,7 @@ class DataDir(LockedDirectory):
         """Delete the identity, so that the directory counts as new."""
         self.remove_note("identity.json")
         self.remove_note(EVENTS)
+        self.remove_note(STATE_COPIED)
 
     def _load(self) -> str | None:
         try:

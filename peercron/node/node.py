@@ -180,7 +180,12 @@ class Node:
         self.leases = self._build_leases()
         self.leadership = self._build_leadership()
         self.comparison = state_comparison.StateComparison(
-            self.settings.cluster, self.driver, self.machine, self.proposals.submit_as_leader, self.clock
+            self.settings.cluster,
+            self.driver,
+            self.machine,
+            self.proposals.submit_as_leader,
+            self.clock,
+            self._data_dir,
         )
 
     def _build_membership(self) -> Membership:

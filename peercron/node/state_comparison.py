@@ -5,7 +5,7 @@ before the news that a later entry is committed. So each member can freeze its s
 cluster is. It hashes that state in short steps, and answers. Only a problem that begins or ends enters the log.
 
 A member that has got a leader's snapshot would share that leader's fault. So it answers that it is a copy, until a
-request says that all members have agreed with its last answer.
+request says that a majority has agreed with its last answer. A file in the data directory keeps this over restarts.
 """
 
 from __future__ import annotations
@@ -26,10 +26,11 @@ from peercron.core.commands.alerts import ReportProblems
 from peercron.errors import ProposalError
 from peercron.formats.wire.snapshot import freeze
 from peercron.formats.wire.state_digests import Digests, fill_digests
+from peercron.node.data_dir import STATE_COPIED, DataDir
 from peercron.node.state_machine import StateMachine
 from peercron.system.background_tasks import Tasks
 from peercron.version import __version__
-from peercron.views.problems.state_differences import judge, open_differences
+from peercron.views.problems.state_differences import confirmed_members, judge, open_differences
 
 log = logging.getLogger(__name__)
 
@@ -65,7 +66,7 @@ class _Round:
     #: How many answers there were at the last judgement.
     judged: int = 0
     has_reports: bool = False
-    all_agree: bool = False
+    confirmed: set[str] = field(default_factory=set)
 
 
 class StateComparison:
@@ -78,12 +79,14 @@ class StateComparison:
         machine: StateMachine,
         submit: Callable[[Command, float], object],
         clock: Clock,
+        data_dir: DataDir,
     ) -> None:
         self._cluster = cluster
         self._driver = driver
         self._machine = machine
         self._submit = submit
         self._clock = clock
+        self._data_dir = data_dir
         self._replica = driver.replica
         #: Only members of one release compare, because another one may encode the same rows differently.
         self.release = __version__
@@ -92,14 +95,14 @@ class StateComparison:
         #: The request whose index this node has not reached yet.
         self._request: _Request | None = None
         self._round: _Round | None = None
-        #: This member is a copy while it has loaded more snapshots. The one on the disk may be a leader's too, which
-        #: matters if it has an open difference.
-        self._trusted_snapshots = 0 if open_differences(machine.state, cluster) else machine.snapshots_loaded
-        #: The log index of the last hashed state, and how many snapshots were loaded before it.
-        self._hashed_index = 0
-        self._hashed_snapshots = 0
+        self._is_copy = True
+        with suppress(OSError, UnicodeError):  # an unreadable file counts too
+            self._is_copy = data_dir.read_note(STATE_COPIED) is not None
+        #: The log index of the last hashed state. None: there is none, or a snapshot has replaced that state since.
+        self._hashed_index: int | None = None
         self._hashing = Tasks()
         self._replica.before_apply = self.freeze_if_reached
+        self._replica.storage.before_install = self._become_copy
         self._replica.urgent_mail[REQUEST] = self._on_request
 
     async def close(self) -> None:
@@ -126,18 +129,17 @@ class StateComparison:
 
     def _begin(self) -> None:
         me, log_index = self._replica.me, self._replica.journal.last[0]
-        agreed_index = self._round.log_index if self._round is not None and self._round.all_agree else 0
-        body = log_index, self.release, agreed_index
+        confirmed_at = {} if self._round is None else dict.fromkeys(self._round.confirmed, self._round.log_index)
         self._round = _Round(log_index, self._replica.kernel.term, frozenset({me, *self._driver.connected}))
         for peer in sorted(self._driver.connected):
-            self._replica.mail(peer, REQUEST, body)
-        self._on_request(me, body)
+            self._replica.mail(peer, REQUEST, (log_index, self.release, confirmed_at.get(peer, 0)))
+        self._on_request(me, (log_index, self.release, confirmed_at.get(me, 0)))
         self._driver.schedule_turn()
 
     def _judge(self, ended: _Round) -> None:
         answers = {member: digests for member, digests in ended.answers.items() if digests is not None}
         are_equal = len({frozenset(digests.items()) for digests in answers.values()}) == 1
-        ended.all_agree = are_equal and answers.keys() >= self._machine.state.seats.keys()
+        ended.confirmed = confirmed_members(self._machine.state, answers, ended.copies)
         if not ended.judged and len(answers) > 1:
             self._driver.counters.comparisons["equal" if are_equal else "different"] += 1
         reports = judge(self._machine.state, self._cluster, answers, ended.copies)
@@ -163,12 +165,20 @@ class StateComparison:
 
     # What each member does.
 
+    def _become_copy(self) -> None:
+        """Raises DataDirError if the disk fails. The node then halts, as if it could not write the snapshot."""
+        self._data_dir.write_note(STATE_COPIED, "The state is a leader's copy, and no majority has confirmed it.\n")
+        self._is_copy = True
+        self._hashed_index = None
+
     def _on_request(self, peer: str, body: Any) -> None:
         match body:
-            case (int(log_index), str(release), int(agreed_index), *_) if peer == self._replica.kernel.leader:
+            case (int(log_index), str(release), int(confirmed_index), *_) if peer == self._replica.kernel.leader:
                 self._begun_s = self._clock.monotonic()
-                if agreed_index and agreed_index == self._hashed_index:
-                    self._trusted_snapshots = self._hashed_snapshots
+                if self._is_copy and confirmed_index == self._hashed_index:
+                    with suppress(OSError):  # the next comparison tries again
+                        self._data_dir.remove_note(STATE_COPIED)
+                        self._is_copy = False
                 if release == self.release:
                     self._request = _Request(peer, log_index)
                     self.freeze_if_reached()
@@ -184,7 +194,7 @@ class StateComparison:
         if self._replica.kernel.applied > request.log_index:  # for example, a snapshot has skipped the index
             self._answer(request, None)
         else:
-            self._hashed_index, self._hashed_snapshots = request.log_index, self._machine.snapshots_loaded
+            self._hashed_index = request.log_index
             self._hashing.cancel()
             self._hashing.start(self._hash(request, freeze(self._machine.state)))
 
@@ -197,8 +207,7 @@ class StateComparison:
         self._answer(request, digests)
 
     def _answer(self, request: _Request, digests: Digests | None) -> None:
-        is_copy = self._machine.snapshots_loaded > self._trusted_snapshots
-        body = request.log_index, None if digests is None else tuple(digests.items()), is_copy
+        body = request.log_index, None if digests is None else tuple(digests.items()), self._is_copy
         if request.leader == self._replica.me:
             self.on_answer(request.leader, body)
         elif request.leader in self._driver.connected:

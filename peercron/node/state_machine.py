@@ -47,8 +47,6 @@ class StateMachine:
         self._tally = Statistics()
         #: Counts how often a snapshot has replaced `state` or its tables, or a rewind has changed them all.
         self.generation = 0
-        #: Counts the snapshots that have replaced `state`: the one on the disk at the start, and those of leaders.
-        self.snapshots_loaded = 0
         #: True: the feature level has risen, so a snapshot is due. `EarlySnapshots` resets this.
         self.has_new_level = False
         #: The generation and the time of the state after the last entry from before this process, and that entry.
@@ -120,7 +118,6 @@ class StateMachine:
             self.count()
         self._staging = Staging()
         self.generation += 1
-        self.snapshots_loaded += 1
         member = self.state.members.get(self._me)
         if member is not None:
             for seq, verdict in self.state.results.get(self._me, {}).items():

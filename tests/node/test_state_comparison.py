@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from peercron.core.commands.shared_state import PutKey
@@ -104,14 +106,44 @@ def test_a_copy_of_the_odd_leader_does_not_outvote_the_right_member_even_after_a
     assert differences(odd) == expected
 
 
-def test_a_copy_counts_again_once_all_members_have_agreed():
+def test_a_copy_that_restarts_before_any_comparison_does_not_outvote_the_right_member(monkeypatch):
+    monkeypatch.setattr(state_comparison, "COMPARE_EVERY_S", 900)
+    quiet = QuietCluster()
+    odd, (away, _) = quiet.leader, quiet.followers
+    odd.api.state.pools["ghost"] = 1
+    away.switch_off()
+    return_by_snapshot(quiet, away)
+    away.switch_off()
+    away.switch_on()
+    quiet.run(ROUND_S)
+    monkeypatch.setattr(state_comparison, "COMPARE_EVERY_S", 0)
+    quiet.run(ROUND_S)
+    assert "ghost" in away.api.state.pools
+    assert differences(odd) == [("states_differ", odd.api.settings.cluster)]
+
+
+def test_a_copy_is_marked_before_its_snapshot_is_durable():
+    quiet = QuietCluster()
+    away = quiet.followers[0]
+    away.switch_off()
+    away.disk.publish = Mock(wraps=away.disk.publish)
+    return_by_snapshot(quiet, away)
+    names = [call.args[1].split("-0")[0] for call in away.disk.publish.call_args_list]
+    assert names.index("state-copied") < names.index("snapshot")
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_copy_counts_again_once_it_has_agreed_with_a_majority(restarts):
     quiet = QuietCluster()
     away, odd = quiet.followers
     away.switch_off()
     return_by_snapshot(quiet, away)
     quiet.run(state_comparison.ANSWER_S)
     odd.api.state.pools["ghost"] = 1
-    quiet.run(ROUND_S)
+    if restarts:
+        away.switch_off()
+        away.switch_on()
+    quiet.run(ROUND_S + restarts * state_comparison.ANSWER_S)
     assert differences(quiet.leader) == [("diverged", odd.api.name)]
 
 

@@ -14,8 +14,8 @@ from peercron.views.name_lists import first_names
 
 #: The problems that only a comparison opens and closes.
 OF_COMPARISONS: Final = frozenset({ProblemKind.DIVERGED, ProblemKind.STATES_DIFFER})
-#: Begins the reason of a tie among all members. Later leaders recognize such a tie by these words.
-_ALL_ANSWERED: Final = "all members have answered, but "
+#: Member id -> table -> its digest.
+Answers = Mapping[str, Mapping[str, int]]
 
 
 def open_differences(state: ClusterState, cluster: str) -> list[OpenAlert]:
@@ -24,43 +24,55 @@ def open_differences(state: ClusterState, cluster: str) -> list[OpenAlert]:
     return list(filter(None, [*found, problem_of(state, ProblemKind.STATES_DIFFER, cluster)]))
 
 
-def judge(
-    state: ClusterState, cluster: str, answers: Mapping[str, Mapping[str, int]], copies: Collection[str] = ()
-) -> list[ProblemReport]:
-    """Return the problems that a comparison opens or closes. `answers`: member id -> table -> its digest.
+def confirmed_members(state: ClusterState, answers: Answers, copies: Collection[str] = ()) -> set[str]:
+    """Return the ids of the members that have the state of a majority. Empty: no state has a majority.
 
-    Only a majority can name or clear a member. Voters without an answer count against it, because they could be on
-    either side. So do the members in `copies`, which have a leader's snapshot, unless all members agree. The problem of
-    a member without an answer stays as it is.
+    Voters without an answer count against a majority, because they could be on either side. So do the members in
+    `copies`, which have a leader's snapshot, unless all members agree.
     """
-    answers = {member: digests for member, digests in answers.items() if member in state.seats}
-    by_name = {name_of(state, member): digests for member, digests in answers.items()}
-    by_digests: dict[frozenset[tuple[str, int]], list[str]] = {}
-    for name in sorted(by_name):
-        by_digests.setdefault(frozenset(by_name[name].items()), []).append(name)
-    all_agree = len(by_digests) == 1 and len(answers) == len(state.seats)
-    deciding = {name_of(state, member) for member in answers if all_agree or member not in copies}
-    groups = sorted(by_digests.values(), key=lambda group: len(deciding.intersection(group)), reverse=True)
-    counted = sum(seat.role in VOTING or name_of(state, seat.id) in deciding for seat in state.seats.values())
-    tie = problem_of(state, ProblemKind.STATES_DIFFER, cluster)
-    if len(groups) > 1 and tie is not None and tie.reason.startswith(_ALL_ANSWERED):
-        return []  # a new member proves nothing, because it can be a copy of the leader
+    deciding = answers.keys() - set(copies)
+    counted = sum(seat.role in VOTING or seat.id in deciding for seat in state.seats.values())
+    for group in _equal_groups(state, answers):
+        if len(group) == len(state.seats) or len(group & deciding) > counted // 2:
+            return group
+    return set()
+
+
+def judge(state: ClusterState, cluster: str, answers: Answers, copies: Collection[str] = ()) -> list[ProblemReport]:
+    """Return the problems that a comparison opens or closes.
+
+    Only a majority can name or clear a member. The problem of a member without an answer stays as it is.
+    """
+    by_name = {name_of(state, member): digests for member, digests in answers.items() if member in state.seats}
+    groups = sorted(_names(state, group) for group in _equal_groups(state, answers))
     reports = []
-    if groups and len(deciding.intersection(groups[0])) > counted // 2:
+    if confirmed := _names(state, confirmed_members(state, answers, copies)):
         for name, digests in sorted(by_name.items()):
-            tables = _differing_tables(digests, by_name[groups[0][0]])
-            reason = f"its state differs from that of {first_names(groups[0])} (tables: {tables})" if tables else ""
+            tables = _differing_tables(digests, by_name[confirmed[0]])
+            reason = f"its state differs from that of {first_names(confirmed)} (tables: {tables})" if tables else ""
             reports.append(ProblemReport(ProblemKind.DIVERGED, name, bool(tables), reason=reason))
-        if len(groups) > 1 or all_agree:  # otherwise the odd member may just be away
+        if len(groups) > 1 or len(confirmed) == len(state.seats):  # otherwise the odd member may just be away
             reports.append(ProblemReport(ProblemKind.STATES_DIFFER, cluster, False))
     elif sum(not all(problem_of(state, ProblemKind.DIVERGED, name) for name in group) for group in groups) > 1:
         sides, tables = " against ".join(map(first_names, groups)), _differing_tables(*by_name.values())
-        prefix = _ALL_ANSWERED if len(answers) == len(state.seats) else ""
-        reason = f"{prefix}no majority shows which state is right: {sides} (tables: {tables})"
-        if copied := sorted(by_name.keys() - deciding):
+        reason = f"no majority shows which state is right: {sides} (tables: {tables})"
+        if copied := _names(state, answers.keys() & state.seats.keys() & set(copies)):
             reason += f"; {first_names(copied)} may only have a copy of a leader's state"
         reports.append(ProblemReport(ProblemKind.STATES_DIFFER, cluster, True, reason=reason))
     return [each for each in reports if each.is_open != (problem_of(state, each.kind, each.subject) is not None)]
+
+
+def _equal_groups(state: ClusterState, answers: Answers) -> list[set[str]]:
+    """Return the ids of the current members that have answered, grouped by their states."""
+    groups: dict[frozenset[tuple[str, int]], set[str]] = {}
+    for member, digests in answers.items():
+        if member in state.seats:
+            groups.setdefault(frozenset(digests.items()), set()).add(member)
+    return list(groups.values())
+
+
+def _names(state: ClusterState, members: Collection[str]) -> list[str]:
+    return sorted(name_of(state, member) for member in members)
 
 
 def _differing_tables(first: Mapping[str, int], *others: Mapping[str, int]) -> str:

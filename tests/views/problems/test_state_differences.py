@@ -12,7 +12,7 @@ from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.views.doctor.finding import Severity
 from peercron.views.doctor.problems import finding_of
 from peercron.views.problems.problem_list import problem_of_alert
-from peercron.views.problems.state_differences import judge, open_differences
+from peercron.views.problems.state_differences import confirmed_members, judge, open_differences
 
 ROLES = {"v": Role.VOTER, "w": Role.WITNESS, "l": Role.LEARNER}
 
@@ -67,10 +67,28 @@ def test_a_difference_is_critical_and_only_a_majority_advises_a_removal(digits, 
     assert finding.what.endswith("(tables: jobs)")
 
 
-def test_a_new_member_decides_no_tie_because_it_can_be_a_copy_of_the_leader():
+def test_a_new_member_decides_no_tie_if_it_is_a_copy_of_the_leader():
     state = compared("vvv", "")
-    state.problems.update(compared("vv", "12").problems)
     answers = {"a": {"jobs": 1}, "b": {"jobs": 2}, "c": {"jobs": 2}}
-    assert judge(state, "all", answers) == []
-    (report,) = judge(state, "all", answers | {"a": {"jobs": 2}})
+    (report,) = judge(state, "all", answers, {"c"})
+    assert report.reason.endswith("a against b, c (tables: jobs); c may only have a copy of a leader's state")
+    state.problems.update(compared("vv", "12").problems)
+    assert judge(state, "all", answers, {"c"}) == []
+    (report,) = judge(state, "all", answers | {"a": {"jobs": 2}}, {"c"})
     assert (report.kind, report.is_open) == ("states_differ", False)
+
+
+@pytest.mark.parametrize(
+    ("roles", "digits", "copies", "confirmed"),
+    [
+        ("vvv", "111", "bc", "abc"),
+        ("vvv", "11-", "b", ""),
+        ("vvv", "112", "b", ""),
+        ("vvv", "112", "c", "ab"),
+        ("vvvl", "111-", "c", "abc"),
+        ("vvvll", "11222", "de", "ab"),
+    ],
+)
+def test_a_copy_is_confirmed_by_a_majority_of_others_or_by_all(roles, digits, copies, confirmed):
+    answers = {name: {"jobs": int(digit)} for name, digit in zip("abcde", digits, strict=False) if digit != "-"}
+    assert confirmed_members(compared(roles, ""), answers, set(copies)) == set(confirmed)
