@@ -10,6 +10,7 @@ from tests.dashboard.browser import browser
 from tests.dashboard.inspection import barriers, layout_faults
 from tests.dashboard.steps import DIALOG, IN_A_BROWSER, confirm, go, open_on, starts_on_cancel
 from tests.e2e.processes import cluster_in, wait_for
+from tests.polling import until
 
 pytestmark = IN_A_BROWSER
 
@@ -32,6 +33,12 @@ async def page():
     async with browser() as page:
         yield page
         assert page.wrong == []
+
+
+async def until_preloaded(page, script):
+    """Wait until the page has asked for a script by itself, and has got it with all that it imports."""
+    url = await until(lambda: next((url for url in page.asked if url.endswith(f"/ui/{script}")), None))
+    await page.look(f"import({json.dumps(url)}).then(() => null)")
 
 
 async def test_every_view_opens_and_shows_hostile_text_as_it_is(cluster, page):
@@ -72,6 +79,7 @@ async def test_the_page_says_what_fails_and_then_switches_changes_off(tmp_path, 
         await page.says("#alarms", "No leader", 15)
         await page.wait(f"{WRITING_BUTTONS}.every((button) => button.disabled)")
         await go(page, "#/jobs", "Jobs")  # reading needs no leader
+        await until_preloaded(page, "settings/calendars_and_pools.js")
         near.kill()
         await page.says("#alarms", f"{near.name} does not answer. This is the state of")
         assert "greet" in await page.text("#view")
