@@ -113,6 +113,16 @@ print("found", [job.id for job in scheduler.get_jobs()], flush=True)
 scheduler.add_job(tick, "cron", second="*", id="tick", replace_existing=True)
 def application(environ, respond): ...
 """
+COMMAND = """
+from django.core.management import BaseCommand
+from shop import NODE, BackgroundScheduler, tick, time, watch
+class Command(BaseCommand):
+    def handle(self, **_):
+        scheduler = watch(BackgroundScheduler(node=NODE))
+        scheduler.add_job(tick, "cron", second="*", id="tick")
+        scheduler.start()
+        time.sleep(300)
+"""
 SETTINGS = "SECRET_KEY, DEBUG, ROOT_URLCONF, INSTALLED_APPS = 'x', True, 'shop', ['shop.Shop']"
 MANAGE = "from django.core.management import execute_from_command_line; execute_from_command_line()"
 
@@ -199,6 +209,35 @@ def test_only_the_serving_process_of_a_django_project_runs_slots(tmp_path):
         assert {int(line.split()[1]) for line in app.calls} == {server}
         assert_once(app)
         assert app.log.count("this process takes no runs") == 2
+
+
+def test_commands_that_start_a_scheduler_run_each_slot_once(tmp_path):
+    with App(tmp_path) as app:
+        where = write(app, "") | {"DJANGO_SETTINGS_MODULE": "settings"}
+        (tmp_path / "clock/management/commands").mkdir(parents=True)
+        (tmp_path / "clock/management/commands/tick.py").write_text(COMMAND, encoding="utf-8")
+        (tmp_path / "settings.py").write_text("INSTALLED_APPS = ['clock']", encoding="utf-8")
+        (tmp_path / "manage.py").write_text(MANAGE, encoding="utf-8")
+        app.start(sys.executable, "manage.py", "tick", **where)
+        more_slots(app, 1)
+        app.start(sys.executable, "manage.py", "tick", **where)
+        app.start(sys.executable, "manage.py", "tick", **where, PEERCRON_EMBEDDED="0")
+        until(lambda: len(started(app)) == 3, "three schedulers to start")
+        more_slots(app, 3)
+        assert_once(app)
+
+
+def test_a_server_that_is_switched_off_runs_its_slots_and_a_command_beside_it_none(tmp_path):
+    with App(tmp_path) as app:
+        where = write(app, DJANGO) | {"DJANGO_SETTINGS_MODULE": "settings", "PEERCRON_EMBEDDED": "0"}
+        (tmp_path / "settings.py").write_text(SETTINGS, encoding="utf-8")
+        (tmp_path / "manage.py").write_text(MANAGE, encoding="utf-8")
+        parent = app.start(sys.executable, "manage.py", "runserver", free_addresses(1)[0], **where)
+        command = app.start(sys.executable, "manage.py", "shell", "-c", "import time; time.sleep(300)", **where)
+        until(lambda: len(started(app)) == 3, "three schedulers to start")
+        more_slots(app, 2)
+        assert {int(line.split()[1]) for line in app.calls} == started(app) - {parent.pid, command.pid}
+        assert not app.has_node
 
 
 def test_a_command_stores_its_job_while_the_server_is_down(tmp_path):

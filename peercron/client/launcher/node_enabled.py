@@ -65,7 +65,7 @@ def why_not_attached(argument: bool | None, *, blocks: bool = False, is_starting
     """Return why this process does not attach, or None if it does.
 
     An explicit `argument` takes precedence over PEERCRON_EMBEDDED, and both over the kind of the program. `blocks` says
-    that the caller does nothing but run jobs from now on, so a management command attaches too. `is_starting`
+    that running jobs is the purpose of the program, so a management command attaches too. `is_starting`
     says that the caller attaches at once, which it must not in a process that imports the application for a pool.
 
     Nodes and their workers import the application too, and never get a node of their own.
@@ -80,11 +80,16 @@ def why_not_attached(argument: bool | None, *, blocks: bool = False, is_starting
         raise ConfigError([Problem(VARIABLE, f"must be 0 or 1; got {given}")])
     if given == "0":
         return Reason.SWITCHED_OFF
-    if is_starting and is_helper():  # it inherits the variable from the process that it helps
+    reason = reason_of_program(blocks=blocks, is_starting=is_starting)
+    # A helper inherits the variable from the process that it helps.
+    return None if given == "1" and reason is not Reason.HELPER else reason
+
+
+def reason_of_program(*, blocks: bool = False, is_starting: bool = False) -> Reason | None:
+    """Like `why_not_attached`, but only by the kind of the program: as if no argument and no variable were given."""
+    if is_starting and is_helper():
         return Reason.HELPER
-    if given == "1":
-        return None
-    reason = Reason.TEST if is_test_run() else reason_of_command([program, *sys.argv[1:]], os.environ)
+    reason = Reason.TEST if is_test_run() else reason_of_command([_program(), *sys.argv[1:]], os.environ)
     return None if blocks and reason is Reason.COMMAND else reason
 
 

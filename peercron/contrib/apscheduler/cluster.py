@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from peercron.client import own_cluster
 from peercron.client.launcher.node_for_calls import start_if_down
+from peercron.contrib.apscheduler.borrowed_node import BorrowedNode
 from peercron.contrib.apscheduler.identity import function_text, printable
 from peercron.contrib.apscheduler.slots import to_ms
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX
+from peercron.errors import Unreachable
 
 if TYPE_CHECKING:
     from peercron.formats.api.application_jobs import ApplicationJob, Changes
@@ -26,11 +28,19 @@ class Cluster:
     """All methods but `declaration` block, and raise the errors of the client. Any thread may call them.
 
     `notify`: the channels that get the alerts of the declared jobs. `starts_node`: this process is not attached, so a
-    request starts a node if the application is down, as `enqueue` does.
+    request starts a node if the application is down, as `enqueue` does. `borrowed`: the only node that may be asked.
     """
 
-    def __init__(self, namespace: str, notify: Sequence[str] = (), *, starts_node: bool = False) -> None:
+    def __init__(
+        self,
+        namespace: str,
+        notify: Sequence[str] = (),
+        *,
+        starts_node: bool = False,
+        borrowed: BorrowedNode | None = None,
+    ) -> None:
         self.namespace, self._notify, self._starts_node = namespace, list(notify), starts_node
+        self.borrowed = borrowed
         #: Name -> job, as of the last `refresh`.
         self.jobs: dict[str, ApplicationJob] = {}
         #: The number of schedulers that run in the namespace, without those of scripts.
@@ -43,6 +53,8 @@ class Cluster:
     def request(self, method: str, path: str, body: object = None, *, again: bool = True, **params: object) -> Any:
         if self._starts_node:
             start_if_down()
+        if self.borrowed is not None and not self.borrowed.runs():  # another node may have its port now
+            raise Unreachable("the node of the application does not run")
         return own_cluster.request(method, path, body, params=params or None, again=again)
 
     def send(self, action: str, name: str, body: Mapping[str, object], *, again: bool = True) -> Any:

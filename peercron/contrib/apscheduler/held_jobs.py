@@ -18,11 +18,23 @@ from peercron.contrib.apscheduler.job_stores import ClusterJobStore
 _LOADERS: Final = frozenset(
     {
         ("django.apps.registry", "populate"),
+        ("django.conf", "_setup"),
         ("django.urls.resolvers", "urlconf_module"),
         ("flask.cli", "load_app"),
         ("gunicorn.util", "import_app"),
     }
 )
+
+
+def is_loading_application() -> bool:
+    """Return whether a framework is loading the application, as it does before each management command."""
+    return not _LOADERS.isdisjoint(_calls())
+
+
+def _calls() -> set[tuple[str, str]]:
+    """Return the module and the name of each function that this thread is in."""
+    frames = traceback.walk_stack(inspect.currentframe())
+    return {(str(frame.f_globals.get("__name__")), frame.f_code.co_name) for frame, _ in frames}
 
 
 class HeldJobs(WrappedStore):
@@ -121,8 +133,6 @@ class CommandJobs(WrappedStore):
         return None
 
     def _store(self) -> Any:
-        frames = traceback.walk_stack(inspect.currentframe())
-        calls = {(str(frame.f_globals.get("__name__")), frame.f_code.co_name) for frame, _ in frames}
         # A command may import a module only for the jobs that it adds.
-        is_import = self._reason is not Reason.COMMAND and any("importlib" in module for module, _ in calls)
-        return self._memory if is_import or calls & _LOADERS else self.inner
+        is_import = self._reason is not Reason.COMMAND and any("importlib" in module for module, _ in _calls())
+        return self._memory if is_import or is_loading_application() else self.inner

@@ -137,16 +137,17 @@ class ClusterJobStore(BaseJobStore):
             raise JobLookupError(job_id) if error.code == "not_found" else error from None
 
     def _write(self, action: str, job_id: str, body: Body) -> None:
-        self._wait_for_start()
+        self.wait_for_start()
         self._cluster.send(action, name_of_id(self._alias, job_id), body, again=False)
         with suppress(Exception):  # the write has succeeded, and the next refresh brings it here
             self._cluster.refresh()
 
     def _refresh(self) -> None:
-        self._wait_for_start()
+        self.wait_for_start()
         self._cluster.refresh()
 
-    def _wait_for_start(self) -> None:
+    def wait_for_start(self) -> None:
+        """Wait until the cluster has the jobs that were sent in the background. Raises NoLeader."""
         if self._unsent and self._claimer is not None and not self._claimer.wait_until_sent(self._unsent, START_S):
             raise NoLeader("the cluster has not taken the jobs of the start yet; check it with `peercron status`")
         self._unsent = []

@@ -17,11 +17,12 @@ from apscheduler.jobstores.base import ConflictingIdError, JobLookupError
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers import SchedulerAlreadyRunningError, asyncio, background, base, blocking
 
-from peercron.client.application import arguments_of_own_node
+from peercron.client.application import arguments_of_own_node, find_application
 from peercron.client.launcher import server_processes
-from peercron.client.launcher.node_enabled import VARIABLE, Reason, is_test_run, why_not_attached
+from peercron.client.launcher.node_enabled import VARIABLE, Reason, is_test_run, reason_of_program, why_not_attached
 from peercron.clock import SystemClock
 from peercron.contrib.apscheduler import runs
+from peercron.contrib.apscheduler.borrowed_node import BorrowedNode
 from peercron.contrib.apscheduler.claimer import CLOSE_S, Claimer
 from peercron.contrib.apscheduler.claiming_stores import (
     Addition,
@@ -32,7 +33,7 @@ from peercron.contrib.apscheduler.claiming_stores import (
     generated_name,
 )
 from peercron.contrib.apscheduler.cluster import Cluster
-from peercron.contrib.apscheduler.held_jobs import CommandJobs, HeldJobs
+from peercron.contrib.apscheduler.held_jobs import CommandJobs, HeldJobs, is_loading_application
 from peercron.contrib.apscheduler.job_stores import ClusterJobStore, LocalJobStore
 from peercron.core.names import is_valid_name
 from peercron.embedded.node_for_threads import NodeInThread, call_at_exit, start_in_thread
@@ -46,6 +47,10 @@ LAST_CLAIM_S: Final = 2.0
 EXIT_S: Final = 25.0
 #: Attributes in which APScheduler's schedulers keep their event loop.
 _LOOPS: Final = ("_eventloop", "_ioloop", "_reactor")
+_ALONE: Final = (
+    "the scheduler runs all jobs itself, because %s; if several processes have these jobs, each runs them: "
+    "name a cluster in PEERCRON_ADDR"
+)
 
 log = logging.getLogger("peercron.apscheduler")
 
@@ -57,7 +62,8 @@ util.signature = signature_of
 class Clustered(base.BaseScheduler):
     """Makes a scheduler run a due job only if the cluster grants it. Further arguments are those of APScheduler.
 
-    A process that does not attach, such as a management command, runs no slots. In a test the scheduler is a plain one.
+    A management command runs slots only if it starts the scheduler itself. In a test, and in a process that is switched
+    off and has no cluster, the scheduler is a plain one.
 
     Args:
         node: arguments of `peercron.Node`, such as {"peers": "a:7400,b:7400,c:7400"}. False: start no node, and use the
@@ -88,6 +94,10 @@ class Clustered(base.BaseScheduler):
         self._derived: set[str] = set()
         #: Why the scheduler has started without claims, and must run no slots. None: it may run slots.
         self._held_for: Reason | None = None
+        #: True: a management command has started the scheduler itself. It may be short, so servers come first.
+        self._is_command = False
+        #: Not None: this process is switched off, and claims slots at the node of others.
+        self._borrowed: BorrowedNode | None = None
         #: True: this is a server's worker, which adds the jobs of its master now.
         self._is_inheriting = False
         self._pid = os.getpid()
@@ -97,24 +107,31 @@ class Clustered(base.BaseScheduler):
         """Start the scheduler and the node of this host. The master of Gunicorn or uWSGI leaves this to its workers."""
         if self.running:
             raise SchedulerAlreadyRunningError
+        self._is_command, self._borrowed = False, None
         if self._node_arguments is False:
             self._start_in_cluster(None, paused)
             return
-        arguments = dict(self._node_arguments or arguments_of_own_node())
-        reason = why_not_attached(arguments.get("enabled"), blocks=self._blocks, is_starting=True)
+        arguments = self._arguments_of_node()
+        # Every command loads the application, also `migrate`. A scheduler that starts later is the command's own.
+        is_purpose = self._blocks or not is_loading_application()
+        reason = why_not_attached(arguments.get("enabled"), blocks=is_purpose, is_starting=True)
         node = start_in_thread(**(arguments if reason else arguments | {"enabled": True}))
         is_chosen = reason in (Reason.ARGUMENT, Reason.SWITCHED_OFF)
         if reason is None:
+            self._is_command = why_not_attached(arguments.get("enabled")) is Reason.COMMAND
             self._start_in_cluster(node, paused)
         elif is_test_run():
             log.info("this process runs tests, so the scheduler runs all jobs itself")
             self._start_with(None, paused)
         elif is_chosen and os.environ.get("PEERCRON_ADDR"):
             self._start_in_cluster(None, paused)
-        else:
-            if is_chosen:
-                log.warning("the scheduler runs no slots, because %s: name a cluster in PEERCRON_ADDR", reason.value)
+        elif not is_chosen:
             self._start_with(None, paused, held_for=reason)
+        elif (kind := reason_of_program(blocks=is_purpose, is_starting=True)) is not None:
+            log.info("the scheduler runs no slots, because %s", kind.value)
+            self._start_with(None, paused, held_for=kind)
+        else:
+            self._start_without_node(reason, paused)
 
     def shutdown(self, wait: bool = True) -> None:
         claimer, waits = self._claimer, not self._has_event_loop
@@ -160,9 +177,40 @@ class Clustered(base.BaseScheduler):
     def _has_event_loop(self) -> bool:
         return any(hasattr(self, name) for name in _LOOPS)
 
+    def _arguments_of_node(self) -> dict[str, Any]:
+        own = arguments_of_own_node()
+        arguments = dict(self._node_arguments or own)
+        # Cron starts a command in the home directory. A node there would be a second cluster, with the same slots.
+        if not own and reason_of_program() is Reason.COMMAND and (found := find_application()) is not None:
+            arguments.setdefault("data_dir", found.folder)
+        return arguments
+
+    def _start_without_node(self, reason: Reason, paused: bool) -> None:
+        """Claim slots at the node of the application's other processes. If there is none, run all jobs."""
+        found = find_application()
+        if found is not None and (borrowed := BorrowedNode(found.folder, SystemClock())).runs():
+            self._is_command, self._borrowed = reason_of_program() is Reason.COMMAND, borrowed
+            self._start_in_cluster(None, paused)
+        else:
+            log.warning(_ALONE, reason.value)
+            self._start_with(None, paused)
+
+    def _leave_gone_node(self) -> None:
+        """Become a plain scheduler if the borrowed node has ended. Jobs in a ClusterJobStore need it, and wait."""
+        with self._jobstores_lock:
+            if (claimer := self._claimer) is None or self._borrowed is None or not self._borrowed.is_gone:
+                return
+            if not any(isinstance(store, StoredJobs) for store in self._jobstores.values()):
+                log.warning(_ALONE, "the node of the application has ended")
+                claimer.abandon_runs("the node has ended")
+                claimer.close()
+                self._claimer = None
+                self._jobstores.update({alias: self._wrapped(store) for alias, store in self._jobstores.items()})
+
     def _start_in_cluster(self, node: NodeInThread | None, paused: bool) -> None:
-        is_script = not self._blocks and os.environ.get(VARIABLE) != "1" and server_processes.is_imported_by_script()
-        cluster = Cluster(self._namespace, self._notify)
+        is_imported = os.environ.get(VARIABLE) != "1" and server_processes.is_imported_by_script()
+        is_script = not self._blocks and (self._is_command or is_imported)
+        cluster = Cluster(self._namespace, self._notify, borrowed=self._borrowed)
         claimer = Claimer(cluster, SystemClock(), self._wake, is_active=not paused, is_script=is_script)
         thread = threading.Thread(target=_serve, args=(claimer, node), name="peercron-claims", daemon=True)
         self._claimer_thread, self._pid = thread, os.getpid()
@@ -177,6 +225,9 @@ class Clustered(base.BaseScheduler):
             if not self.running:  # `BlockingScheduler.start` also ends with KeyboardInterrupt
                 claimer.close()
             raise
+        for store in tuple(self._jobstores.values()) if self._is_command and self.running else ():
+            if isinstance(store, StoredJobs):  # the command may end at once
+                store.inner.wait_for_start()
 
     def _start_with(self, claimer: Claimer | None, paused: bool, *, held_for: Reason | None = None) -> None:
         self._claimer, self._held_for = claimer, held_for
@@ -272,6 +323,7 @@ class Clustered(base.BaseScheduler):
 
     def _process_jobs(self) -> Any:
         self._follow_cluster()
+        self._leave_gone_node()
         return super()._process_jobs()
 
     def _dispatch_event(self, event: Any) -> None:

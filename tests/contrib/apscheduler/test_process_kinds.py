@@ -1,4 +1,4 @@
-"""A scheduler runs only slots that it has claimed, in whichever process it starts."""
+"""Which slots a scheduler runs, in each kind of process."""
 
 from __future__ import annotations
 
@@ -13,8 +13,11 @@ from apscheduler.jobstores.base import ConflictingIdError
 from apscheduler.jobstores.memory import MemoryJobStore
 from apscheduler.schedulers import blocking
 
+from peercron.client import application, node_directory
 from peercron.client.launcher import server_processes
 from peercron.contrib.apscheduler import BackgroundScheduler, BlockingScheduler, ClusterJobStore, schedulers
+from peercron.contrib.apscheduler.borrowed_node import GONE_S
+from peercron.contrib.apscheduler.claimer import Claimer
 from peercron.core.commands.leases import CloseClient
 from peercron.embedded import node_for_threads
 from peercron.errors import Unreachable
@@ -53,20 +56,37 @@ def run(world, processes, seconds):
                 pass
 
 
+def while_django_loads(function):
+    """Call the function as Django calls `AppConfig.ready`."""
+    names = {"__name__": "django.apps.registry", "function": function}
+    exec("def populate(): function()\npopulate()", names)
+
+
+STORES = [lambda: None, lambda: SharedStore(MemoryJobStore()), ClusterJobStore]
+
+
 @pytest.mark.parametrize("command", ["manage.py runserver", "manage.py migrate", "flask shell", "peercron node"])
-@pytest.mark.parametrize("store", [lambda: None, lambda: SharedStore(MemoryJobStore()), ClusterJobStore])
-def test_a_process_that_does_not_attach_runs_no_slot(world, make, command, store):
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("embedded", ["", "0"])
+def test_a_process_that_only_loads_the_application_runs_no_slot(world, make, monkeypatch, command, store, embedded):
+    monkeypatch.setenv("PEERCRON_EMBEDDED", embedded)
     scheduler = make(command, store())
     scheduler.add_job(work, "interval", seconds=1, args=["early"])
-    scheduler.start()
-    scheduler.add_job(work, "interval", seconds=1, args=["late"], id="late")
+
+    def ready():
+        scheduler.start()
+        scheduler.add_job(work, "interval", seconds=1, args=["late"], id="late")
+
+    while_django_loads(ready)
     run(world, [scheduler], 2)
-    assert (CALLS, len(scheduler.get_jobs())) == ([], 2)
+    assert CALLS == []
+    while_django_loads(lambda: CALLS.extend(scheduler.get_jobs()))
+    assert len(CALLS) == 2
 
 
 def test_a_management_command_runs_its_own_calls(world, make):
     scheduler = make("manage.py import_orders")
-    scheduler.start()
+    while_django_loads(scheduler.start)
     scheduler.add_job(work, args=["mail"])
     run(world, [scheduler], 2)
     assert (CALLS, scheduler.get_jobs()) == ([("mail",)], [])
@@ -74,8 +94,8 @@ def test_a_management_command_runs_its_own_calls(world, make):
 
 def test_a_management_command_changes_the_stored_jobs(world, make):
     command = make("manage.py remind", ClusterJobStore())
-    command.add_job(work, args=["before"], id="before", replace_existing=True)
-    command.start()
+    while_django_loads(command.start)
+    command.add_job(work, args=["replacing"], id="replacing", replace_existing=True)
     command.add_job(work, args=["after"])
     command.add_job(work, args=["removed"], id="removed")
     command.remove_job("removed")
@@ -88,20 +108,93 @@ def test_a_management_command_changes_the_stored_jobs(world, make):
     server = make("uvicorn", ClusterJobStore())
     server.start()
     run(world, [server], 2)
-    assert sorted(CALLS) == [("after",), ("before",)]
+    assert sorted(CALLS) == [("after",), ("replacing",)]
 
 
-@pytest.mark.parametrize(("address", "runs"), [("", 0), ("127.0.0.1:1", 3)])
-def test_processes_that_are_switched_off_claim_at_the_named_cluster(world, make, monkeypatch, caplog, address, runs):
+def start_ticking(scheduler, ran=None):
+    scheduler.add_job(work, "cron", second="*/2", id="job", replace_existing=True)
+    if ran is not None:
+        scheduler.add_listener(lambda _: ran.append(scheduler), EVENT_JOB_EXECUTED)
+    scheduler.start()
+    return scheduler
+
+
+def test_processes_that_are_switched_off_claim_at_the_named_cluster(world, make, monkeypatch):
     processes = [make("app.py") for _ in range(2)]
     monkeypatch.setenv("PEERCRON_EMBEDDED", "0")
-    monkeypatch.setenv("PEERCRON_ADDR", address)
-    for scheduler in processes:
-        scheduler.add_job(work, "cron", second="*/2", id="job")
-        scheduler.start()
-    run(world, processes, 7)
-    assert len(CALLS) == runs
-    assert ("runs no slots" in caplog.text) == (not runs)
+    monkeypatch.setenv("PEERCRON_ADDR", "127.0.0.1:1")
+    run(world, [start_ticking(each) for each in processes], 7)
+    assert len(CALLS) == 3
+
+
+@pytest.mark.parametrize("command", ["app.py", "manage.py tick"])
+@pytest.mark.parametrize("store", STORES)
+def test_a_process_that_is_switched_off_and_has_no_cluster_runs_its_slots(
+    world, make, monkeypatch, caplog, command, store
+):
+    monkeypatch.setenv("PEERCRON_EMBEDDED", "0")
+    run(world, [start_ticking(make(command, store()))], 7)
+    assert (len(CALLS), world.state.jobs) == (3, {})
+    assert "runs all jobs itself, because PEERCRON_EMBEDDED is 0" in caplog.text
+
+
+def test_a_process_that_is_switched_off_claims_at_the_servers_node_until_that_is_gone(world, make, monkeypatch):
+    server, is_up = start_ticking(make("uvicorn")), True
+    monkeypatch.setattr(node_directory, "is_starting", lambda _: is_up)
+    monkeypatch.setenv("PEERCRON_EMBEDDED", "0")
+    guest = start_ticking(make("app.py"))
+    run(world, [guest, server], 7)
+    assert len(CALLS) == 3
+    is_up = False
+    with pytest.raises(Unreachable):  # it asks no node that has taken the port
+        run(world, [guest], 1)
+    world.clock.advance(GONE_S - 0.5)
+    guest._process_jobs()
+    assert len(CALLS) == 3
+    run(world, [guest], 5)
+    assert len(CALLS) == 6
+
+
+@pytest.fixture
+def sends_at_once(monkeypatch):
+    """Let a scheduler that waits for its claimer do the work of that thread."""
+
+    def wait_until_sent(claimer, names, _):
+        while claimer.step():
+            pass
+        return not any(map(claimer.has_change, names))
+
+    monkeypatch.setattr(Claimer, "wait_until_sent", wait_until_sent)
+
+
+@pytest.mark.parametrize("command", ["manage.py tick", "flask tick"])
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.usefixtures("sends_at_once")
+def test_commands_that_start_the_scheduler_themselves_run_each_slot_once(world, make, command, store):
+    run(world, [start_ticking(make(command, store())) for _ in range(2)], 7)
+    assert len(CALLS) == 3
+
+
+def test_a_command_that_starts_the_scheduler_leaves_the_slots_to_the_server(world, make):
+    ran = []
+    server = start_ticking(make("uvicorn"), ran)
+    run(world, [server], 1)
+    run(world, [start_ticking(make("manage.py remind"), ran), server], 6)
+    assert ran == [server] * 3
+
+
+@pytest.mark.usefixtures("sends_at_once")
+def test_the_jobs_of_a_short_command_are_stored_when_its_scheduler_has_started(world, make):
+    start_ticking(make("manage.py remind", ClusterJobStore()))
+    assert list(world.state.job_uids) == ["default/job"]
+
+
+def test_a_command_in_another_directory_uses_the_data_beside_its_program(make, monkeypatch, tmp_path):
+    (folder := tmp_path / "shop" / "peercron-data").mkdir(parents=True)
+    (folder / node_directory.START_LOCK).touch()
+    monkeypatch.setattr("__main__.__file__", str(folder.parent / "manage.py"), raising=False)
+    make("manage.py remind").start()
+    assert application.find_application().folder == folder
 
 
 def test_two_commands_with_a_blocking_scheduler_run_each_slot_once(world, make):
