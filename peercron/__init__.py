@@ -9,17 +9,23 @@ from peercron.version import __version__
 if TYPE_CHECKING:
     from peercron.client import Client, SyncClient
     from peercron.embedded import Node, start_in_thread
+    from peercron.errors import DoNotRetry, RetryLater
     from peercron.jobs import Call, Job, PlainRunContext, RunContext, cron, every, job, once
+    from peercron.jobs.hooks import around_enqueue, around_run
 
 __all__ = [
     "Call",
     "Client",
+    "DoNotRetry",
     "Job",
     "Node",
     "PlainRunContext",
+    "RetryLater",
     "RunContext",
     "SyncClient",
     "__version__",
+    "around_enqueue",
+    "around_run",
     "cron",
     "every",
     "job",
@@ -32,6 +38,8 @@ _MODULE_OF = {
     **dict.fromkeys(("Client", "SyncClient"), "peercron.client"),
     **dict.fromkeys(("Node", "start_in_thread"), "peercron.embedded"),
     **dict.fromkeys(("Call", "Job", "PlainRunContext", "RunContext", "cron", "every", "job", "once"), "peercron.jobs"),
+    **dict.fromkeys(("around_enqueue", "around_run"), "peercron.jobs.hooks"),
+    **dict.fromkeys(("DoNotRetry", "RetryLater"), "peercron.errors"),
 }
 
 

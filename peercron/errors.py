@@ -23,14 +23,18 @@ PeercronError
 ├─ LeaseLost              a lock or lease was lost; stop the work that it protects
 └─ PeerRejected           a peer was rejected, for example because it has another secret
 
-This module imports only `peercron.version`, so every layer can import it.
+A job raises RetryLater or DoNotRetry to decide about its next attempt. They are no PeercronError.
+
+This module imports only `peercron.units` and `peercron.version`, so every layer can import it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import timedelta
 
+from peercron.units import DURATION_FORM, DURATION_MS_MAX, Duration, format_duration, parse_duration_ms
 from peercron.version import __version__
 
 
@@ -240,3 +244,37 @@ class PeerRejected(PeercronError):
     """The peer was rejected, for example because it has another secret or an incompatible version."""
 
     code = "peer_rejected"
+
+
+class RetryLater(Exception):
+    """A job raises this to run again after `delay`, or else after its usual pause. It counts as a failed attempt."""
+
+    #: None: the usual pause applies.
+    delay_ms: int | None = None
+
+    def __init__(self, delay: Duration | None = None, message: str = "") -> None:
+        super().__init__(delay, message)
+        self.delay_ms = None if delay is None else _delay_ms(delay)
+        self.message: str = message
+
+    def __str__(self) -> str:
+        asked = "try again" if self.delay_ms is None else f"try again in {format_duration(self.delay_ms)}"
+        return f"{asked}: {message}" if (message := getattr(self, "message", "")) else asked
+
+
+class DoNotRetry(Exception):
+    """A job raises this to fail for good, even if it has retries left."""
+
+
+def _delay_ms(delay: object) -> int:
+    """Convert a duration. A negative one, such as the time until an instant that has passed, means at once."""
+    if isinstance(delay, str):
+        try:
+            return parse_duration_ms(f"{delay.strip()}s" if delay.strip().isdecimal() else delay)  # as in Retry-After
+        except ValueError:
+            pass
+    elif isinstance(delay, timedelta):
+        return _delay_ms(delay.total_seconds())
+    elif isinstance(delay, int | float) and abs(delay) * 1_000 <= DURATION_MS_MAX:
+        return max(0, round(delay * 1_000))
+    raise ValueError(f"RetryLater: the delay must be seconds or {DURATION_FORM}; got {delay!r:.80}")

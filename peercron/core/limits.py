@@ -25,6 +25,9 @@ WORKERS_REMOVED_AT_ONCE = 256
 ATTEMPTS_MAX = 16
 #: Largest `retry.max` of a job: all attempts except the first can be retries.
 RETRIES_MAX = ATTEMPTS_MAX - 1
+#: Values of `retry_after_ms` that are no pause: the job wants no retry, or one after its usual pause.
+NO_RETRY = -1
+USUAL_PAUSE = -2
 #: Default, smallest and largest value of a node's setting `runs_max`, which limits the live attempts of the node.
 NODE_RUNS_MAX = 512
 NODE_RUNS_MAX_MIN = 1
@@ -358,6 +361,8 @@ VISIBILITY_MS = 30_000
 ATTEMPTS_PER_ITEM = 5
 #: Largest `max_attempts` of a queue.
 ATTEMPTS_PER_ITEM_MAX = 1_000
+#: Maximum `retry.max` of a job that takes calls. Each retry of a call is a delivery.
+CALL_RETRIES_MAX = ATTEMPTS_PER_ITEM_MAX - 1
 #: Maximum number of items in one delivery, and maximum total size of their payloads.
 RECEIVED_MAX = 256
 RECEIVED_BYTES_MAX = 1 << 20
@@ -367,6 +372,8 @@ DONE_KEYS_KEPT_PER_QUEUE = 10_000
 DONE_KEYS_KEPT = 1_000_000
 #: Largest payload of a queue item that is passed in an environment variable. Linux accepts at most 128 KiB.
 ITEM_VARIABLE_BYTES_MAX = 100 * 1024
+#: Size of all headers of a call, as JSON. In Base64 they must fit into one header of HTTP.
+CALL_HEADERS_BYTES_MAX = 4 * 1024
 #: How long the result of a call is kept by default, and at most.
 KEEP_RESULT_MS = 3_600_000
 KEEP_RESULT_MS_MAX = 366 * 24 * 3_600_000

@@ -194,10 +194,16 @@ WORKER_NAME_RETURN: Final = from_level(5)
 
 # Level 6
 
+#: A call carries the headers of its caller's hooks.
+CALL_HEADERS: Final = from_level(6)
+#: A call waits for each retry in its queue, and a job can ask for a retry or refuse one.
+CALL_RETRIES: Final = from_level(6)
 #: A change of the members carries its time.
 DATED_CONFIGURATIONS: Final = from_level(6)
 #: The state keeps the interruptions of each node.
 INTERRUPTIONS: Final = from_level(6)
+#: A cancelled call is kept for the `keep_result` of its job.
+KEPT_CANCELLATIONS: Final = from_level(6)
 #: A late founder does not inherit the failure of its placeholder.
 LATE_FOUNDER_HEALTH: Final = from_level(6)
 #: A young attempt has a `lost_after` too, and the lease of a member can grow.

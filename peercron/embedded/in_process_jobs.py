@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from peercron.clock import SystemClock
 from peercron.embedded.job_modules import JobModules
-from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure
+from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure, log_retry
 from peercron.execution import reasons
 from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration
@@ -289,7 +289,8 @@ class ApplicationJobs:
             return
         started_ms = SystemClock().wall_ms()
         self._report(attempt, messages.Begun(attempt.key, started_ms))
-        attempt.run = self._runner.start(kind, context, attempt.write, tuple(launch.get("success_codes", ())))
+        success_codes = tuple(launch.get("success_codes", ()))
+        attempt.run = self._runner.start(kind, context, attempt.write, success_codes, variables["PEERCRON_RUN_ID"])
         if message.renews:
             attempt.expect_renewal()
         self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms))
@@ -320,9 +321,9 @@ class ApplicationJobs:
         with suppress(Exception):  # the job has ended: an error here must not change its outcome
             async with asyncio.timeout(CLOSE_S):
                 await client.close()
-        raised = ""
-        if work.get("is_call") and ending.raised is not None:
-            raised = exception_json(ending.raised[0], attempt.mask.text(ending.raised[1]))
+        path, traceback = ending.raised if work.get("is_call") and ending.raised is not None else ("", "")
+        retry_ms = ending.retry_after_ms
+        raised = exception_json(path, attempt.mask.text(traceback), retry_ms) if path or retry_ms else ""
         ended = Ended(
             attempt.key,
             outcome,
@@ -364,5 +365,7 @@ def _log_report(failed: messages.Failed) -> None:
             reason = f"{reason}; {_advice(attempt)}"
         logger = logging.getLogger(f"peercron.job.{job}")
         logger.warning("job %s was %s (run %s, attempt %d): %s", name, outcome, run_id, attempt, reason)
+    elif failed.asks_for_retry:
+        log_retry(job, run_id, attempt, reason)
     else:
         log_failure(job, run_id, attempt, reason, details=failed.details)

@@ -22,8 +22,12 @@ from typing import Any, Final, NamedTuple
 
 from peercron.embedded.loop_watch import Watched
 from peercron.embedded.run_output import RunOutput
+from peercron.errors import RetryLater
 from peercron.jobs.context import RunContext
+from peercron.jobs.error_scopes import own_error_scope
+from peercron.jobs.interrupts import is_from_signal
 from peercron.jobs.job_class import Job, describe_error, is_coroutine, perform
+from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import IS_LOGGED, format_traceback, own_frames
 from peercron.system.serialization.exception_json import class_path
 
@@ -48,6 +52,8 @@ class Ending(NamedTuple):
     is_logged: bool = False
     #: The class path and the traceback of the exception that it raised. None: it raised none.
     raised: tuple[str, str] | None = None
+    #: See `AttemptFinished.retry_after_ms`.
+    retry_after_ms: int = 0
 
 
 class JobRunner:
@@ -57,10 +63,18 @@ class JobRunner:
         self._output = RunOutput(echo=echo)
 
     def start(
-        self, kind: type[Job], context: RunContext, write: Callable[[str], None], success_codes: tuple[int, ...] = ()
+        self,
+        kind: type[Job],
+        context: RunContext,
+        write: Callable[[str], None],
+        success_codes: tuple[int, ...] = (),
+        run_id: str = "",
     ) -> JobRun:
-        """Start a job in the running event loop. `write` gets its output, in any thread."""
-        return JobRun(kind, context, write, self._output, success_codes)
+        """Start a job in the running event loop. `write` gets its output, in any thread.
+
+        `run_id`: the run that the log names, if it is a later one than that in the context.
+        """
+        return JobRun(kind, context, write, self._output, success_codes, run_id or context.run_id)
 
 
 class JobRun:
@@ -73,7 +87,9 @@ class JobRun:
         write: Callable[[str], None],
         output: RunOutput,
         success_codes: tuple[int, ...],
+        run_id: str,
     ) -> None:
+        self._run_id = run_id
         self._context, self._write, self._success_codes = context, write, success_codes
         self._has_begun, self._pid = False, os.getpid()
         #: Why the attempt was cancelled, if that is a failure.
@@ -97,6 +113,10 @@ class JobRun:
         (self._thread or self.task).add_done_callback(lambda _: callback())
 
     async def _run(self, kind: type[Job], output: RunOutput) -> Ending:
+        with own_error_scope():  # also around the log of a failure, from which Sentry makes its event
+            return await self._run_and_log(kind, output)
+
+    async def _run_and_log(self, kind: type[Job], output: RunOutput) -> Ending:
         self._has_begun, is_cancelled = True, self._context.cancelled.is_set
         if is_cancelled():
             return Ending(exit_code=None, was_cancelled=True)
@@ -107,7 +127,7 @@ class JobRun:
             raise
         except BaseException as error:
             self._exit_if_forked(error)
-            if isinstance(error, KeyboardInterrupt):  # it is meant for the application
+            if isinstance(error, KeyboardInterrupt) and self._thread is None and is_from_signal(error):
                 raise
             return self._ending_after(error)
         self._exit_if_forked(None)
@@ -169,13 +189,16 @@ class JobRun:
         self._write(traceback := format_traceback(error))
         if not vars(error).get(IS_LOGGED):
             self._log_failure(self._failure or describe_error(error), error)
-        raised = class_path(error), traceback
-        return Ending(None, describe_error(error), exit_code, was_cancelled, is_logged=True, raised=raised)
+        ending = Ending(None, describe_error(error), exit_code, was_cancelled, is_logged=True)
+        return ending._replace(raised=(class_path(error), traceback), retry_after_ms=retry_after_ms(error))
 
     def _log_failure(self, reason: str, error: BaseException | None) -> None:
         facts = self._context.facts
         exc_info = None if error is None else (type(error), error, own_frames(error))
-        log_failure(facts.job, facts.run_id, facts.attempt, reason, exc_info=exc_info)
+        if isinstance(error, RetryLater):
+            log_retry(facts.job, self._run_id, facts.attempt, reason)
+        else:
+            log_failure(facts.job, self._run_id, facts.attempt, reason, exc_info=exc_info)
 
     async def _call_in_thread(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Call a function in a new daemon thread.
@@ -195,7 +218,7 @@ class JobRun:
                 self._exit_if_forked(error)
                 outcome.set_exception(error)
             else:
-                self._exit_if_forked(returned if isinstance(returned, SystemExit) else None)
+                self._exit_if_forked(returned if isinstance(returned, SystemExit | KeyboardInterrupt) else None)
                 outcome.set_result(returned)
 
         name = f"peercron {self._context.job}"
@@ -223,6 +246,14 @@ def log_failure(job: str, run_id: str, attempt: int, reason: str, *, details: st
         reason,
         f"\n{details.rstrip()}" if details.strip() else "",
         exc_info=exc_info,
+    )
+
+
+def log_retry(job: str, run_id: str, attempt: int, reason: str) -> None:
+    """Log an attempt that has raised RetryLater. The job expects it, so it is no error for an error tracker."""
+    name = job.removeprefix("default/")
+    logging.getLogger(f"peercron.job.{job}").warning(
+        "job %s asks for a retry (run %s, attempt %d): %s", name, run_id, attempt, reason
     )
 
 

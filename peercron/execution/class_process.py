@@ -30,6 +30,7 @@ from peercron.execution.job_classes.work import result_of
 from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from peercron.jobs.job_class import Job, describe_error, perform
+from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system import linux
 from peercron.system.serialization.exception_json import class_path
@@ -103,8 +104,10 @@ def main(modules: list[str]) -> NoReturn:
     except BaseException as error:  # noqa: BLE001 - whatever the job raised is the reason for its failure
         sys.stderr.write(format_traceback(error))
         shepherd.send(failed=describe_error(error))
+        if retry_ms := retry_after_ms(error):
+            shepherd.send(raised="", retry_after_ms=retry_ms)
         if assignment["work"].get("is_call"):  # last, because the shepherd reads nothing after a line that is too long
-            shepherd.send(raised=class_path(error), traceback=format_traceback(error))
+            shepherd.send(raised=class_path(error), traceback=format_traceback(error), retry_after_ms=retry_ms)
     _exit(code)
 
 

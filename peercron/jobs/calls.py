@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, cast
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.errors import CallFailed, ResultDropped, ResultExpired
+from peercron.jobs.hooked_queues import HookedQueues
+from peercron.jobs.hooks import ENQUEUE_HOOKS
 from peercron.jobs.interfaces import PENDING, Queues
 from peercron.units import Duration
 
@@ -22,6 +24,10 @@ LOCAL_QUEUES: Final[list[Queues]] = []
 
 def own_queues() -> Queues:
     """Return the queues of this program's cluster."""
+    return HookedQueues(_plain_queues()) if ENQUEUE_HOOKS else _plain_queues()
+
+
+def _plain_queues() -> Queues:
     if LOCAL_QUEUES:
         return LOCAL_QUEUES[-1]
     from peercron.jobs.cluster_queues import OWN_QUEUES  # imported here, because most runs need no HTTP

@@ -134,7 +134,7 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
     deadline_ms = work["deadline_ms"]
     facts = Facts(
         job=environ["PEERCRON_JOB"],
-        run_id=environ["PEERCRON_RUN_ID"],
+        run_id=environ.get("PEERCRON_FIRST_RUN_ID", environ["PEERCRON_RUN_ID"]),
         slot=datetime.fromisoformat(environ["PEERCRON_SLOT"]),
         slot_local=datetime.fromisoformat(environ.get("PEERCRON_SLOT_LOCAL", environ["PEERCRON_SLOT"])),
         attempt=int(environ["PEERCRON_ATTEMPT"]),
@@ -152,6 +152,8 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
         event=environ.get("PEERCRON_EVENT", ""),
         results=work.get("results", {}),
         results_missing=environ.get("PEERCRON_RESULTS_MISSING", ""),
+        is_call="PEERCRON_CALLEE" in environ,
+        headers=json.loads(environ.get("PEERCRON_CALL_HEADERS", "{}")),
     )
     return RunContext(facts, reach)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import threading
+from base64 import b64encode
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
@@ -19,6 +20,7 @@ from peercron.client.launcher.node_for_calls import start_if_down
 from peercron.client.request_encoding import Request, format_duration, name_path
 from peercron.clock import Clock, SystemClock
 from peercron.errors import Busy, JobNotFound, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
+from peercron.jobs.hooks import headers_json
 from peercron.jobs.interfaces import PENDING, Options, Put
 from peercron.jobs.name_clashes import Consumer, check_callee, target_of
 
@@ -62,6 +64,8 @@ class ClusterQueues:
         headers = {"Peercron-One-Run": "1"} if options.has_one_run else {}
         if options.callee is not None:
             headers["Peercron-Callee"] = quote(_checked.get(options.callee) or self._check(options.callee), safe=":")
+        if options.headers:
+            headers["Peercron-Call-Headers"] = b64encode(headers_json(options.headers).encode()).decode()
         body = {"payload": arguments, "key": options.key, "priority": options.priority}
         if delay := options.delay_from(self._clock.wall_ms()):
             body["delay"] = format_duration(delay)

@@ -51,7 +51,7 @@ class Facts:
 
     #: Key of the job: "namespace/name".
     job: str
-    #: Id of the run. All attempts have the same one, so use it as an idempotency key.
+    #: Id of the run. All attempts have the same one, also the retries of a call, so use it as an idempotency key.
     run_id: str
     #: The time that the run was scheduled for, or the time of the request or event that started it. In UTC.
     slot: datetime
@@ -88,6 +88,10 @@ class Facts:
     results: Mapping[str, dict[str, JsonValue]] = field(default_factory=dict)
     #: Why results of earlier steps are missing, for example because they were too long. Empty: none is missing.
     results_missing: str = ""
+    #: True: `enqueue` has put the item, so it has exactly the arguments of a call.
+    is_call: bool = False
+    #: The texts that the hooks around `enqueue` have added to the call.
+    headers: Mapping[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if self.slot_local is _NOT_GIVEN:
@@ -116,6 +120,8 @@ class _FactsAsAttributes:
     event: str
     results: Mapping[str, dict[str, JsonValue]]
     results_missing: str
+    is_call: bool
+    headers: Mapping[str, str]
     #: Writes to the output of the attempt.
     log: logging.Logger
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
@@ -29,6 +30,8 @@ class Options:
     callee: type[Job] | None = None
     #: True: the call is not delivered again after a run; see `has_one_run`.
     has_one_run: bool = False
+    #: What the hooks around `enqueue` send to the run; see `hooks`.
+    headers: Mapping[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if self.at is not None and self.delay is not None:
@@ -47,7 +50,7 @@ class Options:
 
 def has_one_run(retry: object, guarantee: object) -> bool:
     """Return whether these keys of a job allow each of its calls only one run, as they do for each of its slots."""
-    return retry == 0 or guarantee == "at_most_once"
+    return (retry.get("max") if isinstance(retry, Mapping) else retry) == 0 or guarantee == "at_most_once"
 
 
 class Put(NamedTuple):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from peercron.clock import SystemClock
 from peercron.jobs.context import PlainRunContext, RunContext
+from peercron.jobs.hooks import run_hooks
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 #: These keys take effect only in a process of the job's own.
@@ -113,8 +114,9 @@ async def perform(kind: type[Job], context: RunContext, to_thread: Callable[...,
 
 async def _run_to_end(job: Job, context: RunContext, to_thread: Callable[..., Awaitable[Any]] | None) -> Any:
     if is_coroutine(job.run):
-        work_of_run: Any = job.run(context)
-        return await work_of_run
+        with run_hooks(context):
+            work_of_run: Any = job.run(context)
+            return await work_of_run
     plain = PlainRunContext(context, asyncio.get_running_loop())
     work = asyncio.ensure_future((to_thread or asyncio.to_thread)(_call_to_end, job.run, plain))
     try:
@@ -122,9 +124,9 @@ async def _run_to_end(job: Job, context: RunContext, to_thread: Callable[..., Aw
     except asyncio.CancelledError:
         plain.cancelled.set()
         returned = await work
-        if not isinstance(returned, SystemExit):
+        if not isinstance(returned, SystemExit | KeyboardInterrupt):
             raise
-    if isinstance(returned, SystemExit):
+    if isinstance(returned, SystemExit | KeyboardInterrupt):
         raise returned
     return returned
 
@@ -132,18 +134,19 @@ async def _run_to_end(job: Job, context: RunContext, to_thread: Callable[..., Aw
 def _call_to_end(run: Callable[..., object], context: PlainRunContext) -> object:
     """Call a plain function. If it returns a coroutine, run the coroutine in this thread, and return the result.
 
-    If the function calls `sys.exit`, return the SystemExit. Raising it in an asyncio task would end the event loop,
-    which may belong to an application.
+    If the function calls `sys.exit`, return the SystemExit, and likewise a KeyboardInterrupt. Raising them in an
+    asyncio task would end the event loop, which may belong to an application.
 
     Raises TypeError for a generator: nobody would iterate over it, so the run would succeed without any work.
     """
     try:
-        returned = run(context)
-        if inspect.iscoroutine(returned):
-            return asyncio.run(returned)
+        with run_hooks(context):
+            returned = run(context)
+            if inspect.iscoroutine(returned):
+                return asyncio.run(returned)
     except StopIteration as stop:  # asyncio cannot propagate it from a thread, so the run would never end
         raise RuntimeError("run raised StopIteration").with_traceback(stop.__traceback__) from None
-    except SystemExit as stop:
+    except (SystemExit, KeyboardInterrupt) as stop:
         return stop
     if inspect.isgenerator(returned) or inspect.isasyncgen(returned):
         raise TypeError(f"{returned.__name__} has a `yield`, so calling it does nothing: remove the `yield`")

@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import Checkpoint
 from peercron.core.model.flows import RESULT_DROPPED
+from peercron.core.model.message_queues import CallProgress
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
+from peercron.core.queries.call_retries import progress_of
 from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import payload_of
@@ -28,7 +30,10 @@ from peercron.execution.job_classes.work import value_json
 from peercron.execution.reasons import timed_out
 from peercron.jobs import Facts, Job, RunContext, perform
 from peercron.jobs.context import payload_value
+from peercron.jobs.error_scopes import own_error_scope
+from peercron.jobs.interrupts import is_from_signal
 from peercron.jobs.job_class import describe_error
+from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.serialization.exception_json import class_path, exception_json
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
@@ -60,6 +65,13 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
     )
 
 
+def _as_job_sees(facts: Facts, progress: CallProgress | None) -> Facts:
+    """Let the runs of a call look like the attempts of its first run."""
+    if progress is None:
+        return facts
+    return replace(facts, run_id=progress.first_run_id, attempt=progress.attempts + facts.attempt)
+
+
 def _payload_facts(state: ClusterState, run: Run) -> dict[str, Any]:
     payload = payload_of(state, run)
     if payload is None:
@@ -74,6 +86,7 @@ class AttemptEnd:
     error: BaseException | None = None
     #: See `AttemptFinished.result`.
     result: str = ""
+    retry_after_ms: int = 0
 
 
 class LocalAttempt:
@@ -95,6 +108,7 @@ class LocalAttempt:
         #: The id of this run. In mode contend, `facts.run_id` can be an id that all runs of the slot share.
         self.run_id: str = holder_of(cluster.state, facts.run_id, facts.token)
         self._is_call = keep_result_ms(cluster.state, cluster.state.runs[self.run_id]) > 0
+        self._progress = progress_of(cluster.state, cluster.state.runs[self.run_id])
         self._kind, self._timeout_s = kind, timeout_ms / 1_000
         self._cluster, self._on_checkpoint, self._on_end = cluster, on_checkpoint, on_end
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -117,7 +131,7 @@ class LocalAttempt:
 
     def start(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._context = RunContext(self.facts, self)
+        self._context = RunContext(_as_job_sees(self.facts, self._progress), self)
         self._task = loop.create_task(self._perform(self._context))
         self._task.add_done_callback(self._finish)
         if self._timeout_s:
@@ -125,10 +139,15 @@ class LocalAttempt:
             self._task.add_done_callback(lambda _: timer.cancel())
 
     async def _perform(self, context: RunContext) -> Any:
-        """Run the job class and return its result. SystemExit is caught and returned, because it would end the test."""
+        """Return the result of the job. SystemExit and KeyboardInterrupt are returned: they would end the test."""
         try:
-            return await perform(self._kind, context)
+            with own_error_scope():
+                return await perform(self._kind, context)
         except SystemExit as stop:
+            return stop
+        except KeyboardInterrupt as stop:
+            if is_from_signal(stop):
+                raise
             return stop
 
     def end(self, outcome: AttemptState, reason: str) -> None:
@@ -159,6 +178,8 @@ def _own_end(task: asyncio.Task[Any], *, is_call: bool) -> AttemptEnd:
     if task.cancelled():
         return AttemptEnd(AttemptState.FAILED, "CancelledError", asyncio.CancelledError())
     error = task.exception()
+    if error is None and isinstance(task.result(), KeyboardInterrupt):
+        error = task.result()
     if error is None:
         returned = task.result()
         if isinstance(returned, SystemExit) and returned.code:
@@ -166,7 +187,7 @@ def _own_end(task: asyncio.Task[Any], *, is_call: bool) -> AttemptEnd:
             return AttemptEnd(AttemptState.FAILED, f"exit code {code}", returned)
         return _success_of_call(returned) if is_call else _success(returned)
     raised = exception_json(class_path(error), format_traceback(error)) if is_call else ""
-    return AttemptEnd(AttemptState.FAILED, describe_error(error), error, raised)
+    return AttemptEnd(AttemptState.FAILED, describe_error(error), error, raised, retry_after_ms(error))
 
 
 def _success_of_call(returned: Any) -> AttemptEnd:

@@ -319,7 +319,9 @@ class LocalCluster:
             if run is not None and run.definition is not None and code in run.definition.exit_codes.success:
                 end, self._errors[run_id] = AttemptEnd(AttemptState.SUCCEEDED), None
         now_ms = self._clock.wall_ms()
-        finished = AttemptFinished(run_id, token, end.outcome, now_ms, code, end.reason, result=end.result)
+        finished = AttemptFinished(
+            run_id, token, end.outcome, now_ms, code, end.reason, result=end.result, retry_after_ms=end.retry_after_ms
+        )
         self._apply(finished)
         self._wake.set()
 

@@ -13,6 +13,7 @@ from peercron.clock import Clock
 from peercron.core.commands.message_queues import CancelItem, PutItem, RescheduleItem
 from peercron.core.model.task_kinds import ClassTask
 from peercron.errors import Refused
+from peercron.jobs.hooks import headers_json
 from peercron.jobs.interfaces import Options, Put
 from peercron.jobs.name_clashes import Consumer, check_callee, target_of
 from peercron.testing.client import ClusterAccess
@@ -60,6 +61,7 @@ class LocalQueues:
             at_ms=options.at_ms,
             callee="" if kind is None else check_callee(kind, self._consumer) or target_of(kind),
             has_one_run=options.has_one_run,
+            headers=headers_json(options.headers),
         )
         id_ = int(self._cluster.do(command).value or 0)
         return Put(abs(id_), id_ > 0)

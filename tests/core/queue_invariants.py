@@ -22,7 +22,7 @@ def _items(state: ClusterState) -> Iterator[str]:
     The totals `item_count` and `item_bytes` match the items.
     """
     items = [item for table in state.items.values() for item in table.values()]
-    if (state.item_count, state.item_bytes) != (len(items), sum(len(item.payload) for item in items)):
+    if (state.item_count, state.item_bytes) != (len(items), sum(item.size for item in items)):
         yield "`item_count` or `item_bytes` does not match the items"
     if (
         len({item.id for item in items}) < len(items)

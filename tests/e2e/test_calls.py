@@ -1,6 +1,8 @@
 """Results of calls on real nodes, also after the leader has died."""
 
+import json
 import os
+import shutil
 import subprocess
 import sys
 
@@ -63,3 +65,19 @@ def test_the_example_for_celery_gets_its_results_right_after_the_start_without_a
         "sent to ann@shop.example",
         "sent to bob@shop.example",
     ]
+
+
+def test_opentelemetry_follows_each_call_and_sentry_gets_the_user_of_no_other(tmp_path):
+    (hooks,) = [block for block in code_blocks("docs/calls.md") if block.file_name == "tracing.py"]
+    (tmp_path / "tracing.py").write_text(hooks.text, encoding="utf-8")
+    shutil.copy(ROOT / "tests/e2e/observed_app.py", tmp_path)
+    environ = {name: value for name, value in os.environ.items() if not name.startswith(("PEERCRON_", "PYTEST_"))}
+    command = [sys.executable, "observed_app.py"]
+    done = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stderr
+    seen = json.loads(done.stdout.splitlines()[-1])
+    assert seen["traces"] == [seen["request"]] * 3
+    assert seen["attempts"] == [[1, 2, True]] * 3, "each has asked for a retry once, and has kept its run_id"
+    assert seen["interrupts"] == ["builtins.KeyboardInterrupt"] * 2
+    assert seen["events"] == [["KeyboardInterrupt", None]] * 2 + [["ValueError", "ann"], ["ValueError", None]] * 2
+    assert done.stderr.count("asks for a retry") == 3

@@ -17,10 +17,12 @@ from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptR
 from peercron.core.limits import (
     ATTEMPTS_MAX,
     CHECKPOINT_BYTES_MAX,
+    DELAY_MS_MAX,
     LOST_AFTER_MS_MAX,
     OUTPUT_TAIL_BYTES_MAX,
     REASON_LENGTH_MAX,
     RESULT_BYTES_MAX,
+    USUAL_PAUSE,
 )
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
@@ -29,6 +31,7 @@ from peercron.core.placement.failure_budget import is_over_budget
 from peercron.core.placement.missing_job_classes import add_missing_class, class_missing_everywhere, target_of
 from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, substitute_for
 from peercron.core.queries import retries
+from peercron.core.queries.call_retries import call_of_run, waits_after_loss
 from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.capacity import count_as_started, release
 from peercron.core.queries.counted_shards import find_for_report
@@ -129,13 +132,14 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
             cpu_ms=command.cpu_ms,
             peak_bytes=command.peak_bytes,
             result=_result_for_flow(state, run, command),
+            retry_after_ms=_retry_after_ms(command),
         ),
     )
     if command.outcome is AttemptState.LOST:
         _retry(state, run, released=released)
     elif command.outcome is AttemptState.REFUSED:
         _try_other_node(state, run)
-    elif command.outcome in retries.FAILURES and retries.may_retry(run):
+    elif command.outcome in retries.FAILURES and retries.may_retry(run) and not call_of_run(state, run):
         _queue_again(state, run, retries.pause_after_failure_ms(run))
     else:
         # A cancelled run keeps the reason of the cancel request. The node does not know that reason.
@@ -149,6 +153,11 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     advance(state, run.job_uid)
     use_room(state, attempt.member)
     return Done(state.index, command.token)
+
+
+def _retry_after_ms(command: AttemptFinished) -> int:
+    """Return the nearest allowed request for a retry. A refusal would leave the attempt live."""
+    return max(USUAL_PAUSE, min(command.retry_after_ms, DELAY_MS_MAX)) if command.outcome is AttemptState.FAILED else 0
 
 
 def _result_for_flow(state: ClusterState, run: Run, command: AttemptFinished) -> str:
@@ -276,6 +285,8 @@ def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
         end(state, run, RunState.LOST, coded("lost_at_most_once", lost.reason))
     elif len(run.attempts) >= ATTEMPTS_MAX:
         end(state, run, RunState.LOST, coded("last_attempt", lost.reason, ATTEMPTS_MAX))
+    elif waits_after_loss(state, run):
+        end(state, run, RunState.LOST, lost.reason)
     elif run.is_pinned_shard:
         _queue_lost_shard(state, run)
     else:

@@ -11,7 +11,6 @@ from peercron.core.limits import (
     CALL_RESULTS_BYTES_MAX,
     CALL_RESULTS_EXPIRED_AT_ONCE,
     ITEM_VARIABLE_BYTES_MAX,
-    KEEP_RESULT_MS,
     REASON_LENGTH_MAX,
     RESULT_BYTES_MAX,
 )
@@ -19,7 +18,7 @@ from peercron.core.model.call_results import CallResult, CallResultIndex
 from peercron.core.model.flows import RESULT_DROPPED
 from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.calls import CANCELLED, keep_result_ms, tries_with
+from peercron.core.queries.calls import CANCELLED, keep_cancellation_ms, keep_result_ms, tries_with
 from peercron.core.reasons import coded, shortened, stored
 from peercron.core.row_copies import replace
 
@@ -70,7 +69,7 @@ def keep_result(
 def keep_cancellation(state: ClusterState, queue: str, item: Item) -> None:
     """Store that an item was cancelled. A dead letter keeps the failure that its caller reads."""
     if not item.origin:
-        reason, until_ms = stored(state.level, CANCELLED), state.now_ms + KEEP_RESULT_MS
+        reason, until_ms = stored(state.level, CANCELLED), state.now_ms + keep_cancellation_ms(state, queue, item)
         row = CallResult(queue, False, reason, "", b"", "", item.put_ms, state.now_ms, until_ms, item.tries)
         _store(state, item.id, row)
         state.notify("call", queue, str(item.id))

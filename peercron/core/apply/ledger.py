@@ -18,7 +18,7 @@ from peercron.core.limits import (
     RUNS_KEPT_BYTES,
     RUNS_KEPT_PER_JOB,
 )
-from peercron.core.model.flows import End
+from peercron.core.model.flows import ALONE, End
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.admission import origin_in_ledger, result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
@@ -101,14 +101,15 @@ def entry_of_run(state: ClusterState, run: Run) -> LedgerEntry:
     )
 
 
-def record_run(state: ClusterState, run: Run) -> None:
-    """Record a run that has just ended.
+def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> None:
+    """Record a run that has just ended. `is_retried`: its call runs again, so its outcome is no problem yet.
 
     Besides the ledger entry, store the complete run. The job's oldest stored runs are dropped if they exceed
     RUNS_KEPT_PER_JOB or the job's share of RUNS_KEPT_BYTES.
     """
     entry = entry_of_run(state, run)
-    note_run(state, run, entry)
+    if not is_retried:
+        note_run(state, run, entry)
     if not run.flow:
         note_slot(state, run.id, run.state)
     _record(state, run.job_uid, entry)
@@ -126,6 +127,8 @@ def record_run(state: ClusterState, run: Run) -> None:
     drop_payloads(state, run.job_uid, before[: len(before) + 1 - len(ended)])
     if run.state is RunState.SKIPPED:
         _pass_on_success(state, run)
+    elif is_retried and run.flow in ("", ALONE):
+        return
     elif run.flow or (run.job_key in state.followers and state.job_uids.get(run.job_key) == run.job_uid):
         successes = [attempt for attempt in run.tries if attempt.state is AttemptState.SUCCEEDED]
         result = successes[-1].result if successes and run.state is RunState.SUCCEEDED else ""

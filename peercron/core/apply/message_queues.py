@@ -31,6 +31,7 @@ from peercron.core.commands.message_queues import (
 from peercron.core.limits import (
     ATTEMPTS_PER_ITEM,
     ATTEMPTS_PER_ITEM_MAX,
+    CALL_HEADERS_BYTES_MAX,
     DELAY_MS_MAX,
     DONE_KEYS_KEPT,
     DONE_KEYS_KEPT_PER_QUEUE,
@@ -86,6 +87,7 @@ def enqueue(
     callee: str = "",
     has_one_run: bool = False,
     has_date: bool = False,
+    headers: str = "",
 ) -> int | Refused:
     """Put an item into a queue, and create the queue if necessary. Returns the id of the item, or a refusal.
 
@@ -97,7 +99,8 @@ def enqueue(
     queue_key = f"{namespace}/{name}"
     if key and (present := item_with_key(state, queue_key, key)) is not None:
         return present
-    item = Item(0, 0, payload, binary, key, priority, group, state.now_ms, state.now_ms + delay_ms, callee=callee)
+    due_ms = state.now_ms + delay_ms
+    item = Item(0, 0, payload, binary, key, priority, group, state.now_ms, due_ms, callee=callee, headers=headers)
     if delay_ms:
         item = replace(item, delay_set_ms=set_now_ms(state, is_named=has_date))
     refused = _refused_item(state, item, delay_ms) or refused_queue(state, namespace, name)
@@ -107,7 +110,7 @@ def enqueue(
     state.last_place = max(state.last_place, id_min - 1)
     place = next_place(state)
     state.item_count += 1
-    state.item_bytes += len(payload)
+    state.item_bytes += item.size
     add_to_queue(state, queue, replace(item, id=place, place=place, has_one_run=has_one_run))
     return place
 
@@ -159,7 +162,7 @@ def delete_waiting_item(state: ClusterState, queue_key: str, item: Item) -> None
 def forget(state: ClusterState, item: Item) -> None:
     """Subtract a deleted item from `state.item_count` and `state.item_bytes`."""
     state.item_count -= 1
-    state.item_bytes -= len(item.payload)
+    state.item_bytes -= item.size
 
 
 def move_to_dead_letters(state: ClusterState, queue_key: str, item: Item) -> None:
@@ -170,9 +173,9 @@ def move_to_dead_letters(state: ClusterState, queue_key: str, item: Item) -> Non
     dead_letter_queue = state.queues.get(f"{queue.namespace}/{queue.dead_letter_name}")
     if dead_letter_queue is None:
         dead_letter_queue = _create_queue(state, queue.namespace, queue.dead_letter_name, max_attempts=0)
-    add_to_queue(
-        state, dead_letter_queue, replace(item, place=next_place(state), token=0, not_before_ms=0, origin=queue_key)
-    )
+    letter = replace(item, place=next_place(state), token=0, not_before_ms=0, origin=queue_key, progress=None)
+    state.item_bytes += letter.size - item.size
+    add_to_queue(state, dead_letter_queue, letter)
     reason = coded("dead_letter", dead_letter_queue.key, item.attempts)
     if item.reason:
         reason = coded("dead_letter_because", dead_letter_queue.key, item.attempts, item.reason)
@@ -212,6 +215,7 @@ def put_item(state: ClusterState, command: PutItem) -> Verdict:
         delay_ms=delay_of(state, command),
         callee=command.callee,
         has_one_run=command.has_one_run,
+        headers=command.headers,
         has_date=command.at_ms is not None,
         id_min=state.now_ms * 1_000 if command.has_lasting_id else 0,
     )
@@ -254,7 +258,7 @@ def _refused_item(state: ClusterState, item: Item, delay_ms: int) -> Refused | N
         return refuse(state.index, Refusal.LIMIT, "payload_too_large", len(item.payload), ITEM_BYTES_MAX)
     if state.item_count >= ITEMS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_items", ITEMS_MAX)
-    if state.item_bytes + len(item.payload) > ITEMS_BYTES_MAX:
+    if state.item_bytes + item.size > ITEMS_BYTES_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_item_bytes", ITEMS_BYTES_MAX)
     return None
 
@@ -266,6 +270,8 @@ def _flaw(item: Item, delay_ms: int) -> str:
         return coded("group_length", KEY_BYTES_MAX)
     if len(item.callee.encode()) > KEY_BYTES_MAX:
         return coded("callee_length", KEY_BYTES_MAX)
+    if len(item.headers) > CALL_HEADERS_BYTES_MAX or not item.headers.isascii():
+        return coded("call_headers", CALL_HEADERS_BYTES_MAX)
     if not -PRIORITY_MAX <= item.priority <= PRIORITY_MAX:
         return coded("priority_range", item.priority, -PRIORITY_MAX, PRIORITY_MAX)
     return "" if 0 <= delay_ms <= DELAY_MS_MAX else coded("delay_range", delay_ms, DELAY_MS_MAX)
@@ -334,7 +340,7 @@ def purge_queue(state: ClusterState, command: PurgeQueue) -> Verdict:
     state.queue_indexes.pop(key, None)
     # There can be a million items, so update the totals in one step instead of calling `forget` for each item.
     state.item_count -= len(items)
-    state.item_bytes -= sum([len(item.payload) for item in items.values()])
+    state.item_bytes -= sum([item.size for item in items.values()])
     why = coded("queue_purged", key)
     for item in items.values():
         if item.token and state.deliveries.pop(item.token, None) is not None:

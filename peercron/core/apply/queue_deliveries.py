@@ -38,9 +38,10 @@ from peercron.core.model.leases import Lease, LeaseKind
 from peercron.core.model.message_queues import Delivery, Item, Queue
 from peercron.core.model.policies import Retry
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.call_retries import NextTry, call_of_run, next_try, progress_after
 from peercron.core.queries.calls import has_had_its_run
 from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.retries import has_failed_for_good, item_pause_ms
+from peercron.core.queries.retries import asked_pause_ms, has_failed_for_good, item_pause_ms
 from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.reasons import coded, free_text, shortened, stored
 from peercron.core.row_copies import replace
@@ -191,22 +192,57 @@ def pause_of_item_ms(state: ClusterState, run: Run, outcome: RunState) -> int:
     delivery = state.deliveries.get(run.delivery)
     if delivery is None or state.level not in rules.ITEM_PAUSES or outcome not in {RunState.FAILED, RunState.TIMED_OUT}:
         return 0
+    if (asked_ms := asked_pause_ms(run)) > 0:
+        return asked_ms
     retry = run.definition.retry if run.definition is not None else Retry()
     return item_pause_ms(retry, state.items[delivery.queue][delivery.items[0]].attempts)
 
 
-def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str) -> None:
+def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str) -> bool:
     """Settle the queue item of a run that has just ended. `result`: see `AttemptFinished`.
 
-    There are two cases:
+    Returns whether the item is a call that waits for a retry which its job expects. There are three cases:
 
     - The item was created for the run (mode queue). It becomes a dead letter if a node had received it and the run
       neither succeeded nor was cancelled. Otherwise it is deleted.
-    - The run was created for the item. The item is deleted after a success. After any other outcome, `return_items`
+    - The item is a call. It is deleted after a success, and otherwise `queries.call_retries` decides.
+    - The run was created for another item. The item is deleted after a success. After any other outcome, `return_items`
       returns it to the queue. But it becomes a dead letter at once if the exit code is not worth a retry, or if it
       was put for one run only.
     """
-    delivery, call = state.deliveries.get(run.delivery), call_of(state, run)
+    kept, is_retried = call_of(state, run), False
+    if outcome is not RunState.SUCCEEDED and (call := call_of_run(state, run)) is not None:
+        is_retried = _settle_call(state, run, next_try(state, run, outcome, *call), reason)
+    else:
+        _settle_item_of_run(state, run, outcome, reason)
+    if kept is not None:
+        keep_result(state, run, kept, outcome, reason, result)
+    return is_retried
+
+
+def _settle_call(state: ClusterState, run: Run, again: NextTry | None, reason: str) -> bool:
+    """Return a call to its queue, or make it a dead letter. Returns whether its job expects the retry."""
+    queue = state.deliveries[run.delivery].queue
+    (id_,) = take_from_delivery(state, run.delivery, ())
+    item = replace(state.items[queue][id_], reason=stored(state.level, shortened(reason, REASON_LENGTH_MAX)))
+    if again is None:
+        move_to_dead_letters(state, queue, item)
+        return False
+    waiting = replace(
+        item,
+        token=0,
+        attempts=item.attempts - int(not again.counts),
+        not_before_ms=state.now_ms + again.delay_ms,
+        delay_set_ms=set_now_ms(state),
+        progress=progress_after(state, run, item),
+    )
+    state.item_bytes += waiting.size - item.size
+    _return_item(state, queue, waiting)
+    return again.is_expected
+
+
+def _settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:
+    delivery = state.deliveries.get(run.delivery)
     is_final = outcome is RunState.FAILED and has_failed_for_good(run)
     if delivery is not None and outcome is not RunState.SUCCEEDED:
         is_final = is_final or has_had_its_run(state.items[delivery.queue][delivery.items[0]], run)
@@ -221,8 +257,6 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
         kept = stored(state.level, shortened(reason, REASON_LENGTH_MAX))
         for id_ in take_from_delivery(state, run.delivery, ()):
             move_to_dead_letters(state, delivery.queue, replace(state.items[delivery.queue][id_], reason=kept))
-    if call is not None:
-        keep_result(state, run, call, outcome, reason, result)
 
 
 def remove_item_of_run(state: ClusterState, run: Run) -> None:

@@ -2,7 +2,8 @@
 
 If the run succeeds, the item is done. Otherwise the item returns to the queue, and after a failure it waits there for
 a growing pause. After the queue's maximum number of attempts, the item becomes a dead letter. A live run holds its item
-without a lease, so all attempts of the run work on the same item, even on different nodes.
+without a lease, so all attempts of the run work on the same item, even on different nodes. The item of a Python job
+is a call; `queries.call_retries` decides about its retries.
 
 In mode queue, each slot of the job puts an item into the queue (see `queue_mode`). Such an item starts no new run,
 because the slot has a run already. The slot's run continues each time that the job receives the item. The run ends when
@@ -35,6 +36,7 @@ from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement.modes.queue import free_capacity
 from peercron.core.queries.admission import success_of
 from peercron.core.queries.calls import callee_mismatch
@@ -86,6 +88,8 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
         delivery=token,
         flow=begin_flow(state, job, run_id, slot_ms, ()),
     )
+    if item.progress is not None and isinstance(job.definition.task, ClassTask):
+        run = replace(run, checkpoint=item.progress.checkpoint, failed_on=item.progress.failed_on)
     if replayed_ms is not None:
         mark_as_repair(state, run.flow, Repair())
         run = replace(run, is_repair=True)

@@ -29,7 +29,7 @@ from peercron.core.apply import ledger, placement_history, shards
 from peercron.core.apply.alerts.interruptions import note_next_attempt
 from peercron.core.apply.attempt_grants import NEXT_GRANT, grant, held_up, is_shared, record_step, wait
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.flows.lifecycle import add_run, begin_flow, mark_as_repair, order_flows
+from peercron.core.apply.flows.lifecycle import add_run, begin_flow, mark_as_repair, order_flows, withdraw_flow
 from peercron.core.apply.flows.results import reason_of_success
 from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.modes.queue import put_item_for_run
@@ -674,9 +674,12 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         not_before_ms=0,
         checkpoint=b"",
         delivery=0,
+        failed_on=(),
     )
     del state.runs[run.id]
-    settle_item_of_run(state, run, outcome, reason, result)
+    is_retried = settle_item_of_run(state, run, outcome, reason, result)
+    if is_retried and withdraw_flow(state, run):
+        ended = replace(ended, flow=ALONE)
     _leave_queues(state, run)
     state.touch_run(run)
     record_step(state, run, outcome.value, reason=reason, flow=_flow_of(run))
@@ -691,10 +694,12 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
             _mark_as_done(state, run)
     else:
         del state.live_runs[run.job_uid]
-    ledger.record_run(state, ended)
+    ledger.record_run(state, ended, is_retried=is_retried)
     state.touch(run.job_uid)
     if run.job_uid in state.deleted_jobs:
         ledger.drop_oldest_deleted_jobs(state)
+    if ended.flow != run.flow:
+        begin_waiting_flows(state, run.job_uid)
 
 
 def _mark_as_done(state: ClusterState, success: Run) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import KEY, NAME, PLACE, Bound, Command, command
-from peercron.core.limits import ITEM_BYTES_MAX, OWNER_LENGTH_MAX
+from peercron.core.limits import CALL_HEADERS_BYTES_MAX, ITEM_BYTES_MAX, OWNER_LENGTH_MAX
 from peercron.core.stored_format import since
 
 
@@ -35,7 +35,14 @@ class DeleteQueue(Command):
     "put_item",
     since=2,
     is_data=True,
-    bounds={**PLACE, "payload": Bound(ITEM_BYTES_MAX, "bytes"), "key": KEY, "group": KEY, "callee": KEY},
+    bounds={
+        **PLACE,
+        "payload": Bound(ITEM_BYTES_MAX, "bytes"),
+        "key": KEY,
+        "group": KEY,
+        "callee": KEY,
+        "headers": Bound(CALL_HEADERS_BYTES_MAX, "bytes"),
+    },
 )
 class PutItem(Command):
     """Put an item into a queue, and create the queue if necessary. The result is the item's id.
@@ -62,6 +69,7 @@ class PutItem(Command):
     #: See `model.message_queues.Item`.
     callee: str = since(5, default="")
     has_one_run: bool = since(5, default=False)
+    headers: str = since(6, default="")
 
 
 @command("cancel_item", since=5, is_data=True, bounds={**PLACE, "key": KEY})

@@ -178,6 +178,8 @@ class AttemptFinished(Command):
     #: The resources that the attempt has used; see `Attempt`.
     cpu_ms: int = since(3, default=0)
     peak_bytes: int = since(3, default=0)
+    #: After a failure, the job has asked for a retry after this pause, or for NO_RETRY or USUAL_PAUSE. 0: it has not.
+    retry_after_ms: int = since(6, default=0)
 
 
 @command("checkpoint", since=2, is_data=True, bounds={"data": Bound(CHECKPOINT_BYTES_MAX, "bytes")})

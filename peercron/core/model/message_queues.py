@@ -45,6 +45,20 @@ DEAD_LETTER_SUFFIX = ".dead"
 
 
 @dataclass(frozen=True, slots=True)
+class CallProgress:
+    """What the ended runs of a call leave for its next one. To its job, they look like the attempts of one run."""
+
+    #: The job gets this as its `ctx.run_id` in all runs.
+    first_run_id: str
+    attempts: int = 0
+    #: How many of the attempts were lost after their start.
+    losses: int = 0
+    #: Ids of the nodes of the last failed attempts, the oldest first.
+    failed_on: tuple[str, ...] = ()
+    checkpoint: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
 class Item:
     """An item of a queue."""
 
@@ -78,6 +92,20 @@ class Item:
     has_one_run: bool = since(5, default=False)
     #: When `not_before_ms` was set; see `model.rewinds`. 0: the item was never delayed or returned.
     delay_set_ms: int = since(6, default=0)
+    #: If the item is a call: what the caller's hooks send to its runs, as a JSON object of texts. Empty: nothing.
+    headers: str = since(6, default="")
+    #: None: the item is no call, none of its runs has had an attempt, or it is a dead letter.
+    progress: CallProgress | None = since(6, default=None)
+
+    @property
+    def is_call(self) -> bool:
+        """Return whether `enqueue` has put the item. A task of Django has no callee, and at least empty headers."""
+        return bool(self.callee or self.headers)
+
+    @property
+    def size(self) -> int:
+        """Return how many bytes of the item count towards ITEMS_BYTES_MAX."""
+        return len(self.payload) + len(self.headers) + (len(self.progress.checkpoint) if self.progress else 0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,6 +75,8 @@ class Attempt:
     lost_after_ms: int = since(4, default=0)
     #: The session of the scheduler that has claimed the run. `member` then names its process. 0: none has.
     scheduler: int = since(4, default=0)
+    #: See `commands.runs.AttemptFinished`.
+    retry_after_ms: int = since(6, default=0)
 
 
 @as_struct
@@ -184,6 +186,8 @@ class Run:
     origin: str = since(5, default="")
     #: Id of a run that has succeeded for the same slot. This run then never starts, and ends as skipped.
     done_by: str = since(5, default="")
+    #: If the run is the retry of a call: as in `model.message_queues.CallProgress`. An ended run has none.
+    failed_on: tuple[str, ...] = since(6, default=())
 
     @property
     def is_pinned_shard(self) -> bool:

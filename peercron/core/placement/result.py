@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.queries.retries import prefer_by_policy
@@ -22,13 +23,13 @@ class Choice:
     busy: tuple[str, ...] = ()
 
 
-def preferred_members(run: Run, candidates: Sequence[Member]) -> Sequence[Member]:
+def preferred_members(run: Run, candidates: Sequence[Member], definition: Definition | None = None) -> Sequence[Member]:
     """Return the candidates that are preferred for the next attempt. If none is preferred, return all candidates.
 
     If the last attempt failed, the job's `retry.on` decides. If the last attempt was lost, the member that ran it is
-    avoided.
+    avoided. `definition`: see `prefer_by_policy`.
     """
-    wanted = prefer_by_policy(run, candidates)
+    wanted = prefer_by_policy(run, candidates, definition)
     loser = run.attempts[-1].member if run.attempts and run.attempts[-1].state is AttemptState.LOST else None
     return [member for member in wanted if member.info.id != loser] or wanted
 

@@ -50,7 +50,29 @@ def keep_result_ms(state: ClusterState, run: Run) -> int:
     definition = run.definition or (job.definition if job is not None else None)
     if definition is None or not isinstance(definition.task, ClassTask):
         return 0
+    return _keep_result_ms(definition)
+
+
+def keep_cancellation_ms(state: ClusterState, queue: str, item: Item) -> int:
+    """Return how long a cancelled item is known as cancelled. For a call, that is as long as its result would be."""
+    job = consumer_of(state, queue) if item.is_call and state.level in rules.KEPT_CANCELLATIONS else None
+    return KEEP_RESULT_MS if job is None else _keep_result_ms(job.definition)
+
+
+def _keep_result_ms(definition: Definition) -> int:
     return KEEP_RESULT_MS if definition.keep_result_ms is None else definition.keep_result_ms
+
+
+def consumer_of(state: ClusterState, queue: str) -> Job | None:
+    """Return a job that takes the items of a queue. Usually it has the name of the queue, and needs no search."""
+    named = state.jobs.get(state.job_uids.get(queue, ""))
+    if named is not None and named.definition.queue == queue:
+        return named
+    return min([job for job in state.jobs.values() if job.definition.queue == queue], key=_key_of, default=None)
+
+
+def _key_of(job: Job) -> str:
+    return job.key
 
 
 def tries_with(state: ClusterState, item: Item, run: Run) -> Tries | None:

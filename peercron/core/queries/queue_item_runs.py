@@ -16,7 +16,7 @@ from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX, Item, QueueIn
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
-from peercron.core.model.task_kinds import HttpTask, Task
+from peercron.core.model.task_kinds import ClassTask, HttpTask, Task
 from peercron.core.model.triggers import ManualTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import quoted
@@ -120,7 +120,8 @@ def item_facts(state: ClusterState, run: Run) -> dict[str, Any]:
     if delivery is None:
         return {}
     item = state.items[delivery.queue][delivery.items[0]]
-    return {"item": item.payload if item.binary else loads(item.payload), "item_id": item.id}
+    of_call = {"is_call": bool(item.callee), "headers": loads(item.headers or "{}")} if item.is_call else {}
+    return {"item": item.payload if item.binary else loads(item.payload), "item_id": item.id, **of_call}
 
 
 def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str, str]]:
@@ -144,6 +145,9 @@ def with_item(state: ClusterState, run: Run, task: Task) -> tuple[Task, dict[str
     }
     if isinstance(task, HttpTask):
         return task if task.body else _with_body(task, item), facts
+    if isinstance(task, ClassTask):
+        of_call = {"PEERCRON_CALLEE": item.callee, "PEERCRON_CALL_HEADERS": item.headers}
+        facts |= {name: value for name, value in of_call.items() if value}
     text = b64encode(item.payload).decode() if item.binary else item.payload.decode("utf-8", "replace")
     if len(text.encode()) <= ITEM_VARIABLE_BYTES_MAX:
         facts["PEERCRON_ITEM_BASE64" if item.binary else "PEERCRON_ITEM"] = text

@@ -11,11 +11,11 @@ from hashlib import blake2b
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.item_pauses import default_item_pause_ms
-from peercron.core.limits import ATTEMPTS_MAX
-from peercron.core.model.jobs import Job
+from peercron.core.limits import ATTEMPTS_MAX, ATTEMPTS_PER_ITEM, NO_RETRY
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
-from peercron.core.model.policies import Backoff, Guarantee, Retry, RetryOn
-from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.model.policies import Backoff, ExitCodes, Guarantee, Retry, RetryOn
+from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.queries.disconnected_attempts import waits_for_workers
 from peercron.core.queries.unknown_attempts import unknown_attempts_end_ms
 from peercron.core.reasons import coded
@@ -35,40 +35,53 @@ def may_retry(run: Run) -> bool:
     assert run.definition is not None, "a run has a definition from its first attempt on"
     if run.cancel_requested or run.definition.guarantee is Guarantee.AT_MOST_ONCE or has_failed_for_good(run):
         return False
-    return failures(run) <= run.definition.retry.max and len(run.attempts) < ATTEMPTS_MAX
+    most = run.definition.retry.max or (ATTEMPTS_PER_ITEM - 1 if asked_pause_ms(run) else 0)
+    return failures(run) <= most and len(run.attempts) < ATTEMPTS_MAX
+
+
+def asked_pause_ms(run: Run) -> int:
+    """Return the pause that the last attempt has asked for, or USUAL_PAUSE. 0: it has asked for no retry."""
+    asked_ms = run.attempts[-1].retry_after_ms if run.attempts else 0
+    return 0 if asked_ms == NO_RETRY else asked_ms
 
 
 def has_failed_for_good(run: Run) -> bool:
-    """Return whether the run ends with an exit code that its job calls not worth a retry.
+    """Return whether the run ends with an exit code that its job calls not worth a retry, or with DoNotRetry.
 
     A run with shards does so if that holds for each shard that has not succeeded.
     """
     if run.definition is None:
         return False
     tries = [shard.attempts for shard in run.ended if shard.state is not RunState.SUCCEEDED] or [run.attempts]
-    is_final = run.definition.exit_codes.is_final
-    return all(each and each[-1].state is AttemptState.FAILED and is_final(each[-1].exit_code) for each in tries)
+    return all(each and _is_final(each[-1], run.definition.exit_codes) for each in tries)
+
+
+def _is_final(attempt: Attempt, codes: ExitCodes) -> bool:
+    if attempt.state is not AttemptState.FAILED:
+        return False
+    return attempt.retry_after_ms == NO_RETRY if attempt.retry_after_ms else codes.is_final(attempt.exit_code)
 
 
 def failures(run: Run) -> int:
     return sum(attempt.state in FAILURES for attempt in run.attempts)
 
 
-def prefer_by_policy(run: Run, candidates: Sequence[Member]) -> Sequence[Member]:
+def prefer_by_policy(run: Run, candidates: Sequence[Member], definition: Definition | None = None) -> Sequence[Member]:
     """Return the candidates that the job's `retry.on` prefers for a retry after a failed attempt.
 
-    Return all candidates if the run has not just failed, or if none of them is preferred.
+    Return all candidates if the run has not just failed, or if none of them is preferred. `definition`: that of the
+    job, for the retry of a call, whose run has none before its first attempt.
     """
-    last = run.attempts[-1] if run.attempts else None
-    if last is None or last.state not in FAILURES or run.definition is None:
+    definition = run.definition or definition
+    failed_on = [*run.failed_on, *[attempt.member for attempt in run.attempts if attempt.state in FAILURES]]
+    if definition is None or not failed_on or (run.attempts and run.attempts[-1].state not in FAILURES):
         return candidates
-    match run.definition.retry.on:
+    match definition.retry.on:
         case RetryOn.OTHER_NODE:
-            failed_on = {attempt.member for attempt in run.attempts if attempt.state in FAILURES}
             untried = [member for member in candidates if member.info.id not in failed_on]
-            wanted = untried or [member for member in candidates if member.info.id != last.member]
+            wanted = untried or [member for member in candidates if member.info.id != failed_on[-1]]
         case RetryOn.SAME_NODE:
-            wanted = [member for member in candidates if member.info.id == last.member]
+            wanted = [member for member in candidates if member.info.id == failed_on[-1]]
         case RetryOn.ANY:
             return candidates
     return wanted or candidates
@@ -77,9 +90,15 @@ def prefer_by_policy(run: Run, candidates: Sequence[Member]) -> Sequence[Member]
 def pause_after_failure_ms(run: Run) -> int:
     """Return the pause before the next attempt, after the last one failed."""
     assert run.definition is not None, "a run has a definition from its first attempt on"
-    retry = run.definition.retry
-    pause_ms = min(retry.cap_ms, _growing_ms(retry, failures(run)))
-    return jittered_pause(pause_ms, f"{run.id}\n{len(run.attempts)}") if retry.jitter else pause_ms
+    if (asked_ms := asked_pause_ms(run)) > 0:
+        return asked_ms
+    return nth_pause_ms(run.definition.retry, failures(run), f"{run.id}\n{len(run.attempts)}")
+
+
+def nth_pause_ms(retry: Retry, nth: int, seed: str) -> int:
+    """Return the pause after the nth failure."""
+    pause_ms = min(retry.cap_ms, _growing_ms(retry, nth))
+    return jittered_pause(pause_ms, seed) if retry.jitter else pause_ms
 
 
 def item_pause_ms(retry: Retry, deliveries: int) -> int:
@@ -109,9 +128,11 @@ def pause_after_loss_ms(run: Run, level: int) -> int:
     losses = len(lost) - min(unstarted, UNSTARTED_FREE)
     if unstarted > 1 and lost[-1].started_ms is None:
         losses = max(2, losses)  # without a pause, two nodes could pass the run back and forth very fast
-    if losses < 2:
-        return 0
-    return jittered_pause(min(LOST_CAP_MS, LOST_BASE_MS << (losses - 2)), f"{run.id}\n{len(run.attempts)}")
+    return pause_after_losses_ms(losses, f"{run.id}\n{len(run.attempts)}")
+
+
+def pause_after_losses_ms(losses: int, seed: str) -> int:
+    return jittered_pause(min(LOST_CAP_MS, LOST_BASE_MS << (losses - 2)), seed) if losses > 1 else 0
 
 
 def node_awaited_until_ms(shard: Run, now_ms: int) -> int:

@@ -510,6 +510,7 @@ TEXTS: Final[dict[str, str]] = {
     "queue_revision": "queue {0} has revision {1}, not the expected one",
     "queue_not_empty": "queue {0} has {1:item|items}; purge it first",
     "item_cancelled": "it was cancelled while it waited in its queue",
+    "call_headers": "headers: must be ASCII of at most {0} bytes",
     "callee_length": "the name of the called function must be at most {0} bytes",
     "other_callee": "the call is for {0}, but the job runs {1}; give each function a name and a queue of its own, as in @job(name=…)",
     "item_in_group": "item {0} cannot be rescheduled: it has a place in the order of its group",

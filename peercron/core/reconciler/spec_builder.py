@@ -13,6 +13,7 @@ from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
+from peercron.core.queries.call_retries import progress_of
 from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
@@ -33,10 +34,12 @@ def build_spec(
     slot = datetime.fromtimestamp(run.slot_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     trace = hashlib.blake2b(run.id.encode(), digest_size=16).hexdigest()
     span = hashlib.blake2b(f"{run.id} {attempt.token}".encode(), digest_size=8).hexdigest()
+    progress = progress_of(state, run)
+    number = attempt.n + (progress.attempts if progress else 0)
     env = {
         "PEERCRON_JOB": run.job_key,
         "PEERCRON_RUN_ID": run.parent if for_slot else run.id,
-        "PEERCRON_ATTEMPT": str(attempt.n),
+        "PEERCRON_ATTEMPT": str(number),
         "PEERCRON_SLOT": slot,
         "PEERCRON_SLOT_LOCAL": local_slot(state, definition, run.slot_ms).isoformat("T", "milliseconds"),
         "PEERCRON_NODE": node,
@@ -46,6 +49,7 @@ def build_spec(
         "TRACEPARENT": f"00-{trace}-{span}-01",
         **{variable(name): value for name, value in run.params},
         **item,
+        **({"PEERCRON_FIRST_RUN_ID": progress.first_run_id} if progress else {}),
         **(event_variables(payload) if payload else {}),
         **shard_env(run, definition),
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
@@ -53,7 +57,7 @@ def build_spec(
     return AttemptSpec(
         run_id=run.id,
         token=attempt.token,
-        attempt=attempt.n,
+        attempt=number,
         job_key=run.job_key,
         slot_ms=run.slot_ms,
         task=with_payload(task, payload) if payload else task,

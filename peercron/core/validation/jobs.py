@@ -15,6 +15,7 @@ from peercron.core.limits import (
     AFTER_MAX,
     ATTEMPT_OUTPUT_BYTES_MAX,
     ATTEMPT_OUTPUT_BYTES_MIN,
+    CALL_RETRIES_MAX,
     CHANNEL_TARGET_LENGTH_MAX,
     CHANNELS_MAX,
     DESCRIPTION_LENGTH_MAX,
@@ -185,7 +186,7 @@ def _flaw_of_policies(definition: Definition, level: int) -> str:
         or flaw_of_queue(definition, level)
         or flaw_of_calendars(definition)
         or _flaw_of_concurrency(definition)
-        or _flaw_of_retry(definition)
+        or _flaw_of_retry(definition, level)
         or _flaw_of_exit_codes(definition)
         or flaw_of_checks(definition.checks, level)
     )
@@ -266,10 +267,12 @@ def _is_job_key(key: str, level: int) -> bool:
     return is_valid_name(namespace) and is_valid_job_name(name, level)
 
 
-def _flaw_of_retry(definition: Definition) -> str:
+def _flaw_of_retry(definition: Definition, level: int) -> str:
     retry = definition.retry
-    if not 0 <= retry.max <= RETRIES_MAX:
-        return coded("retry_max_range", RETRIES_MAX)
+    takes_calls = isinstance(definition.task, ClassTask) and definition.queue and definition.mode is not Mode.QUEUE
+    most = CALL_RETRIES_MAX if takes_calls and level in rules.CALL_RETRIES else RETRIES_MAX
+    if not 0 <= retry.max <= most:
+        return coded("retry_max_range", most)
     if not 0 <= retry.base_ms <= retry.cap_ms <= TIMEOUT_MS_MAX:
         return coded("retry_delay_range", TIMEOUT_MS_MAX)
     if retry.max and definition.guarantee is Guarantee.AT_MOST_ONCE:

@@ -8,12 +8,14 @@ from collections import deque
 from pathlib import Path
 from typing import Final
 
+from peercron.core.limits import NO_RETRY
 from peercron.core.model.runs import AttemptState
 from peercron.execution.attached.messages import Failed
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import AttemptResult, AttemptSpec
 from peercron.execution.outputs.output import read_end
 from peercron.system.background_tasks import Tasks
+from peercron.system.serialization.exception_json import split_retry
 
 #: While no process is attached, this many failures wait for the next one. Older ones remain only in the history.
 WAITING_MAX: Final = 100
@@ -52,6 +54,7 @@ class FailureReports:
                 outcome=result.outcome.value,
                 reason=result.reason,
                 details=last_traceback(end.decode(errors="replace")) or result.output_tail,
+                asks_for_retry=split_retry(result.result)[1] not in (0, NO_RETRY),
             )
         )
         self._send()

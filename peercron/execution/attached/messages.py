@@ -201,6 +201,8 @@ class Failed(Message, kind="failed"):
     outcome: str
     reason: str
     details: str
+    #: True: the job has raised RetryLater.
+    asks_for_retry: bool = False
 
 
 def encode(message: Message) -> bytes:

@@ -34,6 +34,7 @@ from peercron.execution.interfaces import AttemptResult, Executor
 from peercron.execution.reconciler.attempt_extensions import AttemptExtensions
 from peercron.execution.reconciler.interfaces import AssignmentSource, Submit
 from peercron.system.background_tasks import Tasks
+from peercron.system.serialization.exception_json import split_retry
 
 log = logging.getLogger(__name__)
 
@@ -204,7 +205,7 @@ class Reconciler:
             result.exit_code,
             result.reason,
             result.output_tail,
-            **_details(result) if self._source.level in rules.ATTEMPT_DETAILS else {},
+            **_details(result, self._source.level),
         )
         self._ends.append(command)
         self.unreported[result.run_id, result.token] = command
@@ -380,7 +381,11 @@ class Reconciler:
         self._tasks.start(work).add_done_callback(finish)
 
 
-def _details(result: AttemptResult) -> dict[str, Any]:
-    """Return the fields of `AttemptFinished` that members of release 0.2.0 do not know."""
+def _details(result: AttemptResult, level: int) -> dict[str, Any]:
+    """Return those newer fields of `AttemptFinished` that all members know."""
+    if level not in rules.ATTEMPT_DETAILS:
+        return {}
     started_ms = NEVER_STARTED if result.never_started else result.started_ms or 0
-    return {"started_ms": started_ms, "result": result.result, "cpu_ms": result.cpu_ms, "peak_bytes": result.peak_bytes}
+    value, retry_ms = (result.result, 0) if result.outcome is AttemptState.SUCCEEDED else split_retry(result.result)
+    found = {"started_ms": started_ms, "result": value, "cpu_ms": result.cpu_ms, "peak_bytes": result.peak_bytes}
+    return found | {"retry_after_ms": retry_ms} if level in rules.CALL_RETRIES else found

@@ -424,7 +424,8 @@ class Shepherd:
         elif "result" in message:
             self._class_process_result = str(message["result"]), str(message.get("dropped", ""))
         elif "raised" in message:
-            self._raised = exception_json(str(message["raised"]), self._mask.text(str(message.get("traceback", ""))))
+            traceback, retry_ms = self._mask.text(str(message.get("traceback", ""))), message.get("retry_after_ms")
+            self._raised = exception_json(str(message["raised"]), traceback, retry_ms if type(retry_ms) is int else 0)
         elif "failed" in message:
             self._failure = (self._as_reason(message["failed"]), 1)
         elif "absent" in message:

@@ -43,7 +43,8 @@ from peercron.units import format_duration
 QUEUES_LISTED = 1_000
 ITEMS_LISTED = 100
 ITEMS_LISTED_MAX = 1_000
-#: Patterns of the headers Peercron-Callee and Peercron-At.
+#: Patterns of the headers Peercron-Call-Headers, Peercron-Callee and Peercron-At.
+CALL_HEADERS = "^[A-Za-z0-9+/=]*$"
 CALLEE = f"^[!-~]{{0,{KEY_BYTES_MAX}}}$"
 UNIX_MS = "^[0-9]{0,15}$"
 Attempts = Annotated[int, Meta(ge=0, le=ATTEMPTS_PER_ITEM_MAX, description="0: no limit")]
@@ -431,7 +432,7 @@ PUT_ITEM: Final = Endpoint[ItemBody, ItemPut](
     Scope.DATA,
     responses={200: Content(ItemPut), 201: Content(ItemPut)},
     body=Content(ItemBody, example={"payload": {"to": "x"}, "key": "order-17"}),
-    headers=("Peercron-Call", "Peercron-Callee", "Peercron-One-Run", "Peercron-At"),
+    headers=("Peercron-Call", "Peercron-Call-Headers", "Peercron-Callee", "Peercron-One-Run", "Peercron-At"),
 )
 CANCEL_ITEM: Final = Endpoint[WaitingItemBody, ItemChanged]("cancelItem", "POST", f"{_QUEUE}:cancel", Scope.DATA)
 RESCHEDULE_ITEM: Final = Endpoint[RescheduleBody, ItemChanged](

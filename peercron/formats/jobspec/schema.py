@@ -125,7 +125,13 @@ class OnTable(Table):
 
 
 class RetryTable(Table):
-    max: Annotated[int, Key("the number of further attempts", limits={"minimum": 0, "maximum": limits.RETRIES_MAX})]
+    max: Annotated[
+        int,
+        Key(
+            f"the number of further attempts; above {limits.RETRIES_MAX} only for calls",
+            limits={"minimum": 0, "maximum": limits.CALL_RETRIES_MAX},
+        ),
+    ]
     backoff: Annotated[Backoff, Key("how the pauses between attempts grow")] = Backoff.EXPONENTIAL
     base: Annotated[str, Key("the first pause", duration=True)] = "10s"
     cap: Annotated[str | msgspec.UnsetType, Key("default: 5m, or 30 times a `base` above 1m", duration=True)] = (

@@ -437,4 +437,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     AdoptJobs("f1", 3, "file", ("web", "db")),
     OpenSession(dataclasses.replace(INFO, lost_after_max_ms=60_000, lease_ms=4_000, lease_revision=2), 8),
     RewindTime(1_800_007_200_000, 1_800_000_000_000),
+    PutItem("default", "mail", b"{}", callee="shop:mail", headers='{"traceparent":"00-1"}'),
+    AttemptFinished("12/2000", 77, AttemptState.FAILED, 2_500, 1, "RetryLater", retry_after_ms=90_000),
 )

@@ -134,6 +134,17 @@ def close_flow(state: ClusterState, flow: Flow) -> None:
     note_flow(state, job, flow, steps)
 
 
+def withdraw_flow(state: ClusterState, run: Run) -> bool:
+    """Forget the flow that a run has begun, because the next run of its call begins another. Returns whether it has."""
+    flow = state.flows.get(run.id)
+    if flow is None or flow.live > 1 or flow.id in state.repair_flows:
+        return False
+    del state.flows[flow.id]
+    state.flow_steps.pop(flow.id, None)
+    _drop_live(state, flow)
+    return True
+
+
 def reopen_flow(state: ClusterState, flow_id: str) -> Flow | None:
     """Return the flow, and make it live again if it has ended. Returns None if it is unknown or was dropped."""
     if flow_id in state.flows:

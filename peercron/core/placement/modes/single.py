@@ -18,7 +18,7 @@ def least_loaded(state: ClusterState, job: Job, run: Run, candidates: Sequence[M
 
     Ties are broken by `hash_weight`, so that the runs are spread evenly.
     """
-    others = preferred_members(run, candidates)
+    others = preferred_members(run, candidates, job.definition)
     loads = [live_attempts_on(state, member) for member in others]
     least = min(loads)
     equals = [member for member, running in zip(others, loads, strict=True) if running == least]

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX
 from peercron.formats.api.parameters import text
-from peercron.formats.api.queues import CALLEE, UNIX_MS
+from peercron.formats.api.queues import CALL_HEADERS, CALLEE, UNIX_MS
 
 Schema = dict[str, Any]
 
@@ -44,6 +44,9 @@ HEADERS: Final[Mapping[str, Schema]] = MappingProxyType(
             pattern="^sha256=[0-9a-f]{64}$",
         ),
         "Peercron-Call": text("any value: the item gets a 16-digit id that a cluster founded anew does not repeat"),
+        "Peercron-Call-Headers": text(
+            "Base64 of a JSON object of texts, which a Python job finds in `ctx.headers`", pattern=CALL_HEADERS
+        ),
         "Peercron-Callee": text("module:name of the only function that may get the item, URL-encoded", pattern=CALLEE),
         "Peercron-One-Run": text("any value: the item is not delivered again after a run for it has failed"),
         "Peercron-At": text("instead of delay: the Unix time in ms from which the item is ready", pattern=UNIX_MS),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import replace
@@ -148,8 +149,9 @@ async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPu
     payload, is_binary = _payload(body)
     is_call, level = "Peercron-Call" in request.headers, node_of(request).state.level
     at_ms, callee = _at_ms(request), unquote(_header(request, "Peercron-Callee", api.CALLEE))
-    if is_call and level not in rules.CALL_IDS:  # a node of a new cluster may not have seen its level yet
-        level = (await fresh_state(request)).level
+    headers = _call_headers(request) or ("{}" if is_call and not callee else "")
+    if (is_call and level not in rules.CALL_IDS) or (headers and level not in rules.CALL_HEADERS):
+        level = (await fresh_state(request)).level  # a node of a new cluster may not have seen its level yet
     command = PutItem(
         *_namespace_and_name(request),
         payload,
@@ -163,6 +165,8 @@ async def put_item(request: web.Request, body: api.ItemBody) -> Reply[api.ItemPu
     )
     if level in rules.CALL_IDS:
         command = replace(command, at_ms=at_ms, callee=callee, has_one_run="Peercron-One-Run" in request.headers)
+    if headers and level in rules.CALL_HEADERS:
+        command = replace(command, headers=headers)
     done = await commit(request, command)
     id_ = int(done.value or 0)
     is_new = id_ >= done.index
@@ -187,6 +191,16 @@ async def reschedule_item(request: web.Request, body: api.RescheduleBody) -> api
 
 def _at_ms(request: web.Request) -> int | None:
     return int(text) if (text := _header(request, "Peercron-At", api.UNIX_MS)) else None
+
+
+def _call_headers(request: web.Request) -> str:
+    """Return the headers of a call as its item stores them, or ""."""
+    if not (text := _header(request, "Peercron-Call-Headers", api.CALL_HEADERS)):
+        return ""
+    try:
+        return json.dumps(msgspec.json.decode(base64.b64decode(text), type=dict[str, str]), separators=(",", ":"))
+    except (ValueError, msgspec.DecodeError):
+        raise BadRequest("header.Peercron-Call-Headers", "must be Base64 of a JSON object of texts") from None
 
 
 def _header(request: web.Request, name: str, pattern: str) -> str:

@@ -1,10 +1,13 @@
 """The route that reads the result of a call."""
 
 import asyncio
+import json
+from base64 import b64encode
 
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.message_queues import TakeItem
 from peercron.core.commands.runs import AttemptFinished
+from peercron.core.limits import CALL_HEADERS_BYTES_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Concurrency
 from peercron.core.model.runs import AttemptState
@@ -72,3 +75,21 @@ async def test_a_cluster_at_level_4_takes_a_call_as_a_plain_item(site):
     headers = {"Peercron-Call": "1", "Peercron-Callee": "shop:mail"}
     answer = await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=headers)
     assert (answer.status, answer.json["id"]) == (201, site.node.state.index)
+
+
+def with_headers(text):
+    return {"Peercron-Call": "1", "Peercron-Call-Headers": b64encode(text.encode()).decode()}
+
+
+async def test_a_call_keeps_the_headers_of_its_hooks(site):
+    id_ = (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=with_headers('{"a": "ä"}'))).json["id"]
+    assert site.node.state.items["default/mail"][id_].headers == '{"a":"\\u00e4"}'
+    for bad in ("[]", '{"a": 1}', "{", json.dumps({"a": "x" * CALL_HEADERS_BYTES_MAX})):
+        assert (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=with_headers(bad))).status >= 400
+    assert site.node.state.item_count == 1
+
+
+async def test_a_cluster_at_level_5_takes_a_call_without_its_headers(site):
+    site.node.state.level = 5
+    id_ = (await site.ask("POST", f"{MAIL}/items", {"payload": 1}, headers=with_headers('{"a": "b"}'))).json["id"]
+    assert site.node.state.items["default/mail"][id_].headers == ""
