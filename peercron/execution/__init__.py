@@ -33,7 +33,8 @@ If one of these processes hangs or dies, the others still end the attempts:
 Job classes run in *class processes*: Python processes that the guardian starts like commands. Some class processes have
 already imported the classes and wait, without a lease or work. A waiting class process is assigned one attempt, and
 exits when that attempt ends. On the node of an application, job classes can also run in the application's processes
-(`attached/`).
+(`attached/`). A plain function that would run there but for its timeout may leave its class process to the next attempt
+(`job_classes/reused_processes.py`).
 
 Rules for this package:
 1. The guardian never blocks: not on the disk, on a starting program or on the node. Only while it has no node does it
@@ -46,7 +47,7 @@ Rules for this package:
 3. A signal is sent through a pidfd, after a check of the process's start time. So a process that reuses the pid is
    never hit.
 4. An attempt is reported as ended only when none of its processes is left, except those that the job leaves running in
-   the background.
+   the background, and a class process in which nothing of the attempt runs any more.
 5. Guardian, shepherd and the modules that they import use only the standard library and light modules, because they are
    forked often.
 """

@@ -1,8 +1,11 @@
-"""The class process: runs one attempt of a job class.
+"""The class process: runs an attempt of a job class.
 
 A class process imports the modules, waits for an attempt, runs it, and exits. So each attempt has its own output,
 memory and child processes, and a class cannot leave anything behind for the next attempt. Class processes are started
 ahead of time, so that an attempt does not wait for the import.
+
+A plain function that has left the application's process only for its timeout needs no fresh process. If its run leaves
+the process clean (`job_classes.process_state`), the process reports the end instead of exiting, and waits again.
 
 TERM cancels the attempt: `ctx.cancelled` is set, and a coroutine gets CancelledError. The shepherd kills the job if it
 does not end within its grace period.
@@ -12,6 +15,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
+import gc
 import importlib
 import json
 import logging
@@ -20,16 +25,21 @@ import select
 import signal
 import socket
 import sys
+import threading
 import time
 import zoneinfo
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NoReturn
 
 from peercron.execution.constants import IMPORT_BYTES_MAX
 from peercron.execution.guardian.protocol import encode
+from peercron.execution.job_classes.process_state import ProcessState
 from peercron.execution.job_classes.work import result_of
 from peercron.jobs import class_loader
 from peercron.jobs.cluster_client import ClusterClient, context_from
-from peercron.jobs.job_class import Job, describe_error, perform
+from peercron.jobs.django_setup import close_django_connections
+from peercron.jobs.job_class import Job, describe_error, is_coroutine, perform
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system import linux
@@ -65,8 +75,8 @@ class ShepherdSocket:
         os.dup2(devnull, 0)
         os.close(devnull)
 
-    def wait_for_work(self) -> dict[str, Any]:
-        """Return the work when it arrives. Exits if the shepherd closes the socket first."""
+    def wait_for_work(self, exit_code: int = 0) -> dict[str, Any]:
+        """Return the work when it arrives. Exits with this code if the shepherd closes the socket first."""
         if not select.select([self._socket], [], [], IDLE_S)[0]:
             # This class process is idle: import the client now, so that a run that uses it does not wait for the
             # import.
@@ -74,7 +84,7 @@ class ShepherdSocket:
         with self._socket.makefile("rb") as lines:
             text = lines.readline()
         if not text:
-            os._exit(0)
+            os._exit(exit_code)
         work: dict[str, Any] = json.loads(text)
         return work
 
@@ -95,28 +105,109 @@ def main(modules: list[str]) -> NoReturn:
     for module in modules:
         with contextlib.suppress(Exception):  # an attempt that needs the module imports it again, and gets the error
             class_loader.import_user_module(module)
-    assignment = shepherd.wait_for_work()
-    code = FAILED
+    assignment, state = shepherd.wait_for_work(), None
     try:
+        while (job := _job_for_reuse(assignment)) is not None and (state := state or _state_after_imports()):
+            assignment = shepherd.wait_for_work(_run_and_stay(job, assignment, shepherd, state))
         code = _do_work(assignment, shepherd)
     except SystemExit as stop:
         code = _exit_code(stop)
     except BaseException as error:  # noqa: BLE001 - whatever the job raised is the reason for its failure
-        sys.stderr.write(format_traceback(error))
-        shepherd.send(failed=describe_error(error))
-        if retry_ms := retry_after_ms(error):
-            shepherd.send(raised="", retry_after_ms=retry_ms)
-        if assignment["work"].get("is_call"):  # last, because the shepherd reads nothing after a line that is too long
-            shepherd.send(raised=class_path(error), traceback=format_traceback(error), retry_after_ms=retry_ms)
+        code = _report_failure(error, assignment, shepherd)
     _exit(code)
 
 
-def _do_work(assignment: dict[str, Any], shepherd: ShepherdSocket) -> int:
-    """Run an attempt, or list the jobs of the modules. Returns the exit code."""
+def _report_failure(error: BaseException, assignment: dict[str, Any], shepherd: ShepherdSocket) -> int:
+    """Write and send an exception of the job. Returns the exit code."""
+    with contextlib.suppress(OSError, ValueError):  # the job has closed the stream
+        sys.stderr.write(format_traceback(error))
+    shepherd.send(failed=describe_error(error))
+    if retry_ms := retry_after_ms(error):
+        shepherd.send(raised="", retry_after_ms=retry_ms)
+    if assignment["work"].get("is_call"):  # last, because the shepherd reads nothing after a line that is too long
+        shepherd.send(raised=class_path(error), traceback=format_traceback(error), retry_after_ms=retry_ms)
+    return FAILED
+
+
+def _job_for_reuse(assignment: dict[str, Any]) -> type[Job] | None:
+    """Return the job of the assignment if this process may serve further attempts after it.
+
+    A module that is imported within a run could keep the variables of that run. The objects of a coroutine's module may
+    belong to one event loop.
+    """
+    if assignment.get("reuse") and (target := assignment["work"]["target"]).partition(":")[0] in sys.modules:
+        with contextlib.suppress(Exception):  # `_do_work` reports it
+            job = class_loader.load(target)
+            return job if job.in_process is None and not is_coroutine(job.run) else None
+    return None
+
+
+def _state_after_imports() -> ProcessState | None:
+    gc.freeze()  # a collection then looks only at the objects of runs
+    try:
+        return ProcessState()
+    except OSError:  # for example, a deployment has removed the working directory
+        return None
+
+
+def _run_and_stay(job: type[Job], assignment: dict[str, Any], shepherd: ShepherdSocket, state: ProcessState) -> int:
+    """Run an attempt, report its end, and return its exit code. Exits instead if this process is not clean."""
+    context, loop, thread = state.begin_run(), asyncio.new_event_loop(), _RunThread()
+    _enter(assignment)
+    shepherd.send(begun=True)
+    try:
+        code = context.run(loop.run_until_complete, _run(job, assignment["work"], shepherd, thread.call))
+    except MemoryError:
+        raise
+    except Exception as error:  # noqa: BLE001 - whatever the job raised is the reason for its failure
+        code = _report_failure(error, assignment, shepherd)
+    if code == CANCELLED or asyncio.all_tasks(loop):
+        loop.run_until_complete(_cancel_left_tasks())
+        _exit(code)
+    loop.close()
+    thread.join()
+    del context
+    if code:
+        gc.collect()  # the traceback is in a cycle with the job's frames, which may hold files and their locks
+    usage = state.usage()
+    if not state.restore(thread.native_id):
+        _exit(code)
+    shepherd.send(done=code, **usage)
+    return code
+
+
+class _RunThread:
+    """The thread of one run. No other run sees its thread-local data, such as the connections of Django."""
+
+    def __init__(self) -> None:
+        self._executor = ThreadPoolExecutor(1)
+        self.native_id: int | None = None
+
+    def call(self, function: Callable[..., Any], *arguments: Any) -> Awaitable[Any]:
+        def call() -> Any:
+            self.native_id = threading.get_native_id()
+            try:
+                return function(*arguments)
+            finally:
+                close_django_connections()
+
+        return asyncio.get_running_loop().run_in_executor(self._executor, contextvars.copy_context().run, call)
+
+    def join(self) -> None:
+        self._executor.shutdown()
+
+
+def _enter(assignment: dict[str, Any]) -> None:
+    """Take on the variables and the directory of an assignment."""
     os.environ.update(assignment["environment"])
     time.tzset()  # the environment of the job may have another TZ
     if assignment["cwd"]:
         os.chdir(assignment["cwd"])
+
+
+def _do_work(assignment: dict[str, Any], shepherd: ShepherdSocket) -> int:
+    """Run an attempt, or list the jobs of the modules. Returns the exit code."""
+    _enter(assignment)
     work = assignment["work"]
     if "scan" in work:
         _scan(work, shepherd)
@@ -157,11 +248,16 @@ def _import_jobs(module: str) -> dict[str, Any]:
         return class_loader.import_problem(error)
 
 
-async def _run(job: type[Job], work: dict[str, Any], shepherd: ShepherdSocket) -> int:
+async def _run(
+    job: type[Job],
+    work: dict[str, Any],
+    shepherd: ShepherdSocket,
+    to_thread: Callable[..., Awaitable[Any]] | None = None,
+) -> int:
     loop = asyncio.get_running_loop()
     client = ClusterClient(os.environ, work["ca"], waits_for_cluster=work.get("waits_for_cluster", False))
     context = context_from(os.environ, work, client)
-    task = loop.create_task(perform(job, context))
+    task = loop.create_task(perform(job, context, to_thread))
 
     def cancel() -> None:
         context.cancel()

@@ -70,6 +70,13 @@ CLASS_PROCESS_MODULES_MAX = 16
 #: doubles up to the maximum, and starts again from the minimum when a class process is used.
 CLASS_PROCESS_PAUSE_S_MIN = 1.0
 CLASS_PROCESS_PAUSE_S_MAX = 60.0
+#: A class process that has served a plain function with a timeout waits this long for another run. At most
+#: REUSED_IDLE_MAX of them wait, and the node remembers for REUSING_JOBS_MAX jobs that they may get one.
+REUSED_IDLE_S = 120.0
+REUSED_IDLE_MAX = 32
+REUSING_JOBS_MAX = 4096
+#: A class process is not used again if its runs have left it this much larger than its imports did.
+REUSED_GROWTH_BYTES_MAX = 256 * 1024 * 1024
 #: How long an attempt waits for a process of the application to attach. Then the node gives the attempt back.
 ATTACH_WAIT_S = 30.0
 #: Maximum run time of an import process, which imports the modules of --import and lists their jobs.

@@ -133,6 +133,13 @@ def _children(pid: int) -> list[int]:
     return pids
 
 
+def children_of(pid: int) -> list[int]:
+    """Return the pids of a process's children, also of those that have exited and are not reaped yet."""
+    if _HAS_CHILDREN_FILES:
+        return _children(pid)
+    return [process.pid for process in process_table().values() if process.parent == pid]
+
+
 def child_exit_pipe() -> int:
     """Return a descriptor that becomes readable when a child of this process exits. Replaces the SIGCHLD handler."""
     read_end, write_end = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)

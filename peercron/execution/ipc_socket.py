@@ -21,8 +21,8 @@ class LineSocket:
         channel: the socket.
         selector: the selector of the loop.
         on_line: gets each line that is received.
-        on_close: is called once, when this socket is closed: by the peer, after an error, or after a line that is too
-            long.
+        on_close: is called once, when this socket is closed: by `close`, by the peer, after an error, or after a line
+            that is too long.
         close_on_send_error: whether a failed send closes the socket. If not, the last lines of the peer are still read.
     """
 
@@ -79,7 +79,7 @@ class LineSocket:
         for line in lines:
             self._on_line(line)
         if not data:
-            self._close()
+            self.close()
         return bool(data)
 
     def _flush(self) -> None:
@@ -91,14 +91,14 @@ class LineSocket:
         except OSError:
             self._unsent.clear()
             if self._close_on_send_error:
-                self._close()
+                self.close()
                 return
         events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._unsent else 0)
         if events != self._events:
             self._events = events
             self._selector.modify(self._socket, events, self._handle_events)
 
-    def _close(self) -> None:
+    def close(self) -> None:
         if self._open:
             self._open = False
             self._selector.unregister(self._socket)

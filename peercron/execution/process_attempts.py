@@ -253,6 +253,7 @@ class CommandAttempts:
         self._finish(key, replace(result, never_started=never_started))
 
     def _finish(self, key: str, result: AttemptResult) -> None:
+        self.class_processes.reused.on_attempt_end(key)
         if self._running.pop(key).lost_after_s:
             self._kept.add((result.run_id, result.token))
         self._on_finished(result)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import sys
+from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
 from typing import Final
@@ -19,3 +21,10 @@ def set_up_django() -> None:
     """
     if os.environ.get(VARIABLE) and find_spec("django") is not None and not import_module("django.apps").apps.ready:
         import_module("django").setup()
+
+
+def close_django_connections() -> None:
+    """Close the database connections that Django has opened for this thread."""
+    if (database := sys.modules.get("django.db")) is not None:
+        with suppress(Exception):  # the job has ended: an error here must not change its outcome
+            database.connections.close_all()

@@ -239,7 +239,7 @@ class FakeRun:
         self._handlers: dict[int, Callable[[], None]] = {}
         monkeypatch.setattr(class_process, "ClusterClient", lambda *_, **__: self)
         monkeypatch.setattr(class_process, "context_from", lambda *_: self)
-        monkeypatch.setattr(class_process, "perform", lambda job, _: job())
+        monkeypatch.setattr(class_process, "perform", lambda job, *_: job())
 
     async def close(self) -> None:
         if self.close_s:

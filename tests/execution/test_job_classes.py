@@ -58,7 +58,9 @@ class JobClassHarness(Harness):
             "PEERCRON_TOKEN": "secret",
             "PEERCRON_EVENT": "push",
         }
-        return self.launch(task, token=spec.token, run_id=spec.run_id, params=spec.params, **given | {"env": variables})
+        return self.launch(
+            task, token=spec.token, run_id=spec.run_id, **given | {"env": variables, "params": spec.params}
+        )
 
     def launch(self, task: Any, **given: Any) -> tuple[str, int]:
         spec = self.spec(task, **given)

@@ -280,14 +280,14 @@ def test_an_attempt_is_restarted_if_its_waiting_worker_died_before_it_began(
     waited: bool, started_ms: int | None, report: dict[str, object], forced_end: ForcedEnd | None, restarts: bool
 ) -> None:
     made = attempt(forced_end)
-    made.used_waiting_class_process, made.started_ms = waited, started_ms
+    made.waiting_launch, made.started_ms = made.launch if waited else None, started_ms
     assert made.must_restart(KILLED_REPORT | report) is restarts
 
 
 def test_a_waiting_worker_becomes_the_attempt_that_it_is_assigned() -> None:
     made = attempt(timeout_s=0, keep=True)
     made.assign(Launch(**(made.launch | {"key": "42-run", "timeout_s": 5, "keep": False})), now=200.0)  # type: ignore[typeddict-item]
-    assert (made.key, made.timeout_at, made.used_waiting_class_process) == ("42-run", 205.0, True)
+    assert (made.key, made.timeout_at, made.waiting_launch is not None) == ("42-run", 205.0, True)
     assert made.wake_at(Deadlines(201.0, 201.0 + 10)) == 201.0
 
 

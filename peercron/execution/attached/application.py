@@ -70,7 +70,8 @@ class Application:
         newest = self.processes.newest(module)
         if newest is not None and target not in newest.declaration["jobs"] and target not in self._undeclared:
             self.modules.use_newest(module)
-            self._commands.class_processes.keep_spare(module, seconds)
+            if not self._commands.class_processes.reused.prolong(target):
+                self._commands.class_processes.keep_spare(module, seconds)
 
     def takes_over(self, spec: AttemptSpec, result: AttemptResult) -> bool:
         """Pass the attempt to an attached process if its class process has found `in_process = True`."""
@@ -87,7 +88,7 @@ class Application:
         """Note the end of an attempt of any kind."""
         key = (spec.run_id, spec.token)
         if key in self._in_own_process and isinstance(spec.task, ClassTask):
-            self._commands.class_processes.keep_spare(spec.task.target.partition(":")[0], SPARE_S)
+            self._keep_spare(spec.task.target)
         if key not in self._logged:
             self.failures.add(spec, result, self._outputs / f"{file_stem(*key)}.log")
         self._in_own_process.discard(key)
@@ -99,7 +100,11 @@ class Application:
         self._in_own_process.add((spec.run_id, spec.token))
         self.modules.use_newest(module)
         self._commands.launch(spec, spec.task, lost_after_s)
-        self._commands.class_processes.keep_spare(module, SPARE_S)
+        self._keep_spare(spec.task.target)
+
+    def _keep_spare(self, target: str) -> None:
+        if not self._commands.class_processes.reused.serves(target):
+            self._commands.class_processes.keep_spare(target.partition(":")[0], SPARE_S)
 
     def _handle_end(self, result: AttemptResult, is_logged: bool) -> None:
         if is_logged:

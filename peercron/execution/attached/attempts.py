@@ -24,6 +24,7 @@ from peercron.execution.attached.messages import Ended, Message
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 from peercron.execution.constants import ATTACH_WAIT_S, REASON_CHARS_MAX, WAIT_S_MAX
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
+from peercron.execution.job_classes.process_pool import has_own_process_keys
 from peercron.execution.job_classes.work import work_of
 from peercron.execution.outputs.output import read_end, text_tail
 from peercron.execution.process_attempts import KNOWN_AFTER_ADOPTION, file_stem, launch_message
@@ -129,8 +130,7 @@ class AttachedAttempts:
         if (job := newest.declaration["jobs"].get(task.target)) is None:
             return True
         # The definition in the cluster may have keys that the code lacks.
-        has_keys = task.env or task.env_file or task.cwd or task.memory_max_bytes or spec.processes_max
-        return not job["insists"] and bool(has_keys or (job["is_plain"] and spec.timeout_ms))
+        return not job["insists"] and bool(has_own_process_keys(spec, task) or (job["is_plain"] and spec.timeout_ms))
 
     def launch(self, spec: AttemptSpec, *, insists: bool = False) -> None:
         """Start an attempt. `insists`: its job sets `in_process = True`, although no process has declared it."""

@@ -30,13 +30,16 @@ class DeclaredModules:
         self._scanned: dict[str, tuple[float, ImportedModule]] = {}
         #: The modules that the last scan has returned.
         self._returned: set[str] = set()
+        #: The declaration by which class processes start.
+        self._used: Declaration | None = None
         self._answers: dict[AttachedProcess, asyncio.Future[list[ImportedModule] | None]] = {}
         processes.on_message.append(self._handle_message)
         processes.on_change.append(self._handle_change)
 
     def use_newest(self, module: str = "") -> None:
         """Let the next class processes start like the newest process that declares the module."""
-        if (process := self._processes.newest(module)) is not None:
+        if (process := self._processes.newest(module)) is not None and process.declaration is not self._used:
+            self._used = process.declaration
             self._pool.use(self._interpreter(process.declaration))
 
     def has_news(self) -> bool:
@@ -118,6 +121,7 @@ class DeclaredModules:
             environment,
             directory=declaration["directory"] if declaration["in_process"] else "",
             loaded_s=declaration["loaded_s"],
+            in_process=declaration["in_process"],
         )
 
     def _handle_message(self, process: AttachedProcess, message: Message) -> None:

@@ -62,15 +62,15 @@ class Attempt:
         self.started_ms: int | None = None
         #: True: the attempt can outlive its node before the log has its start. So the next node must hear of the start.
         self.is_extended_early = bool(self.lost_after_s) or self.held
-        #: True: the process was a waiting class process when the guardian assigned this attempt to it.
-        self.used_waiting_class_process = False
+        #: The launch of the waiting class process to which the guardian assigned this attempt. None: there was none.
+        self.waiting_launch: Launch | None = None
         #: The time at which the guardian found all processes dead and began to wait for the shepherd's report.
         #: Infinite: the wait has not begun.
         self.unreported_since = math.inf
 
     def assign(self, launch: Launch, now: float) -> None:
         """Let this waiting class process run the attempt in `launch`."""
-        self.launch, self.key, self.used_waiting_class_process = launch, launch["key"], True
+        self.waiting_launch, self.launch, self.key = self.launch, launch, launch["key"]
         self.is_extended_early = bool(self.lost_after_s)
         self.start_timeout(now)
 
@@ -100,7 +100,7 @@ class Attempt:
         began.
         """
         explained = report["failure"] or report["why"] or self.forced_end
-        return self.used_waiting_class_process and self.started_ms is None and not explained
+        return self.waiting_launch is not None and self.started_ms is None and not explained
 
     def wake_at(self, lease: Deadlines) -> float:
         """Return when the guardian must check this attempt again."""

@@ -241,6 +241,9 @@ class Guardian:
         except OSError as error:  # too many processes or descriptors, or no memory
             self._report(results.result_not_started(launch["key"], f"cannot fork: {error.strerror}"))
             return
+        self._add(launch, shepherd, group)
+
+    def _add(self, launch: Launch, shepherd: ShepherdProcess, group: dict[str, Attempt]) -> None:
         attempt = Attempt(launch, shepherd.pid, shepherd.channel, now())
         group[attempt.key] = self._last_attempts[shepherd.pid] = attempt
         self._selector.register(attempt.channel, selectors.EVENT_READ, lambda _: self._read_reports(attempt))
@@ -328,6 +331,8 @@ class Guardian:
         elif "status" in report:
             if report["idle"] and not self._stopping:
                 self._keep_shepherd(attempt)
+            elif report.get("waits") and not self._stopping and attempt.forced_end is None:
+                self._keep_class_process(attempt)
             else:
                 self._remove(attempt)
             self._report(results.result_of(attempt, report), attempt)
@@ -349,6 +354,10 @@ class Guardian:
 
     def _on_shepherd_exit(self, attempt: Attempt, *, killed: bool) -> None:
         self._read_reports(attempt)
+        waiting = self._last_attempts.get(attempt.shepherd)
+        if waiting is not None and waiting.channel is attempt.channel:  # the last report has kept the class process
+            attempt = self._last_attempts.pop(attempt.shepherd)
+            self._read_reports(attempt)
         unreported = self._is_known(attempt)
         if unreported:
             self._remove(attempt)
@@ -364,6 +373,15 @@ class Guardian:
         self._forget(attempt)
         self._selector.unregister(attempt.channel)
         self._shepherds.keep(ShepherdProcess(attempt.shepherd, attempt.channel), now())
+
+    def _keep_class_process(self, attempt: Attempt) -> None:
+        """Let the class process of an ended attempt wait for another attempt."""
+        assert attempt.waiting_launch is not None
+        self._forget(attempt)
+        self._selector.unregister(attempt.channel)
+        shepherd = ShepherdProcess(attempt.shepherd, attempt.channel)
+        self._add(attempt.waiting_launch, shepherd, self._waiting_class_processes)
+        self._node.send({"is": "waits", "key": attempt.waiting_launch["key"], "after": attempt.key}, at_once=False)
 
     def _report_for_shepherd(self, attempt: Attempt, reason: str) -> None:
         """Report an attempt whose processes are dead and whose shepherd cannot report, once its container is gone."""

@@ -102,6 +102,9 @@ class Launch(TypedDict):
     script: NotRequired[str]
     #: How many bytes of the output are kept. Missing: `limits.ATTEMPT_OUTPUT_BYTES`.
     output_bytes_max: NotRequired[int]
+    #: True: a waiting class process that gets this attempt may wait again afterwards, under its own key. The guardian
+    #: then sends "waits", before "ended". Missing: the process ends with the attempt.
+    reuse: NotRequired[bool]
 
 
 class Holds(TypedDict):
@@ -168,6 +171,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "container": dict,
     "script": str,
     "output_bytes_max": int,
+    "reuse": bool,
 }
 assert _LAUNCH_TYPES.keys() | _OPTIONAL_TYPES.keys() == Launch.__annotations__.keys()
 

@@ -1,8 +1,8 @@
 """Runs job classes in class processes, and keeps a few of them ready that have already imported the classes.
 
 The guardian starts a class process in the same way as the command of a job. A class process that is assigned an attempt
-gets the attempt's timeout and lease, and exits when the attempt ends. If no class process is ready, the attempt waits
-until a new class process has imported its class.
+gets the attempt's timeout and lease, and exits when the attempt ends, unless it is reused (`reused_processes`). If no
+class process is ready, the attempt waits until a new class process has imported its class.
 
 The node of an application keeps no class process ready all the time. It asks for a spare one around slots and runs.
 """
@@ -32,6 +32,7 @@ from peercron.execution.constants import (
 )
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
+from peercron.execution.job_classes.reused_processes import ReusedProcesses
 from peercron.execution.job_classes.work import work_of
 
 log = logging.getLogger(__name__)
@@ -60,6 +61,13 @@ class Interpreter(NamedTuple):
     directory: str = ""
     #: When the application loaded its code. A class process that was started for another value may have older code.
     loaded_s: float = 0.0
+    #: True: the application runs jobs in its own processes by default. So no job relies on a fresh process by default.
+    in_process: bool = False
+
+
+def has_own_process_keys(spec: AttemptSpec, task: ClassTask) -> bool:
+    """Return whether the job's definition has variables, a directory or limits that need a fresh process."""
+    return bool(task.env or task.env_file or task.cwd or task.memory_max_bytes or spec.processes_max)
 
 
 def _search_path() -> list[str]:
@@ -115,14 +123,18 @@ class ClassProcessPool:
         self._scans: dict[str, asyncio.Future[dict[str, Any]]] = {}
         self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
         self._pause_timer: asyncio.TimerHandle | None = None
+        self.reused = ReusedProcesses(self._end)
 
     def assign(self, launch: Launch, spec: AttemptSpec, task: ClassTask, now_ms: int) -> dict[str, Any]:
         """Return the message that starts an attempt in a waiting class process, or in a new one if none waits."""
         self._remember_module(task.target.partition(":")[0])
-        class_process = next(iter(self._waiting), "")
-        if class_process:
-            del self._waiting[class_process]
-            self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
+        if self._may_reuse(spec, task):
+            # Only a process that has waited is reused: its modules have not seen the variables of a run.
+            class_process = self.reused.take(task.target) or self._take_waiting() or self._start_waiting()
+            self.reused.expect(launch["key"], task.target)
+            launch = launch | {"reuse": True}
+        else:
+            class_process = self._take_waiting()
         work = work_of(spec, task, ca=self._ca, now_ms=now_ms)
         own = {name for name, *_ in launch["env"]}  # the variables that the job sets itself
         variables = {name: value for name, value in self._interpreter.environment.items() if name not in own}
@@ -133,14 +145,31 @@ class ClassProcessPool:
             "launch": launch | _program(self._interpreter, json.dumps(work)),
         }
 
+    def _may_reuse(self, spec: AttemptSpec, task: ClassTask) -> bool:
+        """Return whether the job would run in the application if it had no timeout. Its process checks the code too."""
+        return self._interpreter.in_process and bool(spec.timeout_ms) and not has_own_process_keys(spec, task)
+
+    def _take_waiting(self) -> str:
+        """Return the key of the class process that has waited longest, or ""."""
+        if key := next(iter(self._waiting), ""):
+            del self._waiting[key]
+            self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
+        return key
+
+    def _start_waiting(self) -> str:
+        """Start a class process without an attempt. Returns its key, or "" if there is no guardian."""
+        key = f"worker-{next(self._numbers)}"
+        launch = _class_process_launch(self._interpreter, key, "", self._modules)
+        return key if self._send({"do": "warm", "launch": launch}) else ""
+
+    def _end(self, key: str, reason: str) -> None:
+        self._send({"do": "stop", "key": key, "reason": reason})
+
     def refill(self) -> None:
         """Start class processes until enough are waiting."""
         wanted = self._waiting_min or int(self._spare_timer is not None)
         while self._modules and self._pause_timer is None and len(self._waiting) < wanted:
-            key = f"worker-{next(self._numbers)}"
-            if not self._send(
-                {"do": "warm", "launch": _class_process_launch(self._interpreter, key, "", self._modules)}
-            ):
+            if not (key := self._start_waiting()):
                 return
             self._waiting[key] = None
 
@@ -165,7 +194,7 @@ class ClassProcessPool:
 
     def _end_spare(self) -> None:
         self._spare_timer = None
-        self.end_waiting("no job needs it")
+        self._end_unused("no job needs it")
 
     async def scan(self, modules: Sequence[str], interpreter: Interpreter | None = None) -> list[ImportedModule]:
         """Import the modules in a new process, and return what each defines, or why it failed.
@@ -213,15 +242,23 @@ class ClassProcessPool:
             self._scans[key].set_result(message)
         if not key.startswith("worker-"):
             return str(key).startswith("import-")
-        if message["is"] == "ended" and key in self._waiting:
+        if message["is"] == "waits":
+            self.reused.on_return(key, attempt=message["after"])
+        elif message["is"] == "ended" and key in self._waiting:
             del self._waiting[key]
             self._on_class_process_died(message)
+        elif message["is"] == "ended":
+            self.reused.on_exit(key)
         return True
 
     def end_waiting(self, reason: str = "its modules are imported again") -> None:
         """End the class processes that wait. `refill` then starts others, which import the modules again."""
+        self.reused.end_all(reason)
+        self._end_unused(reason)
+
+    def _end_unused(self, reason: str) -> None:
         for key in self._waiting:
-            self._send({"do": "stop", "key": key, "reason": reason})
+            self._end(key, reason)
         self._waiting.clear()
         self._pause_s = CLASS_PROCESS_PAUSE_S_MIN
         if self._pause_timer is not None:
@@ -231,6 +268,7 @@ class ClassProcessPool:
     def on_guardian_dead(self) -> None:
         """Forget the waiting class processes, and mark running imports as lost. Both end with the guardian."""
         self._waiting.clear()
+        self.reused.clear()
         for scan in self._scans.values():
             if not scan.done():
                 scan.set_result({"outcome": "lost"})
@@ -238,6 +276,7 @@ class ClassProcessPool:
     def close(self) -> None:
         self._modules.clear()
         self._is_closed = True
+        self.reused.clear()
         for timer in (self._pause_timer, self._spare_timer):
             if timer is not None:
                 timer.cancel()

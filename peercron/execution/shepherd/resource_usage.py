@@ -25,16 +25,21 @@ class Usage:
         self._cpu_ms += (usage.ru_utime + usage.ru_stime) * 1_000
         self.peak_bytes = max(self.peak_bytes, usage.ru_maxrss * 1_024)
 
+    def add_run(self, cpu_ms: float, peak_bytes: int) -> None:
+        """Add the usage that a class process reports for the attempt, because the process does not exit with it."""
+        self._cpu_ms += self.before_ms + cpu_ms
+        self.peak_bytes = max(self.peak_bytes, peak_bytes)
+
     @property
     def cpu_ms(self) -> int:
         return max(0, round(self._cpu_ms - self.before_ms))
 
 
 def cpu_ms_of(pid: int) -> float:
-    """Return the processor time that a running process has used, or 0 if the process no longer exists."""
+    """Return the processor time of a running process and its reaped children, or 0 if it no longer exists."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             fields = file.read().rpartition(b") ")[2].split()
     except OSError:
         return 0.0
-    return (int(fields[11]) + int(fields[12])) * 1_000 / _TICKS_A_SECOND
+    return sum(map(int, fields[11:15])) * 1_000 / _TICKS_A_SECOND

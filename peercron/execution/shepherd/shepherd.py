@@ -3,6 +3,8 @@
 A shepherd process serves one attempt at a time. It is a child subreaper: every orphan among the command's descendants
 becomes its child. "No children left" therefore means that the attempt has ended. Processes that the command leaves
 behind are ended too, unless the job keeps them in the background.
+
+A class process may outlive its attempt. The attempt has then ended when the process says so, and is the only child.
 """
 
 from __future__ import annotations
@@ -100,13 +102,12 @@ class StartPipe:
 
 
 class Shepherd:
-    """Serves one attempt. The process creates a new object for each attempt."""
+    """Serves one command, or one class process with its attempts. The process creates a new object for each."""
 
     def __init__(self, launch: Launch, channel: socket.socket, own: ShepherdContext) -> None:
-        self._launch, self._guardian, self._context = launch, channel, own.guardian
+        self._guardian, self._context = channel, own.guardian
         self._identity, self._child_exits, self._death_signal = own.identity, own.child_exits, own.death_signal
         self._selector = selectors.DefaultSelector()
-        self._record = self._record_path()
         self._mark = os.urandom(16).hex()
         self._class_process: LineSocket | None = None
         self._guardian_died = False
@@ -114,20 +115,40 @@ class Shepherd:
         #: Pid of the command. 0: no process was started for it.
         self._command = 0
         self._start_pipe = StartPipe(held=launch["held"])
-        #: True: it is certain that the command (or, in a class process, the Python job) has not begun to run.
-        self._never_started = True
         #: True: the exec of the command is over, whether it succeeded or failed.
         self._exec_done = False
         self._error_pipe = -1
+        self._childless = False
+        self._result_files: StepResult | None = None
+        self._script: ScriptFile | None = None
+        self._output_pipe = -1
+        self._output_open = False
+
+        self._container: ContainerWatch | None = None
+        self._termination: Termination | ContainerWatch | None = None
+        self._kill_at = math.inf
+        #: Text for users about the processes that were alive when the command exited.
+        self._left_behind = ""
+        #: True: the command has left background processes, and they may keep running after the attempt has ended.
+        self._released = False
+        self._begin(launch)
+
+    def _begin(self, launch: Launch) -> None:
+        """Set all that belongs to one attempt. This is called again when a class process begins to wait again."""
+        self._launch = launch
+        #: The launch with which the class process waits again after this attempt. None: it ends with the attempt.
+        self._waiting_launch: Launch | None = None
+        #: The message with which the class process has ended the attempt without exiting. None: there is none.
+        self._done: dict[str, Any] | None = None
+        self._record = self._record_path()
+        #: True: it is certain that the command (or, in a class process, the Python job) has not begun to run.
+        self._never_started = True
         self._started_ms: int | None = None
         self._report_start_at = math.inf
         #: Exit status of the command, as waitpid returns it. None: the command has not exited.
         self._status: int | None = None
         self._ended_at = math.inf
-        self._childless = False
         self._usage = Usage()
-        self._result_files: StepResult | None = None
-        self._script: ScriptFile | None = None
         #: The result of a job class: (its JSON, "") if it was kept, or ("", the reason) if it was dropped.
         self._class_process_result: tuple[str, str] = "", ""
         #: The exception of a call, as JSON. Empty: none.
@@ -135,14 +156,8 @@ class Shepherd:
 
         self._output = self._new_output()
         self._mask = NO_MASK
-        self._output_pipe = -1
-        self._output_open = False
-
         self._memory = self._new_memory_limit()
         self._groups = ProcessGroups()
-        self._container: ContainerWatch | None = None
-        self._termination: Termination | ContainerWatch | None = None
-        self._kill_at = math.inf
         #: (why the command failed, exit code to report). None: the result is derived from the exit status alone.
         self._failure: tuple[str, int | None] | None = None
         #: Why this shepherd itself ended the attempt, or why it did not start the attempt. Empty: neither happened.
@@ -150,10 +165,6 @@ class Shepherd:
         #: True: this node lacks the job class, or lacks the application that must run the job. `_end_reason` has the
         #: details.
         self._class_missing = False
-        #: Text for users about the processes that were alive when the command exited.
-        self._left_behind = ""
-        #: True: the command has left background processes, and they may keep running after the attempt has ended.
-        self._released = False
 
     def run(self) -> bool:
         """Start the command, wait until the attempt has ended, and report the result.
@@ -172,6 +183,8 @@ class Shepherd:
                 key.data(events)
             self._reap()
             self._enforce_deadlines()
+            if self._done is not None:
+                self._end_without_exit(self._done)
         self._groups.release()
         if self._script is not None:
             self._script.remove()
@@ -384,6 +397,7 @@ class Shepherd:
         """Give the waiting class process its attempt. From now on this shepherd serves that attempt."""
         self._read_rest_of_output()  # what the class process wrote while it waited is not output of the attempt
         self._output.finish()
+        self._waiting_launch = self._launch if launch.get("reuse") else None
         waiting_record, self._launch = self._record, launch
         self._memory = self._new_memory_limit()
         self._memory.start(self._command)
@@ -407,7 +421,23 @@ class Shepherd:
             environment = {**resolve(launch["env"], os.environ), **launch["variables"]}
             work = {"environment": environment, "cwd": launch["cwd"], "work": json.loads(launch["work"])}
             self._never_started = False
-            self._class_process.send(work)
+            self._class_process.send(work if self._waiting_launch is None else work | {"reuse": True})
+
+    def _end_without_exit(self, done: dict[str, Any]) -> None:
+        """Report the attempt, and let its class process wait again. If anything speaks against that, let it exit."""
+        assert self._class_process is not None
+        self._done, waiting_launch, record = None, self._waiting_launch, self._record
+        is_ending = self._status is not None or self._kill_at < math.inf
+        if waiting_launch is None or is_ending or host_processes.children_of(os.getpid()) != [self._command]:
+            self._class_process.close()
+            return
+        self._status, self._ended_at = done["done"] << 8, now()
+        self._usage.add_run(done["cpu_ms"], done["peak_bytes"])
+        self._groups.release()
+        self._send(self._final_report() | {"waits": True})
+        self._begin(waiting_launch)
+        with contextlib.suppress(OSError):
+            os.rename(record, self._record)
 
     def _handle_class_process_line(self, line: bytes) -> None:
         """Store what the class process reports.
@@ -420,7 +450,10 @@ class Shepherd:
             return
         if "begun" in message and self._started_ms is None:
             self._report_start()
-            self._send_start()
+            if self._waiting_launch is None:
+                self._send_start()
+        elif "done" in message:
+            self._done = message
         elif "result" in message:
             self._class_process_result = str(message["result"]), str(message.get("dropped", ""))
         elif "raised" in message:
@@ -577,12 +610,16 @@ class Shepherd:
             self._read_exec_result()
         if self._class_process is not None:
             self._class_process.read_rest()
+        self._send(self._final_report())
+        with contextlib.suppress(OSError):
+            os.unlink(self._record)
+
+    def _final_report(self) -> dict[str, Any]:
+        """Finish the output, and return the masked result."""
         self._read_rest_of_output()
         self._output.finish()
         result = self._container.complete(self._result()) if self._container else self._result()
-        self._send(result | {key: self._mask.text(result[key]) for key in ("failure", "why", "left_behind")})
-        with contextlib.suppress(OSError):
-            os.unlink(self._record)
+        return result | {key: self._mask.text(result[key]) for key in ("failure", "why", "left_behind")}
 
     def _result(self) -> dict[str, Any]:
         if self._memory.end() and self._status is not None and os.WIFSIGNALED(self._status):

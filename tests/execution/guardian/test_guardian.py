@@ -278,6 +278,31 @@ def test_a_waiting_worker_gets_an_attempt(host: GuardianInManualTime) -> None:
     assert list(host.sockets) == [1, 2], "the second attempt needs a new process"
 
 
+def reused_attempt(host: GuardianInManualTime, **given: Any) -> None:
+    """Give an attempt to a waiting worker at second 2. The worker ends it at second 3, and waits again."""
+    host.send(1.0, "warm", launch=launch("worker-1", worker=True, keep=True))
+    host.send(2.0, "assign", worker="worker-1", launch=launch("a", worker=True, reuse=True, **given))
+    host.report(3.0, 1, **SUCCESS | {"idle": False, "waits": True, "started_ms": 7})
+
+
+def test_a_worker_that_waits_again_has_no_deadline_of_its_attempt(host: GuardianInManualTime) -> None:
+    reused_attempt(host, timeout_s=4)
+    host.lease(80.0, 200.0, 210.0)
+    host.send(81.0, "assign", worker="worker-1", launch=(second := launch("b", worker=True, timeout_s=2)))
+    host.run(84.0)
+    assert [message["is"] for _, message in host.log_of("node")[1:]] == ["started", "waits", "ended"]
+    assert (3.0, {"is": "waits", "key": "worker-1", "after": "a"}) in host.log_of("node")
+    assert host.log_of(1)[1:] == [(81.0, {"assign": second}), (83.0, {"kill_at": 88.0})]
+
+
+def test_a_worker_that_was_told_to_end_does_not_wait_again(host: GuardianInManualTime) -> None:
+    """The order is still on its way to the shepherd, and would end the next attempt."""
+    reused_attempt(host, timeout_s=0.5)
+    host.run(4.0)
+    assert [message["is"] for _, message in host.log_of("node")[1:]] == ["started", "ended"]
+    assert host.log_of(1)[-1] == (3.0, "closed")
+
+
 def test_a_worker_waits_without_a_lease(host: GuardianInManualTime) -> None:
     host.send(61.0, "warm", launch=launch("worker-1", worker=True))
     host.run(90.0)

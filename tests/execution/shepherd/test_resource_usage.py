@@ -29,6 +29,6 @@ def test_the_kernel_tells_the_processor_time_of_a_living_process(
     monkeypatch.setattr(
         resource_usage, "open", lambda path, mode: (tmp_path / Path(path).name).open(mode), raising=False
     )
-    assert cpu_ms_of(7) == 500.0
+    assert cpu_ms_of(7) == 680.0, "with the children of earlier runs"
     (tmp_path / "stat").unlink()
     assert cpu_ms_of(7) == 0.0
