@@ -155,6 +155,8 @@ def _is_too_deep(value: object) -> bool:
     level: list[Any] = [value]
     for _ in range(NESTING_MAX):
         nested = [each.values() if isinstance(each, dict) else each for each in level if isinstance(each, _NESTING)]
+        if not nested:
+            return False
         level = [inner for each in nested for inner in each]
     return any(isinstance(each, _NESTING) for each in level)
 

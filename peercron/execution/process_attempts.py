@@ -11,6 +11,7 @@ import math
 from base64 import b64encode
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass, replace
+from functools import lru_cache
 from typing import Any
 from urllib.parse import quote
 
@@ -34,6 +35,7 @@ _LATE_LEASE = reasons.not_started(reasons.NO_LEASE)
 KNOWN_AFTER_ADOPTION = ("run_id", "token", "attempt", "job_key", "slot_ms", "timeout_ms", "kill_grace_ms")
 
 
+@lru_cache(maxsize=256)  # each step of an attempt asks for it
 def file_stem(run_id: str, token: int) -> str:
     """Return the name of an attempt's files, without a suffix.
 

@@ -16,8 +16,18 @@ from typing import Any
 
 def write_record(path: Path, record: dict[str, Any]) -> None:
     """Raises OSError. The record is not synced to the disk, because no attempt survives a crash of the host."""
-    path.parent.mkdir(mode=0o700, exist_ok=True)
-    path.write_text(json.dumps(record), encoding="utf-8")
+    # This runs in a thread, where each system call costs the event loop a switch of the GIL. So it makes only three.
+    data, flags = json.dumps(record).encode(), os.O_WRONLY | os.O_CREAT | os.O_TRUNC
+    try:
+        descriptor = os.open(path, flags, 0o666)
+    except FileNotFoundError:
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        descriptor = os.open(path, flags, 0o666)
+    try:
+        while data:
+            data = data[os.write(descriptor, data) :]
+    finally:
+        os.close(descriptor)
 
 
 def lock_record(path: str) -> int:
