@@ -10,7 +10,8 @@ if TYPE_CHECKING:
     from peercron.client.locks import Lock
     from peercron.client.queues import Delivery, Item, Queue
     from peercron.client.shared_state import Change, Entry, Listing
-    from peercron.client.sync import SyncClient, SyncLock, SyncQueue
+    from peercron.client.sync import SyncClient, SyncQueue
+    from peercron.client.sync_locks import SyncLock
 
 __all__ = [
     "Answer",
@@ -41,7 +42,7 @@ _LAZY_MODULES = {
     "Lock": "locks",
     "Queue": "queues",
     "SyncClient": "sync",
-    "SyncLock": "sync",
+    "SyncLock": "sync_locks",
     "SyncQueue": "sync",
 }
 

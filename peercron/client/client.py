@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncGenerator, Sequence
+from functools import partial
 from types import TracebackType
 
 from peercron.client import application
@@ -15,8 +16,10 @@ from peercron.client.events import stream_events
 from peercron.client.jobs import Jobs
 from peercron.client.json_types import EventView, Status
 from peercron.client.leases import OnLost
+from peercron.client.lock_holds import LockHold
+from peercron.client.lock_options import LockOptions
 from peercron.client.lock_owner_name import process_name, thread_name
-from peercron.client.locks import Lock, LockOptions
+from peercron.client.locks import Lock, LockSource, new_lock
 from peercron.client.queues import Queue
 from peercron.client.request_encoding import seconds
 from peercron.client.session import SessionManager
@@ -88,7 +91,10 @@ class Client:
         self._connection.waits_for_cluster = waits_for_cluster
         self.label: str = process_name(label)
         self._sessions = SessionManager(self._connection, self.label, seconds(session_ttl), on_lost)
+        self._given_label, self._pid = label, os.getpid()
         self._background = UnfinishedRequests()
+        new_hold = partial(LockHold, self._connection, self._sessions, self._background)
+        self._locks = LockSource(new_hold, self._owner_name, self._connection.check_loop)
         self.state: State = State(self._connection)
         self.jobs: Jobs = Jobs(self._connection)
 
@@ -102,7 +108,12 @@ class Client:
 
     async def close(self) -> None:
         """Release all locks and received items, end the session, and close the connections."""
+        if self._connection.is_orphaned:  # no request can be sent, so the session expires by itself
+            await self._connection.close()
+            return
+        self._connection.check_loop()
         self._connection.waits_for_cluster = False
+        self._locks.turns.close()
         try:
             await self._background.close()
             await self._sessions.close()
@@ -143,7 +154,7 @@ class Client:
         owner: str | None = None,
         on_lost: OnLost | None = None,
     ) -> Lock:
-        """Return a lock, to be held in an `async with` block. See `Lock`.
+        """Return a lock, to be held in an `async with` block. It can be shared and used again. See `Lock`.
 
         Args:
             name: the lock's name, as namespace/name. The namespace "default" can be left out.
@@ -157,14 +168,16 @@ class Client:
             on_lost: called with the reason when the lock is lost. It runs in the event loop and must not block.
         """
         options = LockOptions(name, ttl, wait, kind, permits, shared, *self._attempt, on_lost)
-        return Lock(self._connection, self._sessions, self._background, options, self._owner(owner))
+        return new_lock(self._locks, options, owner)
 
     def queue(self, name: str, *, owner: str | None = None) -> Queue:
         """Return a queue. Write its name as namespace/name; the namespace "default" can be left out.
 
         `owner`: shown to others as the owner of received items. Default: host/process/thread, or host/process/task.
         """
-        return Queue(self._connection, self._sessions, name, self._owner(owner))
+        return Queue(self._connection, self._sessions, name, owner or self._owner_name(thread_name()))
 
-    def _owner(self, given: str | None) -> str:
-        return given or f"{self.label}/{thread_name()}"
+    def _owner_name(self, caller: str) -> str:
+        if self._pid != os.getpid():  # the children of a fork must not count as one owner
+            self.label, self._pid = process_name(self._given_label), os.getpid()
+        return f"{self.label}/{caller}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import ssl
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
@@ -104,12 +105,32 @@ class AsyncConnection:
         #: Event that is set when the current search for a live node ends. None while no search is running.
         self._found: asyncio.Event | None = None
         self._closed = False
+        #: The event loop and the process of the first request. The sockets belong to them.
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._pid = 0
         #: Index in `addresses` of the node that is asked first.
         self._first = 0
         #: Highest state index that any node has reported so far.
         self._index = 1
         #: Highest feature level that any node has reported so far, or 0 before the first report.
         self._level = 0
+
+    @property
+    def is_orphaned(self) -> bool:
+        """Whether the event loop of the first request has ended, or no longer serves this connection."""
+        return self._loop is not None and (self._closed or self._loop.is_closed() or self._pid != os.getpid())
+
+    def check_loop(self) -> None:
+        """Raise PeercronError unless the caller runs in the event loop and the process of the first request."""
+        loop = asyncio.get_running_loop()
+        if self._loop is None:
+            self._loop, self._pid = loop, os.getpid()
+        elif self._pid != os.getpid():
+            raise PeercronError("a Client cannot be used after a fork: create one in each process")
+        elif self._loop is not loop:
+            self._raise_if_closed()
+            advice = "create a Client in each loop, or share one SyncClient between threads"
+            raise PeercronError(f"this Client cannot be used here: it belongs to another event loop; {advice}")
 
     async def request(
         self,
@@ -139,6 +160,7 @@ class AsyncConnection:
             OutcomeUnknown: the write may have been carried out, but no node has confirmed it.
             Refused, ConfigError, Compacted: a node refused the request.
         """
+        self.check_loop()
         await self._find_application()
         rule = RepeatRule(method, path)
         retries = RetryLoop(asyncio.get_running_loop().time, self._timeout_s, rule)
@@ -259,6 +281,7 @@ class AsyncConnection:
         read: Callable[[aiohttp.ClientResponse], AsyncIterable[Item]],
     ) -> AsyncGenerator[Item, None]:
         """Like `stream_lines`, but with request headers, and `read` makes the items of a response."""
+        self.check_loop()
         await self._find_application()
         last: PeercronError = Unreachable()
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=STREAM_SILENCE_S)
@@ -306,7 +329,10 @@ class AsyncConnection:
     async def close(self) -> None:
         """Close the connections. Later requests fail."""
         self._closed = True
-        await self._frames.close()
+        if self._loop is not None and self._pid != os.getpid():  # the parent process still uses the sockets
+            return
+        if self._loop is None or self._loop is asyncio.get_running_loop():
+            await self._frames.close()
         if self._session is not None:
             await self._session.close()
             self._session = None

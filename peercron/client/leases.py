@@ -80,7 +80,7 @@ class ClientLease:
 
     async def stop(self) -> None:
         """End the lease and stop renewing it. If it has expired unnoticed, mark it as lost."""
-        if not self.held and not self.lost:
+        if not self.held and not self.lost and not self.ended:
             self.lost = f"{self.what} could not be renewed in time"
             self._report_loss()
         self.ended = True

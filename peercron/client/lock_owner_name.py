@@ -36,16 +36,22 @@ def thread_name() -> str:
     thread = _this_thread.name
     if task is None:
         return thread
-    return task.get_name() if threading.current_thread() is threading.main_thread() else f"{thread}:{task.get_name()}"
+    return task.get_name() if _this_thread.is_main else f"{thread}:{task.get_name()}"
 
 
 class _ThreadName(threading.local):
     """A name for the current thread that is unique among the running threads and never changes."""
 
     def __init__(self) -> None:
-        thread = threading.current_thread()
-        same_name = [each for each in threading.enumerate() if each.name == thread.name]
-        self.name = thread.name if len(same_name) < 2 else f"{thread.name}#{thread.native_id}"
+        # For a thread that `threading` has not started, `current_thread` would make an object that is never freed.
+        ident, threads = threading.get_ident(), threading.enumerate()
+        self.is_main = ident == threading.main_thread().ident
+        name = next((each.name for each in threads if each.ident == ident), "")
+        if not name:
+            self.name = f"thread#{ident}"
+        else:
+            is_unique = sum(each.name == name for each in threads) < 2
+            self.name = name if is_unique else f"{name}#{threading.get_native_id()}"
 
 
 _this_thread = _ThreadName()

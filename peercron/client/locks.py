@@ -1,34 +1,34 @@
-"""Locks: mutual exclusion between programs on all machines. The client renews its locks in the background."""
+"""Locks: mutual exclusion between threads, tasks and programs on all machines.
+
+A `Lock` knows which of its callers has which grant. `lock_holds` sends the requests for each grant.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import secrets
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from functools import cached_property
+import os
+import threading
+import warnings
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field, replace
+from functools import wraps
 from types import TracebackType
-from typing import Final, TypedDict
+from typing import Any, Concatenate, Final, ParamSpec, TypedDict, TypeVar
+from weakref import WeakKeyDictionary
 
-from peercron.client.background_retries import UnfinishedRequests
-from peercron.client.connection import AsyncConnection
-from peercron.client.endpoints import arguments_of, call, path_of
-from peercron.client.leases import TRANSIENT, ClientLease, Grant, OnLost, RenewedLease
-from peercron.client.request_encoding import format_duration, name_parameters, seconds
-from peercron.client.session import CLOSED, Session, SessionManager
-from peercron.clock import LeaseClock
-from peercron.core.row_copies import replace
-from peercron.errors import LeaseLost, NoLeader, Refused, Unreachable
-from peercron.formats.api import locks as api
+from peercron.client.callers import Caller, as_coroutine_function, current_caller, task_or_thread
+from peercron.client.leases import OnLost
+from peercron.client.lock_options import LockOptions
+from peercron.client.lock_turns import Acquisition, Hold, Turns
+from peercron.client.request_encoding import name_parts, seconds
+from peercron.errors import LeaseLost, Refused
 from peercron.units import Duration
 
-#: The longest wait that a node accepts. A client that waits longer must ask again, and moves to the end of the queue.
-WAIT_S_MAX: Final = 600.0
-#: After this long without an answer, the client asks again, because the node may hang. The client keeps its place in
-#: the queue.
-ASK_AGAIN_S: Final = 15.0
-#: Pause between two attempts to acquire a lock.
-PAUSE_S: Final = 0.1
+P = ParamSpec("P")
+T = TypeVar("T")
+
+#: After this pause, an `acquire` with a timeout asks again for a lock that was refused because of a deadlock.
+DEADLOCK_PAUSE_S: Final = 0.5
 
 
 class LockArguments(TypedDict, total=False):
@@ -44,43 +44,66 @@ class LockArguments(TypedDict, total=False):
 
 
 @dataclass(frozen=True, slots=True)
-class LockOptions:
-    """The options with which a client acquires a lock."""
+class LockSource:
+    """What all locks of one client share."""
 
-    name: str
-    ttl: Duration | None = None
-    wait: Duration | None = None
-    kind: str | None = None
-    permits: int = 1
-    shared: bool = False
-    #: Run id and fencing token of the job attempt that holds the lock, if any. The lock ends with that attempt.
-    run: str = ""
-    attempt: int = 0
-    on_lost: OnLost | None = None
+    #: Makes a hold from its options and its owner.
+    new_hold: Callable[[LockOptions, str], Hold]
+    #: Makes the name of an owner from that of a thread or a task.
+    owner_name: Callable[[str], str]
+    #: Raises an error if the client does not belong to the current event loop.
+    check_loop: Callable[[], None]
+    turns: Turns = field(default_factory=Turns)
 
-    @property
-    def needs_session(self) -> bool:
-        """Whether the end of the client's session releases the lock."""
-        return self.ttl is None and not self.run
 
-    def body(self, owner: str, request: str, wait_s: float, client: int) -> api.AcquireBody:
-        """Return the body of an acquire request. `client` is the id of the session that holds the lock, or 0."""
-        return api.AcquireBody(
-            owner=owner,
-            ttl=None if self.ttl is None else format_duration(self.ttl),
-            wait=format_duration(wait_s),
-            kind=self.kind,
-            permits=self.permits,
-            shared=self.shared,
-            request=request,
-            client=client,
-            run=self.run or None,
-            attempt=self.attempt if self.run else 0,
-        )
+@dataclass(eq=False, slots=True)
+class _Shared:
+    """What a lock object shares with those that its `with` blocks give to `as`. Only the event loop changes it."""
+
+    source: LockSource
+    options: LockOptions
+    owner: str | None
+    #: Acquired and not released yet, oldest first. A lost grant stays here, because its holder may still be at work.
+    inside: list[Acquisition] = field(default_factory=list)
+    #: The blocks that have not ended, even if they have released the lock already.
+    blocks: list[Acquisition] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Latest:
+    """The latest acquisitions through one lock object."""
+
+    of_anybody: Acquisition | None = None
+    #: Keys are tasks and threads.
+    of_caller: WeakKeyDictionary[object, Acquisition] | None = None
+
+
+def for_current_caller(lock: Lock) -> Lock:
+    """Return the same lock, whose coroutines act for the current thread or task wherever they run."""
+    return Lock(lock._shared, lock._latest, lock._caller)  # noqa: SLF001 - a method would be public
+
+
+def _knows_caller(
+    method: Callable[Concatenate[Lock, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Lock, P], Coroutine[Any, Any, T]]:
+    """Note the caller when the method is called: `SyncLock` and `asyncio.wait_for` run its body in another task."""
+
+    @wraps(method)
+    def call(lock: Lock, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
+        return method(for_current_caller(lock), *args, **kwargs)
+
+    return as_coroutine_function(call)
+
+
+def new_lock(source: LockSource, options: LockOptions, owner: str | None) -> Lock:
+    """Return a lock that is not held. Without `owner`, each thread or task is an owner."""
+    if options.permits < 0:
+        raise ValueError(f"cannot make lock {options.name}: permits must be 1 or more, got {options.permits}")
+    return Lock(_Shared(source, options, owner), _Latest())
 
 
 class Lock:
-    """A lock that is held inside an `async with` block.
+    """A lock that is held inside an `async with` block. Tasks can share it and use it again, like `asyncio.Lock`.
 
     If the lock is lost, the block is cancelled and raises LeaseLost. If the lock expires, the client notices that by
     its own clock, before another client can get the lock.
@@ -90,232 +113,242 @@ class Lock:
 
     Pass `token` along with every write to a database, which can then refuse writes of earlier holders.
 
+    `token`, `held`, `lost` and `check` tell each task about its own grant, also after the release. The object behind
+    `as` tells every task about the grant of that block.
+
     Calling `release` waits until the cluster has committed the release. Leaving the block also releases the lock, but
     does not wait for the commit.
     """
 
-    def __init__(
-        self,
-        connection: AsyncConnection,
-        sessions: SessionManager,
-        background: UnfinishedRequests,
-        options: LockOptions,
-        owner: str,
-    ) -> None:
-        self._connection, self._sessions, self._background = connection, sessions, background
-        self._options, self._owner = options, owner
-        self._clock = LeaseClock()
-        self._request_id = secrets.token_hex(8)
-        #: Fencing token of this grant. It is larger than those of all earlier grants of any lock. 0: not held yet.
-        self.token: int = 0
-        self._lease: ClientLease | None = None
-        self._session: Session | None = None
-        #: Body of the last acquire request. None: none was sent.
-        self._last_body: api.AcquireBody | None = None
+    def __init__(self, shared: _Shared, latest: _Latest, caller: Caller | None = None) -> None:
+        self._shared, self._latest, self._noted_caller = shared, latest, caller
+
+    def __repr__(self) -> str:
+        state = "locked" if self.locked() else "unlocked"
+        return f"<{state} peercron.client.Lock object {self._shared.options.name!r} at {id(self):#x}>"
+
+    @property
+    def token(self) -> int:
+        """Fencing token. It is larger than those of all earlier grants of any lock. 0: not held yet."""
+        own = self._own(task_or_thread())
+        return own.hold.token if own is not None else 0
 
     @property
     def held(self) -> bool:
         """Whether the lock is still held, according to this program's clock."""
-        return self._lease is not None and self._lease.held
+        own = self._own(task_or_thread())
+        return own is not None and own.pid == os.getpid() and own in self._shared.inside and own.hold.held
 
     @property
     def lost(self) -> str:
         """Why the lock was lost, or "" if it was not."""
-        return self._lease.lost if self._lease is not None else ""
+        own = self._own(task_or_thread())
+        if own is not None and own.pid != os.getpid():
+            return f"{self._what} is not held after a fork: it stays with the parent process"
+        return own.hold.lost if own is not None else ""
 
     def check(self) -> None:
         """Raise LeaseLost unless the lock is held right now."""
         if not self.held:
             raise LeaseLost(self.lost or f"{self._what} is not held")
 
-    async def acquire(self) -> int:
-        """Acquire the lock and return its fencing token.
+    def locked(self) -> bool:
+        """Return whether this object is acquired, or as a semaphore has no permit left. The cluster is not asked."""
+        return len(self._shared.inside) >= max(1, self._shared.options.permits)
+
+    @_knows_caller
+    async def acquire(self, blocking: bool = True, timeout: Duration | None = None) -> int:
+        """Acquire the lock and return its fencing token, or False if `blocking` is false or `timeout` is over.
+
+        Both arguments are those of `threading.Lock.acquire`, and take the place of `wait`.
 
         Raises:
             Refused: code "locked" (the lock was not free within `wait`), "deadlock" (the holder waits for a lock of
                 this owner, directly or through others), "conflict" (the lock is in use as another kind of lock) or
                 "limit".
-            Unreachable, NoLeader, Busy, OutcomeUnknown: no node could grant the lock within `wait`. It is not held.
+            Unreachable, NoLeader, Busy, OutcomeUnknown: no node could grant the lock in time. It is not held.
         """
-        assert self._lease is None, "a Lock can be acquired only once; call client.lock() again"
-        until_s = None if self._options.wait is None else self._clock.monotonic() + seconds(self._options.wait)
-        try:
-            return await self._acquire(until_s)
-        except (*TRANSIENT, asyncio.CancelledError):
-            self._background.add(self._release_late_grant)
-            raise
-
-    async def _acquire(self, until_s: float | None) -> int:
+        timeout_s = _timeout_s(timeout, blocking=blocking)
+        if timeout_s is None:
+            return (await self._acquire(self._wait_s, is_block=False)).hold.token
+        now_s = asyncio.get_running_loop().time
+        until_s = now_s() + timeout_s
         while True:
             try:
-                return await self._ask(until_s)
-            except TRANSIENT:
-                if until_s is not None and self._clock.monotonic() >= until_s:
-                    raise
-                await asyncio.sleep(PAUSE_S)
+                return (await self._acquire(timeout_s, is_block=False)).hold.token
             except Refused as error:
-                if not self._may_ask_again(error, until_s):
+                if error.code not in ("locked", "deadlock"):
                     raise
-                await asyncio.sleep(PAUSE_S if error.code == "deadlock" else 0)
+                if error.code == "locked" or not timeout_s:
+                    return False
+            await asyncio.sleep(min(DEADLOCK_PAUSE_S, until_s - now_s()))
+            timeout_s = max(0.0, until_s - now_s())
 
-    async def _ask(self, until_s: float | None) -> int:
-        """Request the lock. If its TTL has already run out when the answer arrives, request the lock a second time.
+    @_knows_caller
+    async def release(self, n: int = 1) -> None:
+        """Release the lock, or `n` permits of a semaphore. The next waiter in the lock's queue gets it.
 
-        After the TTL, another client may have taken the lock. The second request renews the lock if this client still
-        holds it, and otherwise waits in the lock's queue again.
-        """
-        for _ in range(2):
-            answer, sent_s = await self._request_grant(until_s)
-            ttl_s = answer["expires_in"]
-            if ttl_s is None or self._clock.monotonic() < sent_s + ttl_s:
-                self.token = int(answer["token"])
-                self._lease = self._new_lease(ttl_s, sent_s)
-                self._background.at_close(self, self._close)
-                return self.token
-        slow = f"took longer than its TTL of {ttl_s:g} s"
-        raise Unreachable(f"each of two requests for {self._what} {slow}; use a longer `ttl`")
-
-    async def _request_grant(self, until_s: float | None) -> tuple[api.Granted, float]:
-        """Send an acquire request. Returns the answer, and when the request was sent, in seconds of LeaseClock."""
-        session = await self._sessions.current() if self._options.needs_session else None
-        client = session.id if session is not None else 0
-        sent_s = self._clock.monotonic()
-        left_s = WAIT_S_MAX if until_s is None else max(0.0, min(WAIT_S_MAX, until_s - sent_s))
-        # The request id identifies the waiter. So the client keeps its place in the queue when it sends the request
-        # again, even to another node. A new session needs a new id.
-        body = self._options.body(self._owner, f"{self._request_id}.{client}", left_s, client)
-        self._session, self._last_body = session, body
-        answer = await call(self._connection, api.ACQUIRE, body, self._path, answer_s=min(left_s, ASK_AGAIN_S))
-        if session is not None and not session.held:
-            self._sessions.recently_lost.add(self._owner, session.ttl_s)
-            raise NoLeader(f"{session.what} ended before {self._what} could be used")
-        return answer, sent_s
-
-    def _new_lease(self, ttl_s: float | None, sent_s: float) -> ClientLease:
-        on_lost = self._options.on_lost
-        if self._options.ttl is not None and ttl_s is not None:
-            return RenewedLease(self._what, Grant(sent_s, float(ttl_s)), self._renew, self._clock, on_lost=on_lost)
-        lease = ClientLease(self._what, parent=self._session, on_lost=on_lost)
-        if self._session is not None:
-            self._session.add_lease(self.token, lease)
-        return lease
-
-    def _may_ask_again(self, error: Refused, until_s: float | None) -> bool:
-        if error.code == "stale_token" and self._session is not None:
-            self._sessions.mark_ended(self._session)
-            return True
-        # If this owner has just lost a lock, the cluster may still count it as held and report a deadlock. That lock
-        # will expire soon, so the request can be retried.
-        own_lost_lock = error.code == "deadlock" and self._sessions.recently_lost.has(self._owner)
-        is_temporary = error.code == "locked" or own_lost_lock
-        return is_temporary and (until_s is None or self._clock.monotonic() < until_s - PAUSE_S)
-
-    async def _release_late_grant(self) -> None:
-        """Release a lock that may have been granted after the caller stopped waiting."""
-        if self._last_body is not None:
-            body = replace(self._last_body, wait="0s")
-            answer = await call(self._connection, api.ACQUIRE, body, self._path)
-            await call(self._connection, api.RELEASE, api.TokenBody(answer["token"]), self._path)
-
-    async def release(self) -> None:
-        """Release the lock. The next client in the lock's queue gets it.
+        A caller without a grant releases that of another one. If the lock is not held, a RuntimeWarning says so.
 
         If no node can be reached, the request is retried in the background. In any case the lock expires with its TTL,
         its session or its attempt.
         """
-        await self._end(self._release)
-
-    async def _end(self, release: Callable[[], Awaitable[None]]) -> None:
-        lease, session = self._lease, self._session
-        if lease is None or lease.ended:
-            return
-        self._background.discard(self)
-        if session is not None:
-            session.remove_lease(self.token)
-        try:
-            await lease.stop()
-            if lease.lost:
-                self._sessions.recently_lost.add(self._owner, lease.ttl_s)
+        if n < 1:
+            raise ValueError(f"cannot release {self._what}: n must be 1 or more, got {n}")
+        self._shared.source.check_loop()
+        for _ in range(n):
+            if (acquired := self._to_release()) is None:
+                warnings.warn(f"release of {self._what} has no effect: it is not held", RuntimeWarning, stacklevel=2)
                 return
-            await release()
-        except TRANSIENT:
-            self._background.add(self._release)
-        except asyncio.CancelledError:  # release in the background: otherwise the lock would stay held for a while
-            self._background.add(self._release)
-            raise
-        except Refused as error:
-            if error.code != "stale_token":
-                raise
-            lease.lost = f"{self._what} was lost before it was released"
+            await self._end(acquired, acquired.hold.release())
 
+    @_knows_caller
     async def __aenter__(self) -> Lock:
-        await self.acquire()
-        assert self._lease is not None
-        self._lease.guard_block()
-        return self
+        acquired = await self._acquire(self._wait_s, is_block=True)
+        self._shared.blocks.append(acquired)
+        acquired.hold.guard_block()
+        return Lock(self._shared, _Latest(acquired))
 
+    @_knows_caller
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._end(self._release_soon)
-        assert self._lease is not None
-        self._lease.finish_block(error)
-
-    async def _close(self) -> None:
-        """Mark the lock as lost and release it, because the client is closed."""
-        assert self._lease is not None
-        self._lease.lose(f"{self._what} was lost: {CLOSED}")
-        await self._lease.stop()
-        await self._release()
-
-    async def _release(self, on_accepted: Callable[[], object] | None = None) -> None:
-        # `call` would decode the response, which is not needed.
-        path, arguments = path_of(api.RELEASE, self._path), arguments_of(api.TokenBody(self.token))
-        await self._connection.request(api.RELEASE.method, path, **arguments, on_accepted=on_accepted)
-
-    async def _release_soon(self) -> None:
-        """Send the release, and return as soon as it is in the leader's log. The cluster commits it in the background.
-
-        If the leader is lost meanwhile, the release is sent again.
-        """
-        loop = asyncio.get_running_loop()
-        accepted: asyncio.Future[None] = loop.create_future()
-
-        def accept(*_: object) -> None:
-            if not accepted.done():
-                accepted.set_result(None)
-
-        recently_lost, ttl_s = self._sessions.recently_lost, self._lease.ttl_s if self._lease is not None else 0.0
-
-        def confirm(release: asyncio.Task[None]) -> None:
-            recently_lost.releasing[self._owner] -= 1
-            if not recently_lost.releasing[self._owner]:
-                del recently_lost.releasing[self._owner]
-            if not release.cancelled() and isinstance(release.exception(), TRANSIENT):
-                recently_lost.add(self._owner, ttl_s)
-
-        recently_lost.releasing[self._owner] += 1
-        releasing = loop.create_task(self._release(accept))
-        releasing.add_done_callback(confirm)
-        releasing.add_done_callback(accept)
+        shared = self._shared
+        shared.source.check_loop()
+        block = self._block_to_end()
+        if block is not None:
+            shared.blocks.remove(block)
+        # The block may have released the lock and acquired it again, as `threading.Condition.wait` does.
+        last = block if block in shared.inside else self._to_release() if block is None else self._taken_after(block)
         try:
-            await accepted
-        except asyncio.CancelledError:
-            releasing.cancel()  # `_end` sends the release again
-            raise
-        if releasing.done():
-            releasing.result()
-        else:
-            self._background.finish(releasing, self._release)
+            if last is not None:
+                await self._end(last, last.hold.__aexit__(kind, error, trace))
+        finally:
+            if block is not None and block is not last:
+                await block.hold.__aexit__(kind, error, trace)
 
-    async def _renew(self) -> float:
-        answer = await call(self._connection, api.RENEW, api.TokenBody(self.token), self._path)
-        return float(answer["expires_in"] or 0)
+    async def _acquire(self, wait_s: float | None, *, is_block: bool) -> Acquisition:
+        shared, caller = self._shared, self._caller
+        source, options = shared.source, shared.options
+        source.check_loop()
+        owner = shared.owner or source.owner_name(caller.name)
+        key = "/".join(name_parts("lock", options.name)), options.contender(owner)
+        until_s = None if wait_s is None else asyncio.get_running_loop().time() + wait_s
+        wanted = Acquisition(caller, shared, key, until_s, is_block, options.holders_max)
+
+        def on_lost(reason: str) -> None:
+            if wanted.hold.lost:
+                source.turns.end(wanted)
+            if options.on_lost is not None:
+                options.on_lost(reason)
+
+        def new_hold() -> Hold:
+            return source.new_hold(replace(options, wait=wanted.left_s, on_lost=on_lost), owner)
+
+        await source.turns.acquire(wanted, new_hold)
+        while not self._has_room():
+            await self._end(wanted, wanted.hold.release())
+            await self._wait_for_room(wanted)
+            await source.turns.acquire(wanted, new_hold)
+        shared.inside.append(wanted)
+        self._remember(wanted)
+        return wanted
+
+    def _has_room(self) -> bool:
+        return len(self._shared.inside) < self._shared.options.holders_max
+
+    async def _wait_for_room(self, wanted: Acquisition) -> None:
+        """Wait for a holder that has lost its grant: the cluster no longer counts it, but it may still be at work."""
+        for own in self._inside_of(wanted.caller):
+            if not own.hold.held and not own.is_block:  # its holder starts again
+                await self._end(own, own.hold.release())
+            elif not own.hold.held and wanted.caller.is_blocked:
+                raise LeaseLost(own.hold.lost or f"{self._what} is not held")
+        while not self._has_room():
+            if wanted.left_s == 0:
+                holder = self._shared.inside[0].caller.name
+                raise Refused("locked", f"{self._what} is not free: {holder} has lost it, and has not released it yet")
+            await self._shared.source.turns.wait_for_release(wanted.left_s)
+
+    async def _end(self, acquired: Acquisition, release: Coroutine[Any, Any, None]) -> None:
+        shared = self._shared
+        if acquired in shared.inside:
+            shared.inside.remove(acquired)
+        try:
+            await release
+        finally:
+            shared.source.turns.end(acquired)
+
+    def _remember(self, acquired: Acquisition) -> None:
+        latest = self._latest
+        latest.of_anybody = acquired
+        if latest.of_caller is None:
+            latest.of_caller = WeakKeyDictionary()
+        if (caller := acquired.caller.ref()) is not None:
+            latest.of_caller[caller] = acquired
+
+    def _own(self, caller: object) -> Acquisition | None:
+        """Return the acquisition that the caller means. One that has made none means that of the latest holder."""
+        own = self._made_by(caller)
+        if own is None:
+            return self._latest.of_anybody
+        # After a nested block of a semaphore, the outer one counts again. The copy is for callers in other threads.
+        return next((each for each in self._shared.inside[::-1] if each.caller.ref() is caller), own)
+
+    def _made_by(self, caller: object) -> Acquisition | None:
+        of_caller = self._latest.of_caller
+        return of_caller.get(caller) if of_caller is not None and caller is not None else None
+
+    def _inside_of(self, caller: Caller) -> list[Acquisition]:
+        return [each for each in self._shared.inside if each.caller.ref == caller.ref]
+
+    def _to_release(self) -> Acquisition | None:
+        inside, latest = self._shared.inside, self._latest
+        if latest.of_caller is None and latest.of_anybody in inside:  # the object behind `as`
+            return latest.of_anybody
+        if own := self._inside_of(self._caller):
+            return own[-1]
+        if latest.of_caller is None:
+            return None
+        # A second release by a former holder must not end the block of the next one.
+        is_former_holder = self._made_by(self._caller.ref()) is not None
+        others = [each for each in inside if not each.is_block] or ([] if is_former_holder else inside)
+        return others[0] if others else None
+
+    def _block_to_end(self) -> Acquisition | None:
+        """Return the caller's innermost block. Without one, the oldest: a block may end in another thread or task."""
+        blocks = self._shared.blocks
+        if own := [each for each in blocks if each.caller.ref == self._caller.ref]:
+            return own[-1]
+        return blocks[0] if blocks and not self._inside_of(self._caller) else None
+
+    def _taken_after(self, block: Acquisition) -> Acquisition | None:
+        later = [each for each in self._inside_of(block.caller) if each.hold.token > block.hold.token]
+        return next((each for each in later if not each.is_block), None)
+
+    @property
+    def _caller(self) -> Caller:
+        return self._noted_caller or current_caller()
+
+    @property
+    def _wait_s(self) -> float | None:
+        wait = self._shared.options.wait
+        return None if wait is None else max(0.0, seconds(wait))
 
     @property
     def _what(self) -> str:
-        return f"lock {self._options.name}"
+        return f"lock {self._shared.options.name}"
 
-    @cached_property
-    def _path(self) -> dict[str, str]:
-        return name_parameters("lock", self._options.name)
+
+def _timeout_s(timeout: Duration | None, *, blocking: bool) -> float | None:
+    """Return how long `acquire` waits, or None if its arguments do not say. Raises the errors of `threading`."""
+    if timeout is None or timeout == -1:
+        return None if blocking else 0.0
+    if not blocking:
+        raise ValueError("cannot acquire the lock: a call with blocking=False must have no timeout")
+    timeout_s = seconds(timeout)
+    if timeout_s < 0:
+        raise ValueError(f"cannot acquire the lock: timeout must be 0 or more, got {timeout!r}")
+    if timeout_s > threading.TIMEOUT_MAX:
+        raise OverflowError(f"cannot acquire the lock: timeout must be at most threading.TIMEOUT_MAX, got {timeout!r}")
+    return timeout_s

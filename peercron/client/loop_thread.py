@@ -43,6 +43,24 @@ class LoopThread:
         """Whether `close` was called."""
         return not self._open
 
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is the child process of a fork, in which the thread does not exist."""
+        return os.getpid() != self._pid
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the caller runs in this thread."""
+        return threading.get_ident() == self._thread.ident and self._open
+
+    def check_thread(self) -> None:
+        """Raise PeercronError if the caller would wait for this loop for ever."""
+        if self.is_forked:
+            raise PeercronError("a SyncClient cannot be used after a fork: create one in each process")
+        if self.is_current:
+            why = "the callback runs in the client's own thread, which would wait for itself"
+            raise PeercronError(f"a SyncClient cannot be used in `on_lost`: {why}; set a threading.Event there instead")
+
     def call(self, work: Coroutine[object, object, T]) -> T:
         """Run a coroutine in the loop and return its result. An interrupt of this thread cancels the coroutine."""
         future = self._submit(work)
@@ -52,20 +70,20 @@ class LoopThread:
             future.cancel()
             raise
 
-    def enter(
-        self, work: Coroutine[object, object, object], undo: Callable[[], Coroutine[object, object, object]]
-    ) -> None:
-        """Run `work`, the coroutine that enters a `with` block, in the loop.
+    def enter(self, work: Coroutine[object, object, T], undo: Callable[[T], Work]) -> T:
+        """Run `work`, the coroutine that enters a `with` block, in the loop, and return its result.
 
         If this thread is interrupted (KeyboardInterrupt), `work` is cancelled. If `work` has already succeeded by then,
-        `undo` runs instead.
+        `undo` runs instead, with that result.
         """
-        tasks: list[asyncio.Task[object]] = []
+        tasks: list[asyncio.Task[T]] = []
         try:
             # This must stay the last call before the `with` block starts. Python raises KeyboardInterrupt only at calls
             # and in loops, so a later call could be interrupted, and then `work` would not be undone.
-            _result(self._submit(_note_task(work, tasks)))
+            return _result(self._submit(_note_task(work, tasks)))
         except Exception:
+            if not tasks:  # it was refused, and Python would warn that it was never awaited
+                work.close()
             raise
         except BaseException:
             self._loop.call_soon_threadsafe(_cancel_or_undo, work, tasks, undo)
@@ -76,9 +94,11 @@ class LoopThread:
         _result(self._submit(work))
 
     def _submit(self, work: Coroutine[object, object, T]) -> Future[T]:
-        if os.getpid() != self._pid:
+        try:
+            self.check_thread()
+        except PeercronError:
             work.close()
-            raise PeercronError("a SyncClient cannot be used after a fork: create one in each process")
+            raise
         with self._open_lock:
             if self._open:
                 return asyncio.run_coroutine_threadsafe(work, self._loop)
@@ -87,7 +107,7 @@ class LoopThread:
 
     def close(self) -> None:
         """Cancel all coroutines and end the thread. Callers that still wait get an error."""
-        if os.getpid() == self._pid and self._thread.is_alive():
+        if not self.is_forked and self._thread.is_alive():
             with self._open_lock:
                 self._open = False  # from now on `_submit` refuses new coroutines, so `_cancel_all` misses none
                 cancelling = asyncio.run_coroutine_threadsafe(_cancel_all(), self._loop)
@@ -119,12 +139,12 @@ async def _note_task(work: Coroutine[object, object, T], tasks: list[asyncio.Tas
     return await work
 
 
-def _cancel_or_undo(work: Work, tasks: list[asyncio.Task[object]], undo: Callable[[], Work]) -> None:
+def _cancel_or_undo(work: Work, tasks: list[asyncio.Task[T]], undo: Callable[[T], Work]) -> None:
     """Cancel `work`. If `work` has already succeeded, run `undo`."""
 
-    def undo_if_finished(task: asyncio.Task[object]) -> None:
+    def undo_if_finished(task: asyncio.Task[T]) -> None:
         if not task.cancelled() and task.exception() is None:
-            undoing.append(asyncio.get_running_loop().create_task(undo()))
+            undoing.append(asyncio.get_running_loop().create_task(undo(task.result())))
 
     undoing: list[asyncio.Task[object]] = []  # keeps a reference, so that the task is not garbage-collected
     for task in tasks:
@@ -153,7 +173,7 @@ class BlockingContext(BlockingWrapper[Inner]):
 
     def __enter__(self) -> Self:
         inner: Any = self._inner
-        self._loop_thread.enter(inner.__aenter__(), lambda: inner.__aexit__(*INTERRUPTED))
+        self._loop_thread.enter(inner.__aenter__(), lambda _: inner.__aexit__(*INTERRUPTED))
         return self
 
     def __exit__(
@@ -227,7 +247,9 @@ def iterate(loop_thread: LoopThread, source: AsyncGenerator[T, None]) -> Iterato
             except StopAsyncIteration:
                 return
     finally:
-        if not loop_thread.closed:  # a closed loop has already ended the source
+        # A closed loop has already ended the source. If the garbage collector ends the iterator in the loop's own
+        # thread, asyncio ends the source.
+        if not (loop_thread.closed or loop_thread.is_forked or loop_thread.is_current):
             loop_thread.leave(_close(source, step))
 
 

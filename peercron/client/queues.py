@@ -234,6 +234,9 @@ class Item:
     def __init__(self, delivery: Delivery, row: api.ItemView) -> None:
         self._delivery = delivery
         self._lease: RenewedLease | None = None
+        self._is_in_block = False
+        #: "acknowledged" or "returned to the queue" once this object has done that.
+        self._outcome = ""
         self.id: int = row["id"]
         self.payload: StoredValue = (
             base64.b64decode(row["payload_base64"]) if "payload_base64" in row else row["payload"]
@@ -262,11 +265,19 @@ class Item:
         timeout has expired. After the timeout, other clients may receive the item.
         """
         await _call(self._delivery, api.ACK_ITEM, api.AckBody(self.token), id=str(self.id))
+        await self._finish("acknowledged")
 
     async def nack(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return the item to the queue. If it has no attempts left, it becomes a dead letter."""
         body = api.NackBody(self.token, delay=_delay(delay), reason=reason)
         await _call(self._delivery, api.NACK_ITEM, body, id=str(self.id))
+        await self._finish("returned to the queue")
+
+    async def _finish(self, outcome: str) -> None:
+        """Stop extending the visibility timeout, so that a block that has called `ack` or `nack` ends normally."""
+        self._outcome = outcome
+        if self._lease is not None and not self._lease.ended:
+            await self._lease.stop()
 
     async def extend(self) -> float:
         """Restart the visibility timeout of all items of this delivery and return it in seconds."""
@@ -274,11 +285,27 @@ class Item:
 
     def check(self) -> None:
         """Raise LeaseLost if the item was lost after its `async with` block began."""
-        if self._lease is not None:
+        if self._lease is not None and not (self._outcome and self._is_in_block):
             self._lease.check()
 
     async def begin(self) -> RenewedLease:
-        """Keep extending the visibility timeout until `end` is called. Raises LeaseLost if the item is already lost."""
+        """Keep extending the visibility timeout until `end` is called.
+
+        Raises LeaseLost if the item is already lost or finished, and RuntimeError if another block works on it.
+        """
+        if self._outcome:
+            raise LeaseLost(f"item {self.id} cannot be used again: it was {self._outcome}; receive the next one")
+        if self._is_in_block:
+            raise RuntimeError(f"item {self.id} is in another block already; let each thread or task receive its own")
+        self._delivery._connection.check_loop()  # noqa: SLF001 - a method would be public
+        self._is_in_block = True
+        try:
+            return await self._begin()
+        except BaseException:
+            self._is_in_block = False
+            raise
+
+    async def _begin(self) -> RenewedLease:
         delivery, what = self._delivery, f"item {self.id}"
         try:
             is_ours = await delivery.extend_if_stale()
@@ -297,16 +324,19 @@ class Item:
         If the item cannot be returned, this method raises no error: the item comes back after its visibility timeout.
         """
         lease = self._lease
-        assert lease is not None, "call `begin` before `end`"
-        await lease.stop()
-        if not lease.lost:
-            try:
+        if lease is None:
+            raise RuntimeError(f"cannot end the block of item {self.id}: it has not begun; call `begin` first")
+        try:
+            await lease.stop()
+            if not lease.lost and not self._outcome:
                 await (self.ack() if error is None else self._return_after(error))
-            except PeercronError as failure:
-                if isinstance(failure, Refused) and failure.code == "stale_token":
-                    lease.lost = f"item {self.id} was lost before it was done: others may receive it"
-                elif error is None:
-                    raise
+        except PeercronError as failure:
+            if isinstance(failure, Refused) and failure.code == "stale_token":
+                lease.lost = f"item {self.id} was lost before it was done: others may receive it"
+            elif error is None:
+                raise
+        finally:
+            self._is_in_block = False
 
     async def _return_after(self, error: BaseException) -> None:
         """Return the item to the queue. After a cancellation or an exit, its work has not failed and needs no pause."""

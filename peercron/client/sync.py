@@ -10,13 +10,13 @@ that calls the wrapped one. Arguments, results and errors stay the same, but asy
 from __future__ import annotations
 
 import atexit
+import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, TypeVar
 
 from peercron.client.client import Client
 from peercron.client.jobs import Jobs
-from peercron.client.locks import Lock
 from peercron.client.loop_thread import (
     BlockingContext,
     BlockingWrapper,
@@ -29,6 +29,7 @@ from peercron.client.loop_thread import (
 )
 from peercron.client.queues import Delivery, Item, Queue
 from peercron.client.shared_state import State
+from peercron.client.sync_locks import SyncLock
 from peercron.errors import PeercronError
 from peercron.system.serialization.json_conversion import StoredValue
 from peercron.units import Duration
@@ -132,44 +133,6 @@ class SyncJobs(BlockingWrapper[Jobs]):
 
     @blocking(Jobs.wait)
     def wait(self) -> None: ...
-
-
-class SyncLock(BlockingContext[Lock]):
-    """A lock that is held inside a `with` block.
-
-    A thread cannot be cancelled from outside. So during long work, call `check` from time to time, or let `on_lost` set
-    an Event that your code polls. If the lock was lost, leaving the block raises LeaseLost.
-
-    >>> with client.lock("reports/db") as lock:                         # doctest: +SKIP
-    ...     for page in pages:
-    ...         lock.check()
-    ...         write(page, fencing_token=lock.token)
-    """
-
-    @blocking(Lock.acquire)
-    def acquire(self) -> None: ...
-
-    @blocking(Lock.release)
-    def release(self) -> None: ...
-
-    @property
-    def token(self) -> int:
-        """Fencing token: it grows with every grant of any lock. 0 until the lock is held."""
-        return self._inner.token
-
-    @property
-    def held(self) -> bool:
-        """Whether the lock is still held, according to this program's clock."""
-        return self._inner.held
-
-    @property
-    def lost(self) -> str:
-        """The reason why the lock was lost, or "" if it has not been lost."""
-        return self._inner.lost
-
-    def check(self) -> None:
-        """Raise LeaseLost unless the lock is held right now."""
-        self._inner.check()
 
 
 class SyncItem(BlockingContext[Item]):
@@ -299,27 +262,32 @@ class SyncClient(BlockingContext[Client]):
         self.label: str = self._inner.label
         self.state: SyncState = SyncState(self._loop_thread, self._inner.state)
         self.jobs: SyncJobs = SyncJobs(self._loop_thread, self._inner.jobs)
+        #: Reentrant, because a signal handler may close the client too.
+        self._closing = threading.RLock()
         atexit.register(self._close_at_exit)
 
     def close(self) -> None:
         """Release all locks and items, close the connections, and end the thread of the event loop.
 
-        Does nothing if the client is closed already.
+        Does nothing if the client is closed already, or in the child process of a fork.
         """
-        atexit.unregister(self._close_at_exit)
-        if self._loop_thread.closed:
+        if self._loop_thread.is_forked:
             return
-        try:
-            self._loop_thread.call(self._inner.close())
-        finally:
-            self._loop_thread.close()
+        self._loop_thread.check_thread()
+        with self._closing:
+            atexit.unregister(self._close_at_exit)
+            if self._loop_thread.closed:
+                return
+            try:
+                self._loop_thread.call(self._inner.close())
+            finally:
+                self._loop_thread.close()
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
     def _close_at_exit(self) -> None:
-        # `close` raises PeercronError in a forked process, which holds no session. It raises RuntimeError if it must
-        # resolve a host name: that needs a new thread, and Python starts no threads at exit. The session then expires
-        # by itself.
+        # `close` raises RuntimeError if it must resolve a host name: that needs a new thread, and Python starts no
+        # threads at exit. The session then expires by itself.
         with suppress(PeercronError, RuntimeError):
             self.close()

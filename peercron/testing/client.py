@@ -9,8 +9,11 @@ import asyncio
 import itertools
 import json
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any, Protocol, TypeVar
 
+from peercron.client.lock_options import LockOptions
+from peercron.client.locks import Lock, LockSource, new_lock
 from peercron.client.request_encoding import DEFAULT_NAMESPACE, as_json, key_parts, name_parts, seconds
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
@@ -18,10 +21,10 @@ from peercron.core.commands import Command
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, ReleaseLock, Waiting, lock_result
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
-from peercron.core.model.locks import Claim, Lock, LockKind
+from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.shared_state import Key
 from peercron.core.placement.shard_actions import holder_of
-from peercron.errors import LeaseLost, Refused
+from peercron.errors import Refused
 from peercron.jobs import Facts
 from peercron.system.serialization.json_conversion import from_json
 from peercron.units import Duration
@@ -95,15 +98,12 @@ class LocalState:
         return self._cluster.state.keys.get(namespace, {}).get(name)
 
 
-class LocalLock:
-    """Stands in for `peercron.client.locks.Lock`. The lock is released when the attempt ends. A `ttl` is ignored."""
+class LocalHold:
+    """Stands in for `peercron.client.lock_holds.LockHold`. The grant ends with the attempt. A `ttl` is ignored."""
 
-    def __init__(
-        self, cluster: ClusterAccess, node: str, name: str, wait: Duration | None, claim: Claim, lock: Lock
-    ) -> None:
-        self._cluster, self._node, self._wait = cluster, node, wait
-        self._claim, self._lock = claim, lock
-        self._namespace, self._name = name_parts("lock", name)
+    def __init__(self, cluster: ClusterAccess, node: str, options: LockOptions, claim: Claim) -> None:
+        self._cluster, self._node, self._options, self._claim = cluster, node, options, claim
+        self._namespace, self._name = name_parts("lock", options.name)
         self.token: int = 0
         #: Always empty: in a LocalCluster, a live attempt cannot lose a lock.
         self.lost: str = ""
@@ -112,19 +112,15 @@ class LocalLock:
     def held(self) -> bool:
         return self.token in self._cluster.state.lock_grants.get(f"{self._namespace}/{self._name}", {})
 
-    def check(self) -> None:
-        if not self.held:
-            raise LeaseLost(f"lock {self._name} is not held")
-
     async def acquire(self) -> int:
-        member = self._cluster.state.members[self._node]
+        member, options = self._cluster.state.members[self._node], self._options
         request = AcquireLock(
             self._namespace,
             self._name,
             self._claim,
-            wait=True,
-            kind=self._lock.kind,
-            permits=self._lock.permits,
+            wait=options.wait != 0,
+            kind=LockKind(options.kind or _default_kind(options.permits, options.shared)),
+            permits=options.permits,
             member=member.info.id,
             session=member.session,
         )
@@ -135,14 +131,18 @@ class LocalLock:
         return self.token
 
     async def _wait_in_queue(self, waiting: Waiting) -> None:
-        wait_s = None if self._wait is None else seconds(self._wait)
+        wait_s = None if self._options.wait is None else seconds(self._options.wait)
         try:
             async with asyncio.timeout(wait_s):
                 while not self._granted_token():
                     await self._cluster.changed()
-        except TimeoutError:
-            self._cluster.do(ForsakeLock(self._namespace, self._name, waiting.waiter, waiting.asked_index))
-            raise Refused("locked", f"lock {self._name} was not free within {wait_s:g} s") from None
+        except (TimeoutError, asyncio.CancelledError) as error:
+            with suppress(Refused):  # the end of the attempt has removed the waiter already
+                leave = ForsakeLock(self._namespace, self._name, waiting.waiter, waiting.asked_index, release=True)
+                self._cluster.do(leave)
+            if isinstance(error, TimeoutError):
+                raise Refused("locked", f"lock {self._name} was not free within {wait_s:g} s") from None
+            raise
 
     def _granted_token(self) -> int:
         """Return the token of the lock, or 0 if this request does not hold the lock."""
@@ -154,9 +154,8 @@ class LocalLock:
         if self.held:
             self._cluster.do(ReleaseLock(self._namespace, self._name, self.token))
 
-    async def __aenter__(self) -> LocalLock:
-        await self.acquire()
-        return self
+    def guard_block(self) -> None:
+        """Do nothing, because the lock cannot be lost."""
 
     async def __aexit__(self, *_: object) -> None:
         await self.release()
@@ -190,6 +189,7 @@ class LocalClient:
     def __init__(self, cluster: ClusterAccess, facts: Facts) -> None:
         self._cluster, self._facts = cluster, facts
         self._request_numbers = itertools.count(1)
+        self._locks = LockSource(self._new_hold, lambda _: f"{facts.node}/{facts.job}", check_loop=lambda: None)
         self.state: LocalState = LocalState(cluster)
 
     def queue(self, name: str, *, owner: str | None = None) -> LocalQueue:
@@ -206,17 +206,21 @@ class LocalClient:
         shared: bool = False,
         owner: str | None = None,
         on_lost: Callable[[str], object] | None = None,
-    ) -> LocalLock:
+    ) -> Lock:
+        facts = self._facts
+        options = LockOptions(name, ttl, wait, kind, permits, shared, facts.run_id, facts.token, on_lost)
+        return new_lock(self._locks, options, owner)
+
+    def _new_hold(self, options: LockOptions, owner: str) -> LocalHold:
         facts = self._facts
         request = f"{facts.run_id} {facts.token} {next(self._request_numbers)}"
         run_id = holder_of(self._cluster.state, facts.run_id, facts.token)
-        claim = Claim(owner or f"{facts.node}/{facts.job}", 0, request, shared, run_id=run_id, attempt=facts.token)
-        lock = Lock(LockKind(kind or _default_kind(permits, shared)), permits)
-        return LocalLock(self._cluster, facts.node, name, wait, claim, lock)
+        claim = Claim(owner, 0, request, options.shared, run_id=run_id, attempt=facts.token)
+        return LocalHold(self._cluster, facts.node, options, claim)
 
 
 class BlockingProxy:
-    """Wraps a LocalClient, LocalState, LocalLock or LocalQueue for jobs that run in a thread.
+    """Wraps a LocalClient, LocalState, Lock or LocalQueue for jobs that run in a thread.
 
     Its methods block instead of returning coroutines, and `async with` becomes `with`.
     """
@@ -231,15 +235,14 @@ class BlockingProxy:
 
         def call(*args: Any, **kwargs: Any) -> Any:
             result = attribute(*args, **kwargs)
-            if isinstance(result, LocalLock | LocalQueue):
+            if isinstance(result, Lock | LocalQueue):
                 return BlockingProxy(result, self._wait)
             return self._wait(result) if asyncio.iscoroutine(result) else result
 
         return call
 
     def __enter__(self) -> BlockingProxy:
-        self._wait(self._inner.__aenter__())
-        return self
+        return BlockingProxy(self._wait(self._inner.__aenter__()), self._wait)
 
     def __exit__(self, *exception: object) -> None:
         self._wait(self._inner.__aexit__(*exception))

@@ -39,6 +39,9 @@ class ScriptedConnection:
         self.accepts = True
         monkeypatch.setattr(time, "clock_gettime", lambda _: asyncio.get_running_loop().time())
 
+    def check_loop(self) -> None:
+        """Accept every event loop."""
+
     async def request(
         self,
         method: str,

@@ -10,7 +10,8 @@ import pytest
 from peercron.client.background_retries import UnfinishedRequests
 from peercron.client.endpoints import arguments_of
 from peercron.client.leases import ClientLease, Grant, RenewedLease
-from peercron.client.locks import ASK_AGAIN_S, WAIT_S_MAX, Lock, LockOptions
+from peercron.client.lock_holds import ASK_AGAIN_S, WAIT_S_MAX, LockHold
+from peercron.client.lock_options import LockOptions
 from peercron.client.session import SessionManager
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.client.scripted_connection import ScriptedConnection
@@ -31,9 +32,9 @@ class Client:
         self.background = UnfinishedRequests()
         self.lost: list[str] = []
 
-    def lock(self, **options: Any) -> Lock:
+    def lock(self, **options: Any) -> LockHold:
         given = LockOptions("db", on_lost=self.lost.append, **options)
-        return Lock(self.connection, self.sessions, self.background, given, "me")
+        return LockHold(self.connection, self.sessions, self.background, given, "me")
 
     async def close(self) -> None:
         await self.background.close()
@@ -100,7 +101,7 @@ def test_a_wait_goes_on_after_errors_until_its_time_is_up(client: Client) -> Non
         await asyncio.sleep(2.0)
         late = client.connection.take()
         assert [(action, body.get("wait"), body.get("token")) for _, action, body in late] == [
-            (ACQUIRE, None, None),  # no `wait`: it must not wait
+            (ACQUIRE, "1ms", None),  # the shortest wait, after which the node removes the waiter
             (RELEASE, None, 5),
         ]
         await client.close()
@@ -143,10 +144,9 @@ def test_a_session_that_the_cluster_does_not_know_is_replaced(client: Client) ->
 
     async def test() -> None:
         lock = client.lock(wait=0)
-        with pytest.raises(LeaseLost, match="lock db is not held"):
-            lock.check()
+        assert not lock.held
         await lock.acquire()
-        lock.check()
+        assert lock.held
         clients = [body["client"] for *_, body in client.connection.take(ACQUIRE)]
         assert clients == [7, 8]
         await client.close()
@@ -201,7 +201,7 @@ def test_a_lock_of_an_attempt_needs_no_session(client: Client) -> None:
         async with lock:
             await asyncio.sleep(99.0)
             assert (lock.held, lock.token) == (True, 5)
-        assert not client.sessions.recently_lost.has("me"), "a deadlock of this owner would be a real one"
+        assert not client.sessions.recently_lost.has("run r/1"), "a deadlock of this owner would be a real one"
         await client.close()
 
     client.connection.run(test())
@@ -346,8 +346,7 @@ def test_a_lost_session_ends_its_locks_and_is_not_closed(client: Client) -> None
         await lock.acquire()
         await asyncio.sleep(10.5)
         assert not lock.held
-        with pytest.raises(LeaseLost, match="client session 7 was lost: unknown client"):
-            lock.check()
+        assert "client session 7 was lost: unknown client" in lock.lost
         client.connection.take()
         await client.sessions.close()
         assert client.connection.take() == []

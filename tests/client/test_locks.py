@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from peercron.client import Client, Lock
+from peercron.client import Client, Lock, lock_holds
 from peercron.client.leases import SLEEP_S_MAX, ClientLease, Grant, RenewedLease
+from peercron.client.lock_holds import LockHold
 from peercron.clock import LeaseClock, ManualClock
 from peercron.core.commands.leases import ExpireLease
 from peercron.core.commands.locks import ReleaseLock
@@ -146,25 +147,25 @@ async def test_a_wait_goes_on_while_the_cluster_has_no_leader(site: Site, monkey
     site.node.fails = NoLeader()
     async with Client(site.url, timeout="50ms") as client:
         lock = client.lock("db", wait="10s")
-        ask = lock._ask
+        ask = LockHold._ask
 
-        async def fail_once(until_s: float | None) -> int:
+        async def fail_once(hold: LockHold, until_s: float | None) -> int:
             try:
-                return await ask(until_s)
+                return await ask(hold, until_s)
             finally:
                 site.node.fails = None
 
-        monkeypatch.setattr(lock, "_ask", fail_once)
+        monkeypatch.setattr(LockHold, "_ask", fail_once)
         async with lock:
             assert lock.held
 
 
-async def test_a_grant_that_arrives_after_its_end_starts_no_work(site: Site) -> None:
+async def test_a_grant_that_arrives_after_its_end_starts_no_work(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     """The connection stalls, the grant expires, and another client gets the lock before the answer arrives."""
     clock = ManualClock()
     async with held_answers(site.url) as answers, Client(answers.url) as client:
         lock = client.lock("db", owner="late", ttl="10s", wait="1h")
-        lock._clock = clock
+        monkeypatch.setattr(lock_holds, "LeaseClock", lambda: clock)
         before, acquiring = site.node.state.index, asyncio.ensure_future(lock.acquire())
         await site.node.wait_changed(before, 10)
         clock.advance(11)
@@ -182,12 +183,14 @@ async def test_a_grant_that_arrives_after_its_end_starts_no_work(site: Site) -> 
         await lock.release()
 
 
-async def test_a_grant_that_arrives_late_is_renewed_if_it_still_holds(site: Site) -> None:
+async def test_a_grant_that_arrives_late_is_renewed_if_it_still_holds(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The grant arrives after `wait` is over, because the connection hung. The client still keeps the lock."""
     clock = ManualClock()
     async with held_answers(site.url) as answers, Client(answers.url) as client:
         lock = client.lock("db", ttl="10s", wait="1s")
-        lock._clock = clock
+        monkeypatch.setattr(lock_holds, "LeaseClock", lambda: clock)
         before, acquiring = site.node.state.index, asyncio.ensure_future(lock.acquire())
         await site.node.wait_changed(before, 10)
         clock.advance(11)
@@ -203,13 +206,14 @@ async def test_a_lock_is_not_held_if_no_node_can_be_reached() -> None:
             await client.lock("db", wait="300ms").acquire()
 
 
-async def test_check_fails_before_acquire_and_a_second_release_does_nothing(client: Client) -> None:
+async def test_check_fails_before_acquire_and_a_second_release_only_warns(client: Client) -> None:
     lock = client.lock("db")
     with pytest.raises(LeaseLost):
         lock.check()
     await lock.acquire()
     await lock.release()
-    await lock.release()
+    with pytest.warns(RuntimeWarning, match="release of lock db has no effect: it is not held"):
+        await lock.release()
     assert (lock.held, lock.lost) == (False, "")
 
 
@@ -222,11 +226,11 @@ async def test_an_owner_with_a_lost_session_is_remembered_until_its_old_locks_ha
     """
     lock = client.lock("db", owner="me")
     await lock.acquire()
-    assert lock._session is not None
+    session = await client._sessions.current()
     clock = client._sessions.recently_lost._clock = ManualClock()
-    lock._session.lose("the cluster ended it")
+    session.lose("the cluster ended it")
     await lock.release()
-    clock.advance(lock._session.ttl_s)
+    clock.advance(session.ttl_s)
     assert client._sessions.recently_lost.has("me")
 
 

@@ -9,10 +9,9 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator
 from concurrent.futures import Future
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -22,44 +21,7 @@ from peercron.client.jobs import Jobs
 from peercron.client.loop_thread import LoopThread, _cancel_or_undo, iterate
 from peercron.client.shared_state import State
 from peercron.client.sync import SyncDelivery, SyncItem, SyncJobs, SyncState
-from peercron.clock import ManualClock
-from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.members import OpenSession
-from peercron.core.feature_level import LEVEL
-from peercron.core.model.members import MemberInfo
-from peercron.daemon.background.tasks import BackgroundTasks
-from peercron.daemon.http.app import serve
 from peercron.errors import ConfigError, LeaseLost, PeercronError, Refused
-from peercron.system.config.settings import load
-from tests.daemon.http.conftest import NOW_MS, FakeNode
-from tests.reserved_ports import free_port
-
-
-@pytest.fixture
-def loop_thread() -> Iterator[LoopThread]:
-    loop_thread = LoopThread()
-    yield loop_thread
-    loop_thread.close()
-
-
-@pytest.fixture
-def url(loop_thread: LoopThread, tmp_path: Path) -> Iterator[str]:
-    peer, http = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
-    settings = load({"peers": peer, "self": peer, "name": "n1", "http": http}, {})
-
-    async def begin() -> Any:
-        node = FakeNode(settings, ClusterState(), tmp_path)
-        info = MemberInfo("id-n1", "n1", peer, settings.http_advertised, level=LEVEL)
-        await node.do(OpenSession(info, 1))
-        clock = ManualClock(wall_ms=NOW_MS)
-        background = BackgroundTasks(node, clock)
-        return await serve(node, background, clock), background
-
-    server, background = loop_thread.call(begin())
-    yield server.url
-    loop_thread.call(server.close())
-    loop_thread.call(background.close())
-
 
 #: This program exits without releasing its two locks. Before that, it forks a child, which exits at once.
 ENDS = """
@@ -147,7 +109,7 @@ def test_an_entry_that_is_interrupted_before_it_began_is_neither_begun_nor_undon
         raise AssertionError
 
     entry = work()
-    _cancel_or_undo(entry, [], work)
+    _cancel_or_undo(entry, [], lambda _: work())
     assert inspect.getcoroutinestate(entry) == inspect.CORO_CLOSED, "Python would warn that it was never awaited"
 
 
@@ -164,7 +126,7 @@ def test_an_interrupted_entry_that_was_cancelled_is_not_undone(
             cancelled.set()
             raise
 
-    async def undo() -> None:
+    async def undo(_: None) -> None:
         undone.append("undone")
 
     def interrupted(future: Future[Any], timeout: float | None = None) -> Any:

@@ -13,7 +13,7 @@ from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, LeaseLost, NoLeader, OutcomeUnknown, Refused
 from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
-from peercron.jobs import cluster_client
+from peercron.jobs import PlainRunContext, cluster_client
 from peercron.jobs.cluster_client import ClusterClient, context_from
 from tests.daemon.http.conftest import Site
 
@@ -177,6 +177,31 @@ async def test_a_lock_without_a_ttl_lasts_as_long_as_its_attempt(site: Site) -> 
         assert lock.held
         assert site.node.state.leases == {}, "the lock needs no renewal and no client session"
     assert "search/index" not in site.node.state.lock_grants
+    await reach.close()
+
+
+async def test_the_tasks_and_threads_of_a_run_take_turns_at_a_lock(site: Site) -> None:
+    """The cluster counts them as one owner, which must not wait for itself."""
+    environ = await environment(site)
+    reach = ClusterClient(environ, "")
+    ctx = context_from(environ, WORK, reach)
+    plain = PlainRunContext(ctx, asyncio.get_running_loop())
+    lock, plain_lock = ctx.lock("a"), plain.lock("b")
+
+    async def task() -> int:
+        async with lock:
+            await ctx.state.put("a", await ctx.state.get("a", 0) + 1)
+        return lock.token
+
+    def thread() -> int:
+        with plain_lock:
+            plain.state.put("b", plain.state.get("b", 0) + 1)
+        return plain_lock.token
+
+    work = [*(task() for _ in range(8)), *(asyncio.to_thread(thread) for _ in range(8))]
+    tokens = await asyncio.gather(*work, return_exceptions=True)
+    assert ({type(each) for each in tokens}, len(set(tokens))) == ({int}, 16)
+    assert (await ctx.state.get("a"), await ctx.state.get("b")) == (8, 8)
     await reach.close()
 
 

@@ -14,7 +14,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from peercron.client.background_retries import UnfinishedRequests
-from peercron.client.locks import Lock, LockOptions
+from peercron.client.lock_holds import LockHold
+from peercron.client.lock_options import LockOptions
 from peercron.client.session import RecentlyLost
 from peercron.core.commands.locks import AcquireLock, ReleaseLock
 from peercron.core.limits import LOCK_DELAY_MS
@@ -118,7 +119,7 @@ class LockClients:
     async def hold(self, connection: StallingConnection, ttl: str, seconds: float) -> None:
         """Ask for the lock once, and work under it for this long."""
         name, options = connection.name, LockOptions(LOCK, ttl, wait="10s")
-        lock = Lock(connection, connection.sessions, connection.background, options, name)  # type: ignore[arg-type]
+        lock = LockHold(connection, connection.sessions, connection.background, options, name)  # type: ignore[arg-type]
         self._count += 1
         lock._clock, lock._request_id = connection.clock, f"r{self._count}"
         try:

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
-from peercron.client.locks import Lock
+from peercron.client.lock_holds import LockHold
 from peercron.consensus import member_leases
 from peercron.consensus.driver import Driver, PeerTransport
 from peercron.consensus.member_leases import SessionLease, SessionLeases
@@ -170,7 +170,7 @@ def checks_when_planned() -> Iterator[None]:
         yield
 
 
-async def uses_late_grants(self: Lock, until_s: float | None) -> int:
+async def uses_late_grants(self: LockHold, until_s: float | None) -> int:
     """A client believes that it holds a lock, however long the answer took."""
     answer, sent_s = await self._request_grant(until_s)
     self.token = int(answer["token"])
@@ -239,6 +239,6 @@ MUTANTS: dict[str, Mutant] = {
     ),
     # rule: a client starts no work under a lock that it may have lost
     "uses a lock whose grant came late": Mutant(
-        instead(Lock, "_ask", uses_late_grants), scenes.a_grant_arrives_after_its_lease, "lock"
+        instead(LockHold, "_ask", uses_late_grants), scenes.a_grant_arrives_after_its_lease, "lock"
     ),
 }
