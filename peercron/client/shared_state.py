@@ -7,15 +7,16 @@ import base64
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
+from heapq import merge
 from typing import Final, TypeVar, cast
 
 from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.events import RETRY_S, stream_rows
 from peercron.client.jobs import is_found
+from peercron.client.key_prefixes import KeyRange, OpenRanges, key_ranges
 from peercron.client.leases import TRANSIENT
 from peercron.client.request_encoding import (
-    DEFAULT_NAMESPACE,
     as_json,
     format_duration,
     key_parameters,
@@ -161,51 +162,93 @@ class State:
         headers = revision_header(if_revision)
         return await is_found(call(self._connection, api.DELETE, NoQuery(), key_parameters(key), headers=headers))
 
-    async def list(self, prefix: str = "", *, namespace: str = DEFAULT_NAMESPACE, stale: bool = False) -> Listing:
-        """Return the entries of all keys that start with `prefix`, sorted by key."""
+    async def list(self, prefix: str = "", *, namespace: str | None = None, stale: bool = False) -> Listing:
+        """Return the entries of all keys that start with `prefix`, sorted by key: "user:" finds "user:42:cart".
+
+        A prefix without a colon searches the namespace "default". With `namespace`, prefix and keys lie within it.
+        """
+        ranges = key_ranges(prefix, namespace)
+        listings, open_ranges = [], OpenRanges(ranges)
+        for keys in ranges:
+            try:
+                listings.append(await self._list(keys, stale=stale))
+            except Refused as error:
+                open_ranges.skip_or_raise(error)
+        entries = merge(*listings, key=lambda entry: entry.key)
+        return Listing(tuple(entries), min(listing.index for listing in listings))
+
+    async def _list(self, keys: KeyRange, *, stale: bool) -> Listing:
         entries: list[Entry] = []
         index, after, is_full = -1, "", True
         while is_full:
-            params = arguments_of(api.KeysQuery(prefix=prefix, after=after, limit=PAGE, values=True))["params"]
+            params = arguments_of(api.KeysQuery(prefix=keys.prefix, after=after, limit=PAGE, values=True))["params"]
             params |= {"consistency": "stale"} if stale else {}
-            answer = await self._connection.request(api.LIST.method, _namespace_path(namespace), params=params)
+            answer = await self._connection.request(api.LIST.method, _namespace_path(keys.namespace), params=params)
             # Use the index of the first page, so that a watch from there also reports changes made between the pages.
             index = int(answer.headers["peercron-index"]) if index < 0 else index
             page: api.KeyList = answer.json
             rows, is_full = page["keys"], len(page["keys"]) == PAGE
-            entries += [Entry(row["key"], _value(row), row["revision"]) for row in rows]
-            after = entries[-1].key if rows else ""
+            entries += [Entry(keys.lead + row["key"], _value(row), row["revision"]) for row in rows]
+            after = rows[-1]["key"] if rows else ""
         return Listing(tuple(entries), index)
 
     async def watch(
-        self, prefix: str = "", *, after: int | None = None, namespace: str = DEFAULT_NAMESPACE
+        self, prefix: str = "", *, after: int | None = None, namespace: str | None = None
     ) -> AsyncGenerator[Change, None]:
         """Yield every change of the keys with this prefix, in order and exactly once. The iteration never ends.
 
         If the connected node fails, the watch resumes on another node.
 
         Args:
-            prefix: only keys with this prefix. Empty: all.
+            prefix: only keys with this prefix, as in `list`. Empty: all of the namespace.
             after: yield only changes after this index. Give the `index` of a `list`, or the `revision` of the last
                 change that you have seen. None: start now.
-            namespace: the namespace of the keys.
+            namespace: the namespace of the keys. Default: the one in `prefix`, or "default".
 
         Raises:
             Compacted: the node has discarded changes that the watch needs. Call `list`, and watch from its index.
         """
+        ranges = key_ranges(prefix, namespace)
+        watches = [self._watch(keys, after) for keys in ranges]
+        async with aclosing(watches[0] if len(watches) == 1 else _merged(watches, OpenRanges(ranges))) as changes:
+            async for change in changes:
+                yield change
+
+    async def _watch(self, keys: KeyRange, after: int | None) -> AsyncGenerator[Change, None]:
+        path = _namespace_path(keys.namespace)
         while True:
-            params = arguments_of(api.KeysQuery(prefix=prefix, watch="1", from_=after))["params"]
+            params = arguments_of(api.KeysQuery(prefix=keys.prefix, watch="1", from_=after))["params"]
             try:
-                async with aclosing(stream_rows(self._connection, _namespace_path(namespace), params)) as rows:
+                async with aclosing(stream_rows(self._connection, path, params)) as rows:
                     async for row in rows:
                         after = row.get("index", row.get("revision"))
                         if "key" in row:
                             change = cast("KeyChange", row)
-                            yield Change(
-                                change["key"], change["revision"], _value(change), change.get("deleted", False)
-                            )
+                            key = keys.lead + change["key"]
+                            yield Change(key, change["revision"], _value(change), change.get("deleted", False))
             except TRANSIENT:
                 await asyncio.sleep(RETRY_S)
+
+
+async def _merged(watches: list[AsyncGenerator[Change, None]], open_ranges: OpenRanges) -> AsyncGenerator[Change, None]:
+    """Yield the changes of all watches as they arrive. Each watch reads at most one change ahead."""
+    steps = {asyncio.ensure_future(anext(watch)): watch for watch in watches}
+    try:
+        while True:
+            done, _ = await asyncio.wait(steps, return_when=asyncio.FIRST_COMPLETED)
+            step = min(done, key=lambda each: 0 if each.exception() else each.result().revision)
+            watch = steps.pop(step)
+            if (error := step.exception()) is not None:
+                open_ranges.skip_or_raise(error)
+            else:
+                yield step.result()
+                steps[asyncio.ensure_future(anext(watch))] = watch
+    finally:
+        for step in steps:
+            step.cancel()
+        await asyncio.gather(*steps, return_exceptions=True)
+        for watch in watches:
+            await watch.aclose()
 
 
 def _namespace_path(namespace: str) -> str:

@@ -12,9 +12,10 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Protocol, TypeVar
 
+from peercron.client.key_prefixes import key_ranges
 from peercron.client.lock_options import LockOptions
 from peercron.client.locks import Lock, LockSource, new_lock
-from peercron.client.request_encoding import DEFAULT_NAMESPACE, as_json, key_parts, name_parts, seconds
+from peercron.client.request_encoding import as_json, key_parts, name_parts, seconds
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
@@ -86,12 +87,16 @@ class LocalState:
             raise
         return True
 
-    async def list(self, prefix: str = "", *, namespace: str = DEFAULT_NAMESPACE, stale: bool = False) -> Any:
+    async def list(self, prefix: str = "", *, namespace: str | None = None, stale: bool = False) -> Any:
         from peercron.client.shared_state import Entry, Listing
 
-        found = sorted(self._cluster.state.keys.get(namespace, {}).items())
-        entries = [Entry(key, decoded(row.value), row.revision) for key, row in found if key.startswith(prefix)]
-        return Listing(tuple(entries), self._cluster.state.index)
+        entries = [
+            Entry(keys.lead + key, decoded(row.value), row.revision)
+            for keys in key_ranges(prefix, namespace)
+            for key, row in self._cluster.state.keys.get(keys.namespace, {}).items()
+            if key.startswith(keys.prefix)
+        ]
+        return Listing(tuple(sorted(entries, key=lambda entry: entry.key)), self._cluster.state.index)
 
     def _find(self, key: str) -> Key | None:
         namespace, name = key_parts(key)

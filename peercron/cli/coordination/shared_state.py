@@ -6,28 +6,26 @@ import json
 import sys
 from itertools import islice
 from typing import TYPE_CHECKING
-from urllib.parse import quote
 
 import click
 
+from peercron.cli.coordination.key_ranges import list_ranges, watch_ranges
 from peercron.cli.errors import conflict_advice
 from peercron.cli.name_hints import name_of
 from peercron.cli.options import common, duration, options_of
 from peercron.cli.output import Column, print_data_line, print_pages, print_record, print_result
-from peercron.cli.pagination import pages
-from peercron.cli.resumed_streams import watch_keys
 from peercron.cli.route_paths import key_path
+from peercron.client.key_prefixes import KeyRange, key_ranges
 from peercron.client.request_encoding import format_duration, key_parameters, revision_header
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from peercron.formats.api.shared_state import KeyEntry, Written
     from peercron.formats.api.streams import KeyChange
 
 #: Advice for conflicts. Here a conflict always means that the key does not have the revision that the user gave.
 _WRONG_REVISION = "the key was changed meanwhile: read it again, and retry with its new revision"
 _TTL_HELP = "Delete the key after this time, unless it is written again.  [default: never]"
+_PREFIX_HELP = "Only keys with this prefix. Without NAMESPACE, user: means the keys that are written user:KEY."
 
 _key = click.argument("key", callback=name_of("key"))
 
@@ -131,15 +129,13 @@ def rm(key: str, if_revision: int | None) -> None:
 
 
 @state.command("list")
-@click.argument("namespace", default="default")
-@click.option("--prefix", default="", help="Only keys with this prefix.")
+@click.argument("namespace", required=False)
+@click.option("--prefix", default="", help=_PREFIX_HELP)
 @common()
-def list_keys(namespace: str, prefix: str) -> None:
+def list_keys(namespace: str | None, prefix: str) -> None:
     """List the keys of a namespace. NAMESPACE defaults to "default"."""
     options = options_of()
-    listed: Iterator[list[KeyEntry]] = pages(
-        options, f"/v1/state/{quote(namespace, safe='')}/", "keys", {"prefix": prefix}
-    )
+    listed = list_ranges(options, _ranges(namespace, prefix))
     columns: tuple[Column[KeyEntry], ...] = (
         Column("KEY", lambda row: row["key"]),
         Column("SIZE", lambda row: str(row["size"]), priority=1),
@@ -149,22 +145,29 @@ def list_keys(namespace: str, prefix: str) -> None:
 
 
 @state.command()
-@click.argument("namespace", default="default")
-@click.option("--prefix", default="", help="Only keys with this prefix.")
+@click.argument("namespace", required=False)
+@click.option("--prefix", default="", help=_PREFIX_HELP)
 @click.option("--after", type=int, metavar="N", help="Start after this revision.  [default: now]")
 @click.option("--count", type=click.IntRange(1), metavar="N", help="End after this many changes.  [default: never]")
 @common()
-def watch(namespace: str, prefix: str, after: int | None, count: int | None) -> None:
+def watch(namespace: str | None, prefix: str, after: int | None, count: int | None) -> None:
     """Print every change to the keys of a namespace. NAMESPACE defaults to "default".
 
     Changes come in order, each once. If a node fails, the output continues with the next node in --addr.
     """
     options = options_of()
-    for change in islice(watch_keys(options.connection(), namespace, prefix, after), count):
+    for change in islice(watch_ranges(options, _ranges(namespace, prefix), after), count):
         if options.output in ("table", "wide"):
             print_data_line(f"{change['revision']}  {change['key']}  {_new_value(change)}")
         else:
             click.echo(change["key"] if options.output == "name" else json.dumps(change))
+
+
+def _ranges(namespace: str | None, prefix: str) -> tuple[KeyRange, ...]:
+    """Return where to look. No namespace has a colon, so `state list user:` gives a prefix."""
+    if namespace is not None and ":" in namespace and not prefix:
+        return key_ranges(namespace, None)
+    return key_ranges(prefix, namespace)
 
 
 def _new_value(change: KeyChange) -> str:

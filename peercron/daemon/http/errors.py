@@ -13,6 +13,7 @@ from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
 from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.invalid_names import colon_problem
 from peercron.errors import Compacted, ConfigError, PeercronError, Problem, Refused
 from peercron.node.disconnects import ClientDisconnected
 
@@ -131,7 +132,13 @@ def _similar_job(request: web.Request) -> str:
 
 def _response_to_aiohttp(error: web.HTTPException, request: web.Request) -> web.Response:
     code = _CODES_OF_AIOHTTP.get(error.status, "http")
-    detail = _routing_problem(error, request) or error.text or error.reason
+    detail = _routing_problem(error, request)
+    # GET …/db:acquire is a wrong method, unless the client has encoded the colon as a part of the name.
+    if isinstance(error, web.HTTPNotFound) or (detail and "%3A" in request.raw_path.upper()):
+        if isinstance(problem := colon_problem(request.method, request.raw_path), Problem):
+            return response_to(ConfigError([problem]), request)
+        detail = problem or detail
+    detail = detail or error.text or error.reason
     response = problem_response(request, error.status, code, detail)
     if "Allow" in error.headers:
         response.headers["Allow"] = error.headers["Allow"]

@@ -12,13 +12,13 @@ from unicodedata import normalize
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.names import is_valid_name
 from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
-from peercron.errors import ConfigError, Problem
+from peercron.daemon.http.invalid_names import name_problem
+from peercron.errors import ConfigError
 from peercron.formats.api.endpoint import Endpoint
 from peercron.node.commit import TIMEOUT_S
 from peercron.units import parse_duration_ms
@@ -74,12 +74,8 @@ def with_namespace(name: str) -> str:
 
 def check_names(parts: Mapping[str, str]) -> None:
     """Raise ConfigError if the namespace or the name among these path parameters is invalid."""
-    form = (
-        f"must be letters, digits, '.', '_' and '-', at most {NAME_LENGTH_MAX} characters, "
-        "and must not start with '.' or '-'"
-    )
     given = [(part, parts[part]) for part in ("namespace", "name") if part in parts]
-    if problems := [Problem(part, f"{form}: {text!r:.99}") for part, text in given if not is_valid_name(text)]:
+    if problems := [name_problem(part, text) for part, text in given if not is_valid_name(text)]:
         raise ConfigError(problems)
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import threading
+from collections.abc import Iterator
 
 import pytest
 
 from peercron.cli import resumed_streams
+from peercron.cli.coordination import key_ranges
 from peercron.client import Connection
 from peercron.errors import Compacted
 from tests.cli.conftest import Shell
@@ -27,6 +29,24 @@ def test_cas_writes_only_over_the_given_revision(shell: Shell) -> None:
 def test_a_key_in_the_default_namespace_may_have_colons(shell: Shell) -> None:
     shell("state", "set", "default:a:b", "1")
     assert list(shell.node.state.keys["default"]) == ["a:b"]
+
+
+def test_a_prefix_with_a_colon_finds_the_keys_that_were_written_with_it(shell: Shell) -> None:
+    for key in ("users:1", "user:42:cart", "default:user:5"):
+        shell("state", "set", key, "1")
+    for words in (("user:",), ("--prefix", "user:")):
+        assert shell("state", "list", *words, "-o", "name").stdout.split() == ["user:5", "user:42:cart"]
+    assert shell("state", "list", "default", "--prefix", "user:", "-o", "name").stdout.split() == ["user:5"]
+    assert shell("state", "list", "shop:", "-o", "json").stdout.split() == ["[]"]
+
+
+def test_a_watch_of_a_prefix_with_a_colon_reads_both_namespaces(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    def watch_keys(_: Connection, namespace: str, prefix: str, after: int) -> Iterator[dict[str, object]]:
+        yield {"key": f"{prefix}-in-{namespace}", "revision": after + 1}  # it ends, so that no thread outlives the test
+
+    monkeypatch.setattr(key_ranges, "watch_keys", watch_keys)
+    result = shell("state", "watch", "--prefix", "user:4", "--after", "1", "--count", "2", "-o", "name")
+    assert sorted(result.stdout.split()) == ["user:4-in-default", "user:4-in-user"]
 
 
 def test_incr_adds_and_prints_the_sum(shell: Shell) -> None:

@@ -35,7 +35,10 @@ def check_exchange(
     path, _, query = path.partition("?")
     route = _route_of("GET" if method == "HEAD" else method, path)
     if route is None:
-        assert status in (404, 405), f"{method} {path} is not a route, but the response has status {status}"
+        has_invalid_name = status == 422 and path.startswith(("/v1/locks/", "/v1/queues/"))
+        assert status in (404, 405) or has_invalid_name, (
+            f"{method} {path} is not a route, but the response has status {status}"
+        )
         return
     where = _pointer("paths", route.template, route.method.lower())
     if status < 400:
