@@ -48,6 +48,9 @@ class Connection(AsyncConnection):
         self.on_attempt: Callable[[Request], object] = lambda _: None
         self._record_progress(7, level)
 
+    def check_loop(self) -> None:
+        """Accept every event loop: each request of a test has its own, and there are no sockets."""
+
     async def _send(self, address: str, request: Request, timeout_s: float) -> Answer:
         now_s = round(asyncio.get_running_loop().time() - START_S, 2)
         self.attempts.append((now_s, address, request.method, request.path, round(timeout_s, 2), dict(request.headers)))

@@ -108,7 +108,7 @@ async def test_a_python_value_makes_the_same_request_as_json(
 
 async def target_of(owner: type, client: Client) -> Any:
     delivery = await client.queue("mail").receive()
-    found = (client, client.jobs, client.state, client.queue("mail"), delivery, *delivery)
+    found = (client, client.jobs, client.state, client.queue("mail"), client.lock("db"), delivery, *delivery)
     return next(each for each in found if type(each) is owner)
 
 
