@@ -15,7 +15,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from peercron.apscheduler import function_call, node_thread
+from peercron.apscheduler import function_call, node_thread, successor
 from peercron.apscheduler.call_param import describe_call
 from peercron.apscheduler.executors.pool import ProcessPoolExecutor, ThreadPoolExecutor
 from peercron.apscheduler.function_call import PARAM, FunctionCall
@@ -415,6 +415,17 @@ def test_a_job_whose_line_is_gone_is_named_once_after_the_start(monkeypatch, cap
     (warning,) = caplog.messages
     assert "get_jobs() does not list: gone; delete" in warning
     assert "peercron.contrib.apscheduler" in warning
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize(("program", "count"), [("pytest", 1), ("peercron", 0)])
+def test_the_first_start_names_the_successor_except_in_the_process_of_a_run(monkeypatch, caplog, program, count):
+    monkeypatch.setattr(base, "NodeThread", Mock())
+    monkeypatch.setattr(sys, "argv", [program])
+    successor.announce.cache_clear()
+    for kind in (BackgroundScheduler, AsyncIOScheduler, BlockingScheduler):
+        kind().start()
+    assert caplog.text.count("peercron.contrib.apscheduler replaces it") == count
 
 
 def add_another_job():

@@ -19,7 +19,7 @@ from peercron.apscheduler.job import Job, JobOptions
 from peercron.apscheduler.jobstores.base import JobLookupError
 from peercron.apscheduler.node_thread import OWNER, NodeThread
 from peercron.apscheduler.schedulers import SchedulerAlreadyRunningError
-from peercron.apscheduler.successor import ADVICE, warn
+from peercron.apscheduler.successor import ADVICE, announce, warn
 from peercron.apscheduler.triggers.base import BaseTrigger, zone_name
 from peercron.apscheduler.triggers.cron import CronTrigger
 from peercron.apscheduler.triggers.date import DateTrigger
@@ -125,6 +125,7 @@ class BaseScheduler:
         """
         if self._thread is not None:
             raise SchedulerAlreadyRunningError("the scheduler is running already")
+        announce()
         self._thread = NodeThread(self._node_arguments, self._jobs, show_output=self._show_output)
         for job in tuple(self._jobs.values()):
             job.definition |= {"paused": True} if paused else {}
