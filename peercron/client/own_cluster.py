@@ -6,16 +6,26 @@ import os
 from collections.abc import Callable, Mapping
 from threading import Event
 from typing import Any, Final
+from weakref import WeakSet
 
 from peercron.client import application, pins
 from peercron.client.application import POLL_S, START_S, Location
 from peercron.client.blocking_connection import Answer, Connection
 from peercron.client.idempotency import RepeatRule
+from peercron.client.launcher.node_enabled import VARIABLE, is_test_run
 from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
-from peercron.errors import Unreachable
+from peercron.errors import ConfigError, Problem, Unreachable
 
 TIMEOUT_S: Final = 5.0
+#: The application of each `Node` that has attached. A test may start one before the application makes its own.
+STARTED: Final[WeakSet[application.Application]] = WeakSet()
+#: The requests for calls have paths with these beginnings.
+_OF_CALLS: Final = ("/v1/queues/", "/v1/jobs/")
+_IN_TEST: Final = (
+    "this process runs tests, and its calls must not reach a server that happens to run: record and run them with "
+    "`with peercron.testing.InlineCalls():`, or name a cluster in PEERCRON_ADDR"
+)
 
 
 def request(
@@ -32,22 +42,25 @@ def request(
     """Send a request to the cluster that `Client()` would use. Returns the JSON of the answer, or None if it is empty.
 
     Waits for a node that is starting. `wait_s` is added to the timeout, for a request that blocks at the node.
-    `Connection.request` describes the other arguments and the errors.
+    `Connection.request` describes the other arguments and the errors. A request for a call raises ConfigError in a
+    test that has not chosen its cluster.
     """
 
     def send(connection: Connection) -> Answer:
         return connection.request(method, path, body, params=params, headers=headers, answer_s=wait_s, again=again)
 
-    return _send_when_started(send, timeout_s)
+    return _send_when_started(send, path, timeout_s)
 
 
 def request_under(rule: RepeatRule, sent: Request) -> Any:
     """Like `request`, for a caller that calls again with the same rule while `rule.may_send` is true."""
-    return _send_when_started(lambda connection: connection.request_under(rule, sent), TIMEOUT_S)
+    return _send_when_started(lambda connection: connection.request_under(rule, sent), sent.path, TIMEOUT_S)
 
 
-def _send_when_started(send: Callable[[Connection], Answer], timeout_s: float) -> Any:
+def _send_when_started(send: Callable[[Connection], Answer], path: str, timeout_s: float) -> Any:
     given, clock = application.addresses_of_environment(), SystemClock()
+    if not given and path.startswith(_OF_CALLS) and not _is_chosen() and is_test_run():
+        raise ConfigError([Problem("enqueue", _IN_TEST)])
     began_s = ready_s = clock.monotonic()
     while True:
         location = _given_location(given) if given else application.locate()
@@ -62,6 +75,17 @@ def _send_when_started(send: Callable[[Connection], Answer], timeout_s: float) -
             else:
                 return answer.json if answer.body else None
         Event().wait(POLL_S)
+
+
+def _is_chosen() -> bool:
+    """Return whether the program has asked for its cluster: it has a node, or is only a client of named peers."""
+    if os.environ.get(VARIABLE) == "1":
+        return True
+    if not (arguments := application.arguments_of_own_node()) or (own := application.find_application()) is None:
+        return False
+    has_peers = bool(arguments["peers"] or os.environ.get("PEERCRON_PEERS"))
+    has_node = any(each.is_attached and each.folder == own.folder for each in (own, *STARTED))
+    return has_node or own.start_node is not None or (has_peers and not own.may_start_for_calls)
 
 
 def _given_location(addresses: str) -> Location:

@@ -16,6 +16,7 @@ from peercron.client.launcher.node_enabled import VARIABLE
 from peercron.client.launcher.node_process import NodeStarter, closed_in_children
 from peercron.client.launcher.node_socket import LINE_BYTES_MAX
 from peercron.client.launcher.node_spec import NodeSpec
+from peercron.client.own_cluster import STARTED
 from peercron.embedded.node_log import NodeLog
 from peercron.execution.attached import messages
 from peercron.execution.attached.messages import Message
@@ -80,6 +81,7 @@ class Attachment:
         self._starter.prepare_folder()
         connection = self._connect()
         self._application.is_attached = True
+        STARTED.add(self._application)
         self._task = start_task(self._stay_attached(connection))
         with suppress(TimeoutError):
             async with asyncio.timeout(ADDRESS_S):

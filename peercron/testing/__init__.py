@@ -1,4 +1,7 @@
-"""A cluster for tests of job classes: without processes and sockets, and with a clock that the test controls.
+"""Tests of applications and of their jobs, without processes and sockets.
+
+`InlineCalls` records the calls of an application, and runs them in the test's thread and transaction. `LocalCluster`
+tests jobs, with a clock that the test controls:
 
     from peercron.testing import LocalCluster
 
@@ -13,7 +16,8 @@ the process of the test. Waiting takes no time: a coroutine that sleeps for an h
 from __future__ import annotations
 
 from peercron.testing.cluster import LocalCluster
+from peercron.testing.inline_calls import InlineCalls, RecordedCall
 from peercron.testing.outcome import FlowOutcome, Outcome, StepOutcome
 from peercron.testing.virtual_time_loop import Stuck
 
-__all__ = ["FlowOutcome", "LocalCluster", "Outcome", "StepOutcome", "Stuck"]
+__all__ = ["FlowOutcome", "InlineCalls", "LocalCluster", "Outcome", "RecordedCall", "StepOutcome", "Stuck"]

@@ -247,7 +247,7 @@ def test_the_first_program_of_0_3_0_works_unchanged_and_makes_four_calls_at_once
 )
 def test_the_clients_of_the_python_pages_use_jobs_on_a_plain_node(application, pages, classes, functions) -> None:
     *_, app = [application(page) for page in pages]
-    assert "2 passed" in app.run("pytest", "-q", "-p", "no:cacheprovider")
+    assert "2 passed" in app.run("pytest", "-q", "-p", "no:cacheprovider", "test_shop_jobs.py")
     app.environ["PEERCRON_PEERS"] = app.environ["PEERCRON_PEERS"].partition(",")[0]
     with app.process("-m", "peercron", "--import", classes, "--import", functions, "--data-dir", "shop-node"):
         wait_for(lambda: {"thumbnails", "daily-report"} <= app.jobs(), "the jobs", START_S)

@@ -15,6 +15,7 @@ from peercron.client import development_directory
 from peercron.client.application import Application
 from peercron.client.development_directory import SCHEDULING, try_lock
 from peercron.client.node_directory import NodeRecord
+from peercron.client.own_cluster import STARTED
 from peercron.embedded.in_process_jobs import ApplicationJobs
 from peercron.errors import ConfigError, Problem
 from peercron.execution.attached.processes import AttachedProcesses
@@ -48,6 +49,7 @@ class DevelopmentAttachment:
     async def start(self) -> None:
         """Return without waiting for the scheduler. Raises ConfigError if the data directory cannot be used."""
         self._application.is_attached, self._application.has_failed = True, False
+        STARTED.add(self._application)
         self._thread.start()
         await self._decided
 

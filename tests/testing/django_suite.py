@@ -1,0 +1,76 @@
+"""The tests of a project of Django. `test_inline_calls_in_django` runs them."""
+
+from datetime import timedelta
+from importlib import import_module
+
+from django.apps import apps
+from django.db import transaction
+from django.test import TestCase, override_settings
+from django.utils import timezone
+
+import peercron
+from peercron.contrib.django.framework import PACKAGE
+from peercron.testing import InlineCalls
+
+task = import_module(PACKAGE).task
+users = apps.get_model("auth.User").objects
+
+
+@peercron.job
+def count_users() -> int:
+    return users.count()
+
+
+@peercron.job
+async def acount_users() -> int:
+    return await users.acount()
+
+
+@task(takes_context=True)
+def rename(context, old, new="bob"):
+    return users.filter(username=old).update(username=new)
+
+
+@task
+async def find(name):
+    return (await users.aget(username=name)).username
+
+
+class Inline(TestCase):
+    def setUp(self):
+        self.calls = self.enterContext(InlineCalls())
+        users.create(username="ann")
+
+    def test_jobs_see_the_transaction(self):
+        assert [each.enqueue_sync().result_sync() for each in (count_users, acount_users)] == [1, 1]
+
+    async def test_jobs_see_the_transaction_of_an_async_test(self):
+        for each in (count_users, acount_users):
+            assert (await (await each.enqueue()).result(), each.enqueue_sync().result_sync()) == (1, 1)
+        for result in (await find.aenqueue("ann"), find.enqueue("ann")):
+            assert (await find.aget_result(result.id)).return_value == "ann"
+
+    def test_a_task_runs_at_the_commit(self):
+        with self.captureOnCommitCallbacks(execute=True):
+            transaction.on_commit(lambda: rename.enqueue("ann", new="eve"))
+            assert self.calls.all == []
+        assert [call.arguments for call in self.calls.of(rename)] == [{"old": "ann", "new": "eve"}]
+        assert users.get().username == "eve"
+
+    def test_the_result_of_a_task_has_its_failure(self):
+        with self.assertLogs(level="ERROR"):
+            result = find.enqueue("nobody")
+        result.refresh()
+        assert (result.status, result.errors[0].exception_class_path[-12:]) == ("FAILED", "DoesNotExist")
+
+    def test_a_later_task_waits(self):
+        rename.using(run_after=(at := timezone.now() + timedelta(hours=1)), priority=5).enqueue("ann")
+        (call,) = self.calls.of(rename)
+        assert (call.at, call.priority, users.get().username) == (at, 5, "ann")
+        self.calls.run_waiting_sync()
+        assert users.get().username == "bob"
+
+    @override_settings(TASKS={"default": {"BACKEND": "peercron.contrib.django.Backend", "QUEUES": ["default", "mail"]}})
+    def test_a_test_may_change_the_queues(self):
+        result = find.using(queue_name="mail").enqueue("ann")
+        assert find.get_result(result.id).return_value == "ann"
