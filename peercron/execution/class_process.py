@@ -164,6 +164,7 @@ def _run_and_stay(job: type[Job], assignment: dict[str, Any], shepherd: Shepherd
     if code == CANCELLED or asyncio.all_tasks(loop):
         loop.run_until_complete(_cancel_left_tasks())
         _exit(code)
+    loop.remove_signal_handler(signal.SIGTERM)  # `close` would first close the pipe to which the handler writes
     loop.close()
     thread.join()
     del context

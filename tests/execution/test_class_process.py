@@ -178,6 +178,15 @@ def test_only_an_idle_worker_imports_the_client_ahead_of_time(
     connection._socket.close()
 
 
+def test_a_process_is_reused_only_if_it_has_imported_the_module_before_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    module = importlib.import_module("tests.execution.timed_jobs")
+    assignment = {"reuse": True, "work": {"target": f"{module.__name__}:looks"}}
+    assert class_process._job_for_reuse(assignment) is module.looks
+    assert class_process._job_for_reuse(assignment | {"reuse": False}) is None
+    monkeypatch.delitem(sys.modules, module.__name__)
+    assert class_process._job_for_reuse(assignment) is None
+
+
 def test_a_job_has_the_time_zone_that_it_sets(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A waiting worker has read TZ before it gets its job, so it must read TZ again for the job."""
     zones: list[str] = []

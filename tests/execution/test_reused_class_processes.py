@@ -56,6 +56,7 @@ def is_gone(pid: int) -> bool:
 
 @pytest.fixture
 async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[TimedHost]:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     found = TimedHost(tmp_path)
     # A spare process would only cost time here.
     monkeypatch.setattr(found.supervisor._commands.class_processes, "refill", lambda: None)
@@ -119,7 +120,7 @@ async def test_jobs_that_need_a_fresh_process_get_one_and_leave_none(host: Timed
 @pytest.mark.parametrize("end", ["timed_out", "cancelled", "lost"])
 async def test_a_used_process_is_killed_in_time(host: TimedHost, end: str) -> None:
     pid = await host.idle_pid()
-    key = host.begin("waits", kill_grace_ms=50, timeout_ms=300 if end == "timed_out" else 60_000)
+    key = host.begin("waits", kill_grace_ms=50, timeout_ms=1_000 if end == "timed_out" else 60_000)
     await host.wrote(key, f"{pid}\n")
     if end == "cancelled":
         host.supervisor.stop(*key, "on request")

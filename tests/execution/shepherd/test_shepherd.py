@@ -588,6 +588,30 @@ def test_a_waiting_worker_gets_no_work_without_a_record(
     assert (attempt.log_of("worker"), attempt.log_of("kernel")[0]) == ([], (2.0, signal.SIGKILL))
 
 
+@pytest.mark.parametrize("case", ["clean", "not asked for", "orphan", "being ended"])
+def test_an_attempt_ends_before_its_worker_only_if_nothing_speaks_against_it(
+    start: Start, monkeypatch: pytest.MonkeyPatch, case: str
+) -> None:
+    attempt = start(worker=True, keep=True)
+    monkeypatch.setattr(host_processes, "children_of", lambda _: [COMMAND, 8] if case == "orphan" else [COMMAND])
+    attempt.report_exec(0.5)
+    attempt.tell(2.0, assign=launch("a", worker=True, work="{}", reuse=case != "not asked for"))
+    if case == "being ended":
+        attempt.tell(2.5, kill_at=200.0)
+    attempt.write(2.8, b"worked\n")
+    attempt.answer(3.0, {"done": 1, "cpu_ms": 7.0, "peak_bytes": 9})
+    attempt.exit(100.0 if case == "clean" else 4.0)
+    attempt.run()
+    when_s, first = attempt.log_of("guardian")[0]
+    assert (when_s, first.get("waits"), first["output_tail"]) == (
+        *((3.0, True) if case == "clean" else (4.0, None)),
+        "worked\n",
+    )
+    if case == "clean":
+        assert (first["status"], first["cpu_ms"], first["peak_bytes"]) == (1 << 8, 7, 9)
+        assert attempt.log_of("kernel") == [], "the end of the lease does not concern a waiting worker"
+
+
 def test_the_first_reason_for_an_end_counts(start: Start) -> None:
     attempt = start(worker=True, work="{}")
     attempt.report_exec(0.5)
