@@ -10,7 +10,7 @@ from urllib.parse import quote
 from peercron.alerts.wording import OVER, local_time, sentence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_NODES, Notice, OpenAlert, ProblemKind
+from peercron.core.model.alerts import OF_GROUPS, OF_JOBS, OF_NODES, OF_QUEUES, Notice, OpenAlert, ProblemKind
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.jobs import Job
@@ -316,5 +316,5 @@ def _read_on(context: Context, problem: OpenAlert, row: HistoryRow | None) -> tu
         return Look(run=row.run_id), context.link("run", row.run_id)
     if problem.kind in OF_JOBS:
         return Look(job=problem.subject), context.link("job", problem.subject)
-    is_queue = problem.kind is ProblemKind.DEAD_LETTERS
+    is_queue = problem.kind in OF_QUEUES
     return Look(), context.link("queue", problem.subject) if is_queue else context.link("cluster")

@@ -212,3 +212,5 @@ PATIENCE: Final = from_level(6)
 REWINDS: Final = from_level(6)
 #: The members compare their states.
 STATE_COMPARISONS: Final = from_level(6)
+#: The leader reports calls that no job takes, and calls that keep losing their process.
+STUCK_CALLS: Final = from_level(6)

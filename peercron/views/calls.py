@@ -21,11 +21,23 @@ _NO_TRIES = Tries((), 0, 0)
 
 def is_pending(state: ClusterState, queue: str, id_: int) -> bool:
     """Return whether the call waits or runs."""
-    return id_ in state.items.get(queue, ())
+    return id_ in state.items.get(queue_of_call(state, queue, id_), ())
+
+
+def queue_of_call(state: ClusterState, queue: str, id_: int) -> str:
+    """Return the queue to which a call was moved from this one, or else this one."""
+    row, key, seen = state.call_results.get(id_), queue, set[str]()
+    while key in state.queues and key not in seen:
+        if id_ in state.items.get(key, ()):
+            return key
+        seen.add(key)
+        key = state.queues[key].moved_to
+    return row.queue if row is not None and row.queue in seen else queue
 
 
 def call_view(state: ClusterState, queue: str, id_: int, now_ms: int) -> CallView:
     """Return the JSON of a call. `now_ms` is the reader's clock, because the time of an idle state stands still."""
+    queue = queue_of_call(state, queue, id_)
     if is_pending(state, queue, id_):
         return _pending(state, queue, state.items[queue][id_])
     row = state.call_results.get(id_)

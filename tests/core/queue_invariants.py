@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALL_RESULTS_BYTES_MAX
 from peercron.core.model.leases import LeaseKind
+from peercron.core.model.message_queues import QueueIndex
 from peercron.core.model.runs import RunState
 
 
@@ -35,6 +36,9 @@ def _items(state: ClusterState) -> Iterator[str]:
         places = [item.place for item in table.values()]
         if places != sorted(set(places)):
             yield f"items of {key} are not in order of their places"
+        index = state.queue_indexes.get(key)
+        if index is not None and index.items is table and index.crashing != QueueIndex(table, state.now_ms).crashing:
+            yield f"the index of {key} has other crashing calls than its items"
         unique = [item.key for item in table.values() if item.key]
         if len(set(unique)) < len(unique):
             yield f"two items of {key} have the same unique key"

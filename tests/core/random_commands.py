@@ -37,6 +37,7 @@ from peercron.core.commands.message_queues import (
     CancelItem,
     DeleteQueue,
     ExtendDelivery,
+    MoveCalls,
     NackItems,
     PurgeQueue,
     PutItem,
@@ -467,7 +468,8 @@ def _contend(dice: Random, state: ClusterState) -> Command:
 
 def _finished(dice: Random, state: ClusterState) -> Command:
     run_id, token = _token(dice, state)
-    return AttemptFinished(run_id, token, dice.choice(ENDS), state.now_ms, dice.choice((None, 0, 1)), "why", "out")
+    end = AttemptFinished(run_id, token, dice.choice(ENDS), state.now_ms, dice.choice((None, 0, 1)), "why", "out")
+    return replace(end, retry_after_ms=(0, 0, 0, 0, 700, -1, -2, -9)[state.index % 8]) if state.level >= 6 else end
 
 
 def _checkpoint(dice: Random, state: ClusterState) -> Command:
@@ -579,6 +581,7 @@ def _queue(dice: Random, state: ClusterState) -> Command:
             ReplayItems(namespace, name, dice.choice((1, 9, 0))),
             *[TakeItem(dice.choice([*state.jobs, "gone"]))] * 3,
             *[CancelItem(*item), RescheduleItem(*item, put.delay_ms), call] * (state.level >= 5),
+            *[MoveCalls(namespace, name, key) for key in list(state.job_uids)[:2]] * (state.level >= 6),
         )
     )
 

@@ -42,6 +42,10 @@ FILES = {
         schedule = "0 0 1 1 *"
         shell = "sleep 60"
         [[jobs]]
+        name = "taker"
+        queue = "taken"
+        shell = "true"
+        [[jobs]]
         name = "sliced"
         mode = "slice"
         slice = "1h"
@@ -159,6 +163,7 @@ SCRIPT = """
     queue get mail
     queue nack mail {token}
     queue replay mail
+    queue move mail taker
     queue purge mail --yes
     queue rm mail
     state cas stock 0 1

@@ -359,6 +359,24 @@ def replay(name: str, most: int | None) -> None:
     print_result(options, row, f"{counted(moved, 'item')} moved back", name="queue")
 
 
+@queue.command()
+@_queue
+@click.argument("job")
+@common()
+def move(name: str, job: str) -> None:
+    """Hand the calls in QUEUE to JOB, after their function was renamed. No job may take them from QUEUE any more."""
+    from peercron.formats.api import queues as api
+
+    options, moved = options_of(), 0
+    while True:
+        row = options.call(api.MOVE, api.MoveBody(job), _path(name))
+        moved += row["moved"]
+        if not (row["moved"] and row["left"]):
+            break
+    row["moved"], options.found_nothing = moved, not moved
+    print_result(options, row, f"{counted(moved, 'call')} moved to job {job}", name="queue")
+
+
 @queue.command("set")
 @_queue
 @duration("--visibility", help="Visibility timeout: how long a received item is hidden from others.  [default: 30s]")

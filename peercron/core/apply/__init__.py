@@ -33,6 +33,7 @@ from peercron.core.apply import (  # noqa: F401
     member_sessions,
     members,
     message_queues,
+    moved_calls,
     placement_history,
     placements,
     pools,

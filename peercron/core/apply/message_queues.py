@@ -106,7 +106,7 @@ def enqueue(
     refused = _refused_item(state, item, delay_ms) or refused_queue(state, namespace, name)
     if refused is not None:
         return refused
-    queue = state.queues.get(queue_key) or _create_queue(state, namespace, name)
+    queue = ensure_queue(state, namespace, name)
     state.last_place = max(state.last_place, id_min - 1)
     place = next_place(state)
     state.item_count += 1
@@ -231,6 +231,11 @@ def no_queue(state: ClusterState, key: str) -> Refused:
     return refuse(state.index, Refusal.NOT_FOUND, "no_queue", key)
 
 
+def ensure_queue(state: ClusterState, namespace: str, name: str) -> Queue:
+    """Return a queue, and create it if necessary. Ask `refused_queue` first."""
+    return state.queues.get(f"{namespace}/{name}") or _create_queue(state, namespace, name)
+
+
 def _create_queue(state: ClusterState, namespace: str, name: str, max_attempts: int = ATTEMPTS_PER_ITEM) -> Queue:
     queue = Queue(namespace, name, VISIBILITY_MS, max_attempts, "", state.index)
     state.queues[queue.key] = queue
@@ -307,6 +312,7 @@ def put_queue(state: ClusterState, command: PutQueue) -> Verdict:
         max_attempts=command.max_attempts,
         dead_letters=command.dead_letters,
         revision=revision,
+        moved_to=present.moved_to if present is not None else "",
     )
     if queue != present:
         state.queues[key] = replace(queue, revision=state.index)

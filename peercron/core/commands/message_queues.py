@@ -177,3 +177,12 @@ class ReplayItems(Command):
     name: str
     #: Maximum number of items to move.
     most: int
+
+
+@command("move_calls", since=6)
+class MoveCalls(Command):
+    """Hand the items of a queue without a job to this job. The result is the number of moved items."""
+
+    namespace: str
+    name: str
+    job_key: str

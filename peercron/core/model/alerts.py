@@ -32,6 +32,8 @@ TOO_SLOW: Final = "s"
     time_ahead=6,
     diverged=6,
     states_differ=6,
+    orphaned_calls=6,
+    crashing_calls=6,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -67,6 +69,8 @@ class ProblemKind(StrEnum):
     TIME_AHEAD = "time_ahead"  # The cluster's time is ahead of most clocks, so no slot comes due. Never stored.
     DIVERGED = "diverged"  # The state of a member differs from that of the majority. The leader reports this.
     STATES_DIFFER = "states_differ"  # The states of members differ, and none has a majority. The leader reports this.
+    ORPHANED_CALLS = "orphaned_calls"  # No job takes the calls in a queue. The leader reports this.
+    CRASHING_CALLS = "crashing_calls"  # A call keeps losing its process. The leader reports this.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.
@@ -76,6 +80,7 @@ OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, Pro
 OF_JOBS: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "job")
 #: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST, REPEATS and DIVERGED.
 OF_NODES: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "node")
+OF_QUEUES: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "queue")
 #: Problems whose subject is a group of workers. Their `count` is the number of the workers that have them now.
 OF_GROUPS: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "group")
 #: Problems that open only when a node reports them.

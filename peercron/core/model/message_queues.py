@@ -30,6 +30,8 @@ class Queue:
     dead_letters: str
     #: Index of the command that last changed these settings.
     revision: int
+    #: Key of the queue to which its calls were last moved. Their callers find them there. Empty: none were.
+    moved_to: str = since(6, default="")
 
     @property
     def key(self) -> str:
@@ -40,6 +42,8 @@ class Queue:
         return self.dead_letters or self.name + DEAD_LETTER_SUFFIX
 
 
+#: A call that has lost so many attempts is a problem. Two deployments in a row can cause fewer.
+CRASHING_LOSSES = 3
 #: Suffix in the name of the default queue for dead letters.
 DEAD_LETTER_SUFFIX = ".dead"
 
@@ -101,6 +105,10 @@ class Item:
     def is_call(self) -> bool:
         """Return whether `enqueue` has put the item. A task of Django has no callee, and at least empty headers."""
         return bool(self.callee or self.headers)
+
+    @property
+    def losses(self) -> int:
+        return self.progress.losses if self.progress is not None else 0
 
     @property
     def size(self) -> int:
@@ -194,12 +202,14 @@ class QueueIndex:
         now_ms: `ClusterState.now_ms`.
     """
 
-    __slots__ = ("_delayed", "_groups", "_ready", "behind", "in_flight", "items", "keys")
+    __slots__ = ("_delayed", "_groups", "_ready", "behind", "crashing", "in_flight", "items", "keys")
 
     def __init__(self, items: dict[int, Item], now_ms: int) -> None:
         self.items: dict[int, Item] = items
         #: Unique key -> id of its item.
         self.keys: dict[str, int] = {item.key: item.id for item in items.values() if item.key}
+        #: Ids of the calls that have lost at least CRASHING_LOSSES attempts.
+        self.crashing: set[int] = {item.id for item in items.values() if item.losses >= CRASHING_LOSSES}
         ready: list[tuple[int, ...]] = []
         delayed: list[tuple[int, ...]] = []
         #: Group -> ids of its items, in order.
@@ -265,6 +275,7 @@ class QueueIndex:
     def remove(self, item: Item, now_ms: int) -> None:
         """Remove an in-flight item from the index. The caller has already deleted it from `items`."""
         self.in_flight -= 1
+        self.crashing.discard(item.id)
         if item.key:
             self.keys.pop(item.key, None)
         was_first = self._leave_group(item, now_ms)
@@ -277,6 +288,7 @@ class QueueIndex:
             item: the deleted item.
             now_ms: the time that was last passed to `release`.
         """
+        self.crashing.discard(item.id)
         if item.key:
             self.keys.pop(item.key, None)
         if self._leave_group(item, now_ms):
@@ -315,6 +327,8 @@ class QueueIndex:
         return False
 
     def _wait(self, item: Item, now_ms: int) -> None:
+        if item.losses >= CRASHING_LOSSES:
+            self.crashing.add(item.id)
         if item.not_before_ms > now_ms:
             self._delayed.push((item.not_before_ms, item.id))
         else:

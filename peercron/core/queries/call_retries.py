@@ -51,7 +51,7 @@ def progress_of(state: ClusterState, run: Run) -> CallProgress | None:
 def losses_of(item: Item, run: Run) -> int:
     """Return how many attempts of a call were lost after their start, in this run and in earlier ones."""
     own = sum(each.state is AttemptState.LOST and each.started_ms is not None for each in run.attempts)
-    return own + (item.progress.losses if item.progress is not None else 0)
+    return own + item.losses
 
 
 def waits_after_loss(state: ClusterState, run: Run) -> bool:

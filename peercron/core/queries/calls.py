@@ -8,6 +8,7 @@ from peercron.core.limits import CALL_NODES_KEPT, FORMER_TARGETS_KEPT, KEEP_RESU
 from peercron.core.model.call_results import Tries
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.message_queues import Item
+from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.queries.member_names_and_sessions import name_of
@@ -19,7 +20,7 @@ CANCELLED = coded("item_cancelled")
 
 def former_targets(state: ClusterState, job: Job, edited: Definition) -> tuple[str, ...]:
     """Return the earlier names of a job's function after an edit."""
-    old, new = _target(job.definition), _target(edited)
+    old, new = target_of(job.definition), target_of(edited)
     if state.level not in rules.CALLEES or not job.definition.queue or old in ("", new):
         return job.former_targets
     return (*[each for each in job.former_targets if each not in (old, new)], old)[-FORMER_TARGETS_KEPT:]
@@ -27,13 +28,19 @@ def former_targets(state: ClusterState, job: Job, edited: Definition) -> tuple[s
 
 def callee_mismatch(job: Job, item: Item) -> str:
     """Return why the job must not run an item, or "". A job that is no Python code takes any call."""
-    target = _target(job.definition)
+    target = target_of(job.definition)
     if not target or item.callee in ("", target, *job.former_targets):
         return ""
     return coded("other_callee", item.callee, target)
 
 
-def _target(definition: Definition) -> str:
+def takes_items(job: Job) -> bool:
+    """Return whether the job starts a run for each item that others put into its queue."""
+    return bool(job.definition.queue) and job.definition.mode is not Mode.QUEUE
+
+
+def target_of(definition: Definition) -> str:
+    """Return "module:name" of a job's function or class, or "" if the job is no Python code."""
     return definition.task.target if isinstance(definition.task, ClassTask) else ""
 
 

@@ -1,8 +1,8 @@
 """Reports problems that a node finds only if it checks for them, such as a late run or a full disk.
 
 Each node reports its own clock, disk and certificate. The leader reports the rest: late and long runs, late flows,
-stalled jobs, jobs without a success, dead letters, nodes that cause repeated runs, and a cluster that cannot lose
-another voter. The leader also starts reminders of open problems.
+stalled jobs, jobs without a success, dead letters, stuck calls, nodes that cause repeated runs, and a cluster that
+cannot lose another voter. The leader also starts reminders of open problems.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from peercron.views.doctor.finding import Severity
 from peercron.views.doctor.members import of_cluster
 from peercron.views.problems.repeating_nodes import repeating_nodes
 from peercron.views.problems.state_differences import OF_COMPARISONS
+from peercron.views.problems.stuck_calls import stuck_calls
 
 log = logging.getLogger(__name__)
 
@@ -139,6 +140,8 @@ def _of_cluster(node: NodePort, now_ms: int) -> Iterator[ProblemReport | None]:
             yield ProblemReport(ProblemKind.NO_SPARE, node.settings.cluster, True, reason=finding.what)
     yield from problems_of_jobs(state, now_ms)
     yield from _of_repeating_nodes(state, now_ms)
+    for problem in stuck_calls(state, now_ms) if state.level in rules.STUCK_CALLS else ():
+        yield problem and ProblemReport(ProblemKind(problem.kind), problem.subject, True, reason=problem.reason)
     for queue in tuple(state.queues.values()):
         yield None
         dead_letters = f"{queue.namespace}/{queue.dead_letter_name}"

@@ -1,4 +1,4 @@
-// Replays the dead letters of queues. Needs the scope "data".
+// Replays the dead letters of queues, and moves calls to another job. Needs the scope "data".
 
 import { part, read, write } from "../lib/api.js";
 import { counted, names, numberText, short, splitKey } from "../lib/text.js";
@@ -22,6 +22,22 @@ export function replayDeadLetters(origins) {
         left += (await read(queuePath(origin))).dead;
       }
       return `Replayed ${counted(replayed, "dead letter")}${left ? `. ${numberText(left)} remain` : ""}`;
+    },
+  });
+}
+
+/** @param {{queue: string, job: string, note: string}} repair */
+export function moveCalls({ queue, job, note }) {
+  return ask({
+    title: `Move the calls to ${short(job)}?`,
+    text: `Do this only ${note}. The job then runs them with their arguments.`,
+    content: affected([["waiting", short(queue)]]),
+    verb: "Move",
+    command: `queue move ${names(queue)} ${names(job)}`,
+    async submit() {
+      /** @type {Api.Moved} */
+      const { moved, left } = await write(`${queuePath(queue)}:move`, { job });
+      return `Moved ${counted(moved, "call")}${left ? `. ${numberText(left)} remain` : ""}`;
     },
   });
 }

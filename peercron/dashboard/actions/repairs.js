@@ -10,7 +10,7 @@ import { backfill } from "./backfill.js";
 import { confirmDown } from "./confirm_down.js";
 import { retryFlow } from "./flows.js";
 import { readForDialog, runJob, startedSummary } from "./jobs.js";
-import { queuePath, replayDeadLetters } from "./queues.js";
+import { moveCalls, queuePath, replayDeadLetters } from "./queues.js";
 import { restoreRevision } from "./revisions.js";
 import { rewind } from "./rewind.js";
 import { runAgain } from "./runs.js";
@@ -86,6 +86,7 @@ const KINDS = {
     remark: () => "gets its dead letters again",
     send: ({ queue }) => write(`${queuePath(queue)}:replay`),
   },
+  move_calls: { label: "Move calls…", scope: "data", ask: moveCalls },
   confirm_down: {
     label: "Confirm down…",
     scope: "admin",

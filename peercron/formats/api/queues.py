@@ -10,6 +10,7 @@ from peercron.core.limits import (
     ATTEMPTS_PER_ITEM,
     ATTEMPTS_PER_ITEM_MAX,
     KEY_BYTES_MAX,
+    NAME_LENGTH_MAX,
     PRIORITY_MAX,
     RECEIVED_MAX,
     REPLAYED_MAX,
@@ -389,6 +390,27 @@ class Replayed(TypedDict):
     replayed: Count
 
 
+class MoveBody(JsonObject):
+    """The job that gets the calls.
+
+    job: its name, or namespace/name
+    """
+
+    job: Annotated[str, Meta(min_length=1, max_length=2 * NAME_LENGTH_MAX + 1)]
+
+
+class Moved(TypedDict):
+    """How many calls were moved.
+
+    left: how many are still in the queue; repeat the request for them
+    """
+
+    queue: Key
+    job: Key
+    moved: Count
+    left: Count
+
+
 class QueuesQuery(Query):
     namespace: OnlyNamespace | None = None
     after: After = ""
@@ -453,6 +475,7 @@ EXTEND_ITEM: Final = Endpoint[ExtendBody, Extended](
 )
 RECEIVE: Final = Endpoint[ReceiveBody, Received]("receiveItems", "POST", f"{_QUEUE}:receive", Scope.DATA)
 REPLAY: Final = Endpoint[ReplayBody, Replayed]("replayItems", "POST", f"{_QUEUE}:replay", Scope.DATA)
+MOVE: Final = Endpoint[MoveBody, Moved]("moveCalls", "POST", f"{_QUEUE}:move", Scope.DATA)
 ACK: Final = Endpoint[AckItemsBody, Settled]("ackItems", "POST", f"{_QUEUE}:ack", Scope.DATA)
 NACK: Final = Endpoint[NackItemsBody, Settled]("nackItems", "POST", f"{_QUEUE}:nack", Scope.DATA)
 EXTEND: Final = Endpoint[ExtendItemsBody, Extended]("extendItems", "POST", f"{_QUEUE}:extend", Scope.DATA)

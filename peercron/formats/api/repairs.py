@@ -14,6 +14,7 @@ RepairKind = Literal[
     "backfill",
     "run_job",
     "replay_queue",
+    "move_calls",
     "confirm_down",
     "restore_revision",
     "rewind",
@@ -48,7 +49,7 @@ class RepairView(TypedDict):
     flow: id of the flow to retry, or to look at
     first_slot: where a backfill begins
     last_slot: where it ends
-    queue: the queue whose dead letters are replayed
+    queue: the queue whose dead letters are replayed, whose calls are moved to `job`, or to look at
     node: the member or the worker to confirm down, to replace, or to look at
     node_kind: which of the two is confirmed down
     group: the group of workers to look at

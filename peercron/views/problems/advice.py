@@ -42,6 +42,7 @@ from peercron.views.problems.run_repairs import (
     repair_of_step,
     scheduled_slots,
 )
+from peercron.views.problems.stuck_calls import OF_CALLS, repair_of_calls
 
 #: The period of the list in all views that let the user choose none.
 PERIOD_MS: Final = 24 * 3_600_000
@@ -67,6 +68,8 @@ def _advice(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advic
         return Advice(problem.known_repair)
     if problem.kind == ProblemKind.REPEATS:
         return Advice(repair_of_node(state, problem.subject))
+    if problem.kind in OF_CALLS:
+        return Advice(repair_of_calls(state, problem.kind, problem.subject))
     if not problem.is_of_job:
         return Advice(_repair_without_job(problem))
     job = _job(state, problem.subject)

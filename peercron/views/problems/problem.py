@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.model.alerts import OpenAlert, ProblemKind
+from peercron.core.model.alerts import OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
@@ -124,6 +124,6 @@ def verdict_of(problems: Iterable[ListedProblem], *, has_leader: bool, members_a
     kinds = {problem.kind for problem in problems if problem.standing is Standing.OPEN}
     if ProblemKind.NOT_PLANNING in kinds or ProblemKind.TIME_AHEAD in kinds:
         return "not_planning"
-    if not members_are_well or kinds - _OF_JOBS - {ProblemKind.DEAD_LETTERS}:
+    if not members_are_well or kinds - _OF_JOBS - OF_QUEUES:
         return "degraded"
     return "attention" if kinds else "healthy"

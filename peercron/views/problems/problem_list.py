@@ -7,7 +7,7 @@ from itertools import chain, islice
 from typing import Final, Protocol
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.alerts import COUNTED, OpenAlert, ProblemKind
+from peercron.core.model.alerts import COUNTED, OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import Run
 from peercron.core.queries.disconnected_attempts import disconnected_on
@@ -38,6 +38,7 @@ from peercron.views.problems.problem import (
 from peercron.views.problems.repairs import ConfirmDown, Look, Rewind
 from peercron.views.problems.repeating_nodes import repeating_nodes
 from peercron.views.problems.run_repairs import dead_letters_of, is_repeated_by_queue, takes_requests
+from peercron.views.problems.stuck_calls import stuck_calls
 from peercron.views.problems.unfinished_flows import Unfinished, lacking_partner, unfinished_problems
 from peercron.views.worker_faults import fault_lines
 from peercron.views.workers import missed_workers
@@ -107,6 +108,7 @@ def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 
             consumers[queue] = problem
         yield problem
     yield from (_dead_letters(state, key, consumers.get(key)) for key in tuple(state.queues))
+    yield from stuck_calls(state, now_ms - ahead_ms)
     yield from list(_lost_members(state))
     yield from (_disconnected(state, node_id) for node_id in tuple(state.live_attempts))
     yield from repeating_nodes(state, now_ms - ahead_ms)
@@ -177,7 +179,7 @@ def _is_found_otherwise(alert: OpenAlert, known: Open) -> bool:
     """Return whether the history or another table of the state gives this problem, and knows more about it."""
     if alert.kind in (ProblemKind.FAILED, ProblemKind.MISSED):
         return (alert.kind, alert.subject) in known
-    return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.DEAD_LETTERS, ProblemKind.REPEATS)
+    return alert.kind in (ProblemKind.NODE_LOST, ProblemKind.REPEATS, *OF_QUEUES)
 
 
 def problem_of_alert(state: ClusterState, alert: OpenAlert, known: Open) -> ListedProblem:

@@ -105,6 +105,19 @@ class ReplayQueue(_Noted):
 
 
 @dataclass(frozen=True, slots=True)
+class MoveCalls(_Noted):
+    """Hand the calls of a queue without a job to another job."""
+
+    kind: ClassVar[RepairKind] = "move_calls"
+    queue: str
+    job: str
+
+    @property
+    def command(self) -> str:
+        return _command("queue", "move", short_name(self.queue), short_name(self.job))
+
+
+@dataclass(frozen=True, slots=True)
 class ConfirmDown(_Noted):
     """Give up the disconnected attempts of a host that is off, so that their runs go on."""
 
@@ -164,6 +177,7 @@ class Look(_Noted):
     kind: ClassVar[RepairKind] = "look"
     run: str = ""
     flow: str = ""
+    queue: str = ""
     job: str = ""
     group: str = ""
     #: A member that is offline.
@@ -175,6 +189,8 @@ class Look(_Noted):
     def command(self) -> str:
         if self.run or self.flow:
             return _command("run" if self.run else "flow", "show", self.run or self.flow)
+        if self.queue:
+            return _command("queue", "peek", short_name(self.queue))
         if self.job:
             return _command("job", "explain", short_name(self.job))
         if self.group:
@@ -193,6 +209,7 @@ SuggestedRepair = (
     | Backfill
     | RunJob
     | ReplayQueue
+    | MoveCalls
     | ConfirmDown
     | RestoreRevision
     | Rewind

@@ -75,7 +75,7 @@ SAMPLES: tuple[Any, ...] = (
 ELSEWHERE = {
     "AdoptJobs", "ApplyJobs", "Backfill", "CancelFlow", "CancelRun", "DeleteCalendar", "DeleteChannel",
     "DeleteJob", "DeleteKey", "DeletePool",
-    "CancelBackfill", "DeclareJob", "MoveJob",
+    "CancelBackfill", "DeclareJob", "MoveCalls", "MoveJob",
     "DeleteQueue", "FailBack", "ForsakeLock", "PurgeQueue", "PutJob", "ReleaseLock", "ReplayItems",
     "ResumeJob", "RetryFlow", "RevokeToken", "RollBackJob", "StageJobs", "Uninvite",
 }  # fmt: skip

@@ -73,6 +73,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/queues/{namespace}/{name}:nack | POST /v1/queues/{namespace}/{name}:receive
         | POST /v1/queues/{namespace}/{name}:cancel | POST /v1/queues/{namespace}/{name}:reschedule
         | POST /v1/queues/{namespace}/{name}:replay | PUT /v1/state/{namespace}/{key}
+        | POST /v1/queues/{namespace}/{name}:move
         | DELETE /v1/state/{namespace}/{key} | POST /v1/state/{namespace}/{key}:cas
         | POST /v1/state/{namespace}/{key}:incr
     """,

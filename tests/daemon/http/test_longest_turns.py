@@ -257,6 +257,8 @@ async def use_shared_data(walk: Walk) -> None:
     for action in ("renew", "release"):
         await walk.ask(f"POST /v1/locks/many/new:{action}", held)
     queue = "/v1/queues/many/long"
+    await walk.ask("PUT /v1/jobs/taker", {"class": "shop:taker", "queue": "taken", "paused": True})
+    await walk.ask(f"POST {queue}:move", {"job": "taker"})
     await walk.ask(f"PUT {queue}", {"max_attempts": 1})
     await walk.ask(f"POST {queue}/items", {"payload": 1})
     for action in ("ack", "nack", "extend"):

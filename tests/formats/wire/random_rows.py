@@ -65,6 +65,7 @@ from peercron.core.commands.message_queues import (
     CancelItem,
     DeleteQueue,
     ExtendDelivery,
+    MoveCalls,
     NackItems,
     PurgeQueue,
     PutItem,
@@ -439,4 +440,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     RewindTime(1_800_007_200_000, 1_800_000_000_000),
     PutItem("default", "mail", b"{}", callee="shop:mail", headers='{"traceparent":"00-1"}'),
     AttemptFinished("12/2000", 77, AttemptState.FAILED, 2_500, 1, "RetryLater", retry_after_ms=90_000),
+    MoveCalls("default", "mail", "default/send-mail"),
 )

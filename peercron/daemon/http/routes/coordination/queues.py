@@ -21,6 +21,7 @@ from peercron.core.commands.message_queues import (
     CancelItem,
     DeleteQueue,
     ExtendDelivery,
+    MoveCalls,
     NackItems,
     PurgeQueue,
     PutItem,
@@ -376,6 +377,17 @@ async def replay(request: web.Request, body: api.ReplayBody) -> api.Replayed:
     """Move up to `max` dead letters back into their queue, the oldest first."""
     done = await commit(request, ReplayItems(*_namespace_and_name(request), body.max))
     return {"queue": path_key(request), "replayed": int(done.value or 0)}
+
+
+@serves(api.MOVE)
+async def move_calls(request: web.Request, body: api.MoveBody) -> api.Moved:
+    """Hand the calls of a queue that no job takes to another job, such as that of the renamed function.
+
+    They keep their ids and delays. One request moves a limited number, the oldest first.
+    """
+    key, job = path_key(request), body.job if "/" in body.job else f"default/{body.job}"
+    moved = int((await commit(request, MoveCalls(*_namespace_and_name(request), job))).value or 0)
+    return {"queue": key, "job": job, "moved": moved, "left": len(node_of(request).state.items.get(key, ()))}
 
 
 def _namespace_and_name(request: web.Request) -> tuple[str, str]:

@@ -16,7 +16,7 @@ from peercron.daemon.http.request_parameters import fresh_state, path_key, query
 from peercron.daemon.http.response import WAIT_MS_MAX
 from peercron.errors import Refused
 from peercron.formats.api import queues as api
-from peercron.views.calls import call_view, is_pending
+from peercron.views.calls import call_view, is_pending, queue_of_call
 
 #: A result wakes its waiters. They also look this often, because the item may be purged, or the client may be gone.
 LOOK_AGAIN_S: Final = 1.0
@@ -38,7 +38,7 @@ async def get_call(request: web.Request, _: api.CallQuery) -> api.CallView:
     if not 0 < id_ <= state.last_place:
         raise Refused("not_found", f"this cluster never had an item {id_}")
     while is_pending(node.state, queue, id_) and (left_s := until_s - clock.monotonic()) > 0:
-        await node.wait_for(("call", queue, str(id_)), min(left_s, LOOK_AGAIN_S))
+        await node.wait_for(("call", queue_of_call(node.state, queue, id_), str(id_)), min(left_s, LOOK_AGAIN_S))
         if is_disconnected(request):
             break
         authorize_again(request)

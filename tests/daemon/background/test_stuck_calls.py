@@ -1,0 +1,31 @@
+"""Calls that no job takes, and calls that keep losing their process, send alerts."""
+
+from dataclasses import replace
+
+import pytest
+
+from peercron.core.commands.message_queues import PurgeQueue, PutItem
+from peercron.daemon.background.problem_watcher import ProblemWatcher
+from tests.daemon.background.test_problem_watcher import look
+
+
+@pytest.fixture
+async def watcher(site, tmp_path):
+    site.node.settings = replace(site.node.settings, data_dir=tmp_path)
+    await site.node.do(PutItem("default", "mail", b"{}", callee="shop:mail"))
+    await site.node.do(PutItem("default", "plain", b"{}"))
+    return ProblemWatcher(site.node, site.clock, None)
+
+
+async def test_calls_without_a_job_are_an_alert_until_they_are_gone(site, watcher):
+    assert await look(watcher, site) == [], "a call may come before its job"
+    assert await look(watcher, site, 60) == ["orphaned_calls default/mail"]
+    await site.node.do(PurgeQueue("default", "mail"))
+    assert await look(watcher, site) == []
+
+
+async def test_no_stuck_call_is_reported_at_level_5(site, watcher):
+    site.node.state.level = 5
+    index = site.node.state.index
+    assert await look(watcher, site, 120) == []
+    assert site.node.state.index == index, "the command would be refused, with all other reports in it"
