@@ -66,6 +66,17 @@ async def test_the_dead_letter_of_a_queue_job_is_replayed(fleet, page):
     assert (fleet.folder / "done").read_text() == "sent\n"
 
 
+async def test_the_calls_of_a_renamed_function_are_moved(fleet, page):
+    of_call = {"Peercron-Call": "1", "Peercron-Callee": "shop:send_mail"}
+    fleet.request("POST", "/v1/queues/default/send-mail/items", {"payload": {}}, of_call)
+    renamed = {"class": "shop:send_message", "queue": "send-message", "paused": True}
+    fleet.request("PUT", "/v1/jobs/send-message", renamed)
+    await page.says(".problem", "has calls that no job takes", 60 + SHOWN_S)  # a call may wait a minute for its job
+    await repair(page, "Move calls…", "Move")
+    await page.says("#view h1", "Nothing needs attention", SHOWN_S)
+    assert fleet.request("GET", "/v1/queues/default/send-message")["items"] == 1
+
+
 async def test_after_a_restored_revision_the_failed_slots_are_backfilled(fleet, page):
     def outcomes():
         return [run["state"] for run in entries(fleet.request("GET", "/v1/jobs/bill/runs"))]

@@ -27,9 +27,10 @@ class Fleet:
         self.token_file = self.folder / "web.token"
         self.token_file.write_text(self.token)
 
-    def request(self, method: str, path: str, body=None):
+    def request(self, method: str, path: str, body=None, headers=()):
         def answered():
-            answers = (node.request(method, path, body, headers=self._headers) for node in self.cluster.alive_nodes)
+            sent = self._headers | dict(headers)
+            answers = (node.request(method, path, body, headers=sent) for node in self.cluster.alive_nodes)
             return next((answer for answer in answers if 0 < answer[0] < 500), None)
 
         status, answer = wait_for(answered, f"an answer to {path}")
