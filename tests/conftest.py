@@ -77,3 +77,9 @@ def _restore_logging() -> Iterator[None]:
     yield
     root.setLevel(level)
     root.handlers[:] = handlers
+
+
+@pytest.fixture(autouse=True)
+def _jobs_of_other_tests_are_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
+    """All tests share a process. Its nodes must not warn of the decorated functions of other tests."""
+    monkeypatch.setattr("peercron.jobs.class_loader.uncovered_jobs", list)

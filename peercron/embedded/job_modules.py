@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from operator import attrgetter
 from types import ModuleType
-from typing import Any, Final
+from typing import Any
 
 from peercron.client.launcher.node_process import interpreter
 from peercron.clock import SystemClock
 from peercron.execution.attached.declarations import Declaration, InProcessJob
-from peercron.jobs import class_loader
+from peercron.jobs import class_loader, registry
 from peercron.jobs.job_class import Job, is_coroutine, runs_in_application
+from peercron.jobs.package_modules import import_parts, loaded_parts
+from peercron.jobs.registry import MAIN_NAMES
 
-#: The names of the main module. The second is its name in a process that `multiprocessing` has spawned.
-MAIN_NAMES: Final = ("__main__", "__mp_main__")
 #: A module may start its node before it has defined all its jobs. Its import gets this long to finish.
 IMPORT_WAIT_S, POLL_S = 3.0, 0.01
+#: Jobs that are defined late make a process newer only by this. It must not overtake one with newer code.
+LATE_STEP_S = 1e-6
+
+log = logging.getLogger(__name__)
 
 
 class JobModules:
@@ -40,18 +44,76 @@ class JobModules:
         #: Module -> why it cannot be imported, as `class_loader.import_problem` returns it.
         self._problems: dict[str, dict[str, str]] = {}
         self._created_s, self._environment = SystemClock().monotonic(), dict(os.environ)
+        #: Package -> its modules that cannot be imported, each with the reason.
+        self._failed: dict[str, dict[str, str]] = {}
+        self._declaration: Declaration | None = None
+        #: The registered jobs that the last `load` has seen. None: a `load` is due or going on.
+        self._seen: set[type[Job]] | None = None
+        self._targets: set[str] = set()
+        self._logged: set[str] = set()
+        registry.cover(self._names)
+
+    @property
+    def is_loading(self) -> bool:
+        return self._seen is None
+
+    def take_late_jobs(self) -> bool:
+        """Return whether a job has been defined since the last `load`. If so, the caller must load again."""
+        if self._seen is None or self._seen.issuperset(registry.all_jobs()):
+            return False
+        self._seen = None
+        return True
 
     def load(self) -> Declaration:
         """Import the modules if jobs run here, and return the declaration. It blocks, so call it in a thread."""
-        for name in self._names:
-            self._load(name)
-        loaded = {name: module for name in self._names if (module := self._module(name)) is not None}
-        kinds = [kind for module in loaded.values() for kind in class_loader.job_classes(module)]
+        seen: set[type[Job]] = set()
+        try:
+            for name in self._names:
+                self._load(name)
+            seen.update(registry.all_jobs())
+            loaded = {name: module for name in self._names if (module := self._module(name)) is not None}
+            kinds = [kind for module in loaded.values() for kind in class_loader.job_classes(module)]
+            self._log_problems(list(loaded.values()), kinds)
+            self._declaration = self._declare(loaded, kinds)
+        finally:
+            self._seen = seen
+        return self._declaration
+
+    def _log_problems(self, modules: list[ModuleType], kinds: list[type[Job]]) -> None:
+        """Log once what only this process can know. The node logs the jobs that it refuses."""
+        texts = []
+        for kind in class_loader.uncovered_jobs():
+            advice = f'add "{registry.import_name(registry.home_of(kind))}" to jobs=[…], unless other processes run it'
+            texts.append(f"{registry.target_of(kind)} does not run here, because jobs=[…] lacks its module: {advice}")
+        if self._in_process:
+            texts += [text for kind in kinds for text in class_loader.warnings_of(kind)]
+            texts += [text for module in modules for text in class_loader.unnamed(module)]
+        else:
+            advice = "define it at the top level, or start the Node with in_process=True"
+            texts += [
+                f"{kind.__module__}:{kind.__qualname__} does not run: {class_loader.NOT_MADE_BY_IMPORT}: {advice}"
+                for kind in kinds
+                if not registry.is_made_by_import(kind, registry.home_of(kind))
+            ]
+        late = [kind for kind in kinds if self._declaration and registry.target_of(kind) not in self._targets]
+        if late and self._in_process:
+            names = ", ".join(registry.key_of(kind).removeprefix("default/") for kind in late)
+            advice = "start peercron after all jobs are defined"
+            texts.append(f"{names}: defined after the start of peercron, so each start may lose the history: {advice}")
+        for text in dict.fromkeys(texts):
+            if text not in self._logged:
+                self._logged.add(text)
+                log.warning("%s", text)
+
+    def _declare(self, loaded: dict[str, ModuleType], kinds: list[type[Job]]) -> Declaration:
         jobs = {
-            self._target(kind): InProcessJob(insists=kind.in_process is True, is_plain=not is_coroutine(kind.run))
+            registry.target_of(kind): InProcessJob(insists=kind.in_process is True, is_plain=not is_coroutine(kind.run))
             for kind in kinds
             if self._runs_here(kind)
         }
+        before, self._targets = self._targets, set(map(registry.target_of, kinds))
+        if (first := self._declaration) is not None:
+            return {**first, "jobs": jobs, "loaded_s": first["loaded_s"] + LATE_STEP_S * (before != self._targets)}
         directory = ""
         with suppress(OSError):  # the directory was removed
             directory = os.getcwd()
@@ -73,7 +135,8 @@ class JobModules:
             return {"module": name, **self._problems[name]}
         try:
             module = self._module(name) or class_loader.import_user_module(name)
-            document = class_loader.document_of(module, name, keys)
+            failed = self._failed.get(name)
+            document = class_loader.document_of(module, name, keys, failed=failed, runs_here=self._runs_here)
         except Exception as error:  # noqa: BLE001 - an attribute of a job may be code of the application
             return {"module": name, **class_loader.import_problem(error)}
         return {"module": name, "document": document}
@@ -81,35 +144,32 @@ class JobModules:
     def find(self, target: str) -> type[Job] | None:
         """Return the job with the name "module:Class", if this process has imported it and may run it."""
         module, _, name = target.partition(":")
-        try:
-            kind = attrgetter(name)(self._module(module))
-        except AttributeError:
-            return None
-        is_job = isinstance(kind, type) and issubclass(kind, Job)
-        return kind if is_job and self._runs_here(kind) else None
+        loaded = self._module(module)
+        kind = registry.find(loaded.__name__, name) if loaded is not None else None
+        return kind if isinstance(kind, type) and issubclass(kind, Job) and self._runs_here(kind) else None
 
     def _runs_here(self, kind: type[Job]) -> bool:
         return self._runs_all or runs_in_application(kind, by_default=self._in_process)
 
     def _load(self, name: str) -> None:
-        if (module := self._module(name)) is not None:
-            for _ in range(round(IMPORT_WAIT_S / POLL_S)):
-                if not getattr(module.__spec__, "_initializing", False):
-                    break
-                time.sleep(POLL_S)  # noqa: TID251 - this thread has no event loop
-        elif self._in_process:
+        if self._module(name) is None and self._in_process:
             try:
                 class_loader.import_user_module(name)
             except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever the module raised is why it failed
                 self._problems[name] = class_loader.import_problem(error)
+        if (module := self._module(name)) is None:
+            return
+        for _ in range(round(IMPORT_WAIT_S / POLL_S)):
+            if not any(getattr(each.__spec__, "_initializing", False) for each in (module, *loaded_parts(module))):
+                break
+            time.sleep(POLL_S)  # noqa: TID251 - this thread has no event loop
+        if self._in_process and name not in self._failed:
+            self._failed[name] = import_parts(module)
 
     def _module(self, name: str) -> ModuleType | None:
         """Return a module if it is loaded. The main module may be loaded twice; the copy with the jobs counts."""
         is_main = name == self._main and (self._has_jobs_in_main or name not in sys.modules)
         return sys.modules.get("__main__" if is_main else name)
-
-    def _target(self, kind: type[Job]) -> str:
-        return f"{self._main if kind.__module__ in MAIN_NAMES else kind.__module__}:{kind.__qualname__}"
 
 
 def _real_path(module: ModuleType | None) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import logging
 import os
 import sys
@@ -25,7 +26,7 @@ from peercron.clock import SystemClock
 from peercron.core import rules
 from peercron.embedded.peers import HTTP_OFFSET, PEERS, is_worker, read_peers, url_scheme, worker_urls
 from peercron.errors import ConfigError, PeercronError, Problem
-from peercron.jobs import AnyJob, Job
+from peercron.jobs import AnyJob, Job, registry
 from peercron.system.host.systems import is_linux, require_linux
 from peercron.system.net.address import beside
 from peercron.units import DURATION_FORM, parse_duration_ms
@@ -64,7 +65,8 @@ class Node:
         peers: the addresses of the nodes that start the cluster, one for each host. All processes must give the same
             addresses. If `expect` is set, give a DNS name that resolves to all replicas. Default: PEERCRON_PEERS, or
             else a cluster of this host alone, at the first free ports from 7400 and 8400.
-        jobs: functions and classes that are jobs, or names of modules. The cluster gets all jobs of these modules.
+        jobs: functions and classes that are jobs, or names of modules or packages. The cluster gets all jobs of these
+            modules.
         in_process: if True, jobs run in the attached processes, with the application's objects, directory and log.
             If False, each run has a process of its own, unless its job sets `in_process=True`.
         role: with "worker", the node holds no data, and runs the jobs for the cluster at PEERCRON_ADDR. It needs a
@@ -188,6 +190,7 @@ class Node:
 
     async def _attach(self, undo: AsyncExitStack) -> None:
         from peercron.embedded.in_process_jobs import ApplicationJobs
+        from peercron.embedded.late_jobs import follow_late_jobs
 
         main: Any = sys.modules["__main__"]
         has_name = main.__spec__ is not None or getattr(main, "__file__", None)
@@ -200,6 +203,7 @@ class Node:
         undo.push_async_callback(attachment.close)
         undo.push_async_callback(self._close_client)
         undo.push_async_callback(jobs.stop, wait_s=self._shutdown_s)
+        undo.enter_context(follow_late_jobs(jobs._modules, jobs.start))  # noqa: SLF001 - not for users
         await attachment.start()
 
     def _attachment(self, jobs: ApplicationJobs) -> Attachment | DevelopmentAttachment:
@@ -328,7 +332,11 @@ def _modules_of(jobs: Iterable[AnyJob | str]) -> list[str]:
 
 
 def _module_of(job: AnyJob | str) -> str:
-    name = job.__module__ if isinstance(job, type) and issubclass(job, Job) else job
+    name = registry.unwrapped(job)
+    if isinstance(name, type) and issubclass(name, Job):
+        if not registry.is_attribute(name) and not registry.is_registered(name):  # a function has defined the class
+            registry.register(name, inspect.currentframe())
+        name = registry.home_of(name)
     if isinstance(name, str):
         module_name(name)  # raises an error if no other process can import the module
         return name

@@ -19,7 +19,8 @@ from __future__ import annotations
 
 from peercron.jobs.calls import Call
 from peercron.jobs.context import Facts, PlainRunContext, Reach, RunContext
-from peercron.jobs.functions import AnyJob, JobFunction, cron, every, job, once
+from peercron.jobs.function_types import AnyJob, JobFunction
+from peercron.jobs.functions import cron, every, job, once
 from peercron.jobs.job_class import Job, perform
 
 __all__ = [

@@ -1,77 +1,29 @@
 """Finds job classes in the user's modules. This runs the modules' code, so a node never does it in its own process.
 
 The definition of a job names its class as "module:Class". `document` returns the jobs of a module as the content of a
-jobs.toml with the owner "import:MODULE".
+jobs.toml with the owner "import:MODULE", and with the further keys that `node.module_documents` describes.
 """
 
 from __future__ import annotations
 
 import importlib
-import inspect
-import re
 import sys
-from collections.abc import Callable, Iterable
-from contextlib import suppress
-from datetime import date, datetime, timedelta
-from operator import attrgetter
+from collections.abc import Callable, Iterable, Iterator
 from types import ModuleType
 from typing import Any
 
 from peercron.errors import ConfigError, Problem
+from peercron.jobs import registry
+from peercron.jobs.class_keys import job_keys as job_keys
+from peercron.jobs.class_keys import key_warnings
 from peercron.jobs.django_setup import set_up_django
 from peercron.jobs.job_class import Job, describe_error, name_of
+from peercron.jobs.package_modules import import_parts, loaded_parts
 from peercron.jobs.tracebacks import format_traceback
-from peercron.system.serialization.json_conversion import definition_json
 
-#: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
-NOT_ATTRIBUTES = frozenset(
-    {"command", "shell", "http", "tcp", "class", "container", "application", "owner", "name", "background"}
-    | {"pause", "done", "script", "script_file", "moved_from"}
-)
-#: The default of `timeout` for jobs that run in the process of an application.
-IN_PROCESS_TIMEOUT = "1m"
 #: When a module cannot be imported, at most this many characters from the end of the traceback are kept.
 TRACEBACK_CHARS_MAX = 4_000
-_OVERLAPS = ("forbid", "allow", "queue_one", "queue_all", "replace")
-_YEAR = re.compile(r"\d{4}")
-#: Keys of jobs.toml that were added after the first release. An older job class may use an attribute of the same name
-#: for something else. So such an attribute is read as a job setting only if its value passes the test in this table.
-LATER_KEYS: dict[str, Callable[[Any], bool]] = {
-    "description": lambda value: isinstance(value, str),
-    "tags": lambda value: isinstance(value, str | list | tuple),
-    "flow": lambda value: (
-        not {"overlap", "within"}.isdisjoint(value) if isinstance(value, dict) else value in _OVERLAPS
-    ),
-    "notify": lambda value: isinstance(value, str | list | tuple | dict),
-    "expect": lambda value: isinstance(value, dict) and not {"start", "end", "success"}.isdisjoint(value),
-    "ping": lambda value: (
-        not {"file", "env", "credential"}.isdisjoint(value)
-        if isinstance(value, dict)
-        else isinstance(value, str) and value.startswith(("http://", "https://"))
-    ),
-    "declared_params": lambda value: isinstance(value, dict) and all(isinstance(each, dict) for each in value.values()),
-    "ping_reference": lambda _: False,
-    "ping_also": lambda value: isinstance(value, list | tuple) and all(each in ("start", "fail") for each in value),
-    "keep": lambda value: (
-        isinstance(value, dict) and not {"history", "output", "output_max", "attempt_output_max"}.isdisjoint(value)
-    ),
-    "mailto": lambda value: isinstance(value, str),
-    "mailfrom": lambda value: isinstance(value, str),
-    # An older class may have the path of a file that it reads itself.
-    "env_file": lambda value: isinstance(value, dict) and not {"file", "env", "credential"}.isdisjoint(value),
-    # An older class may have a time of day.
-    "not_before": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
-    "not_after": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
-    "exit_codes": lambda value: isinstance(value, dict) and not {"success", "retry", "no_retry"}.isdisjoint(value),
-    "lost_after": lambda value: isinstance(value, str | timedelta),
-    "keep_result": lambda value: isinstance(value, str | timedelta),
-    "shards": lambda value: type(value) is int,
-    "workers": lambda value: (
-        (isinstance(value, str) and not value.isdecimal())
-        or (isinstance(value, list | tuple) and all(isinstance(each, str) for each in value))
-    ),
-    "max_failures": lambda value: type(value) is int or (isinstance(value, str) and value.endswith("%")),
-}
+NOT_MADE_BY_IMPORT = "a process of its own cannot find it, because importing its module does not define it"
 
 
 class JobClassNotFound(Exception):
@@ -101,34 +53,51 @@ def load(target: str) -> type[Job]:
         TypeError: the class does not inherit from Job.
     """
     module, _, name = target.partition(":")
-    imported = import_user_module(module)
-    try:
-        kind = attrgetter(name)(imported)
-    except AttributeError:
-        raise JobClassNotFound(f"module {module} on this node has no class {name}") from None
+    import_user_module(module)
+    if (kind := registry.find(module, name)) is None:
+        raise JobClassNotFound(f"module {module} on this node has no class {name}")
     if not (isinstance(kind, type) and issubclass(kind, Job)):
         raise TypeError(f"{target} does not inherit from peercron.Job")
     return kind
 
 
 def document(module: str) -> dict[str, Any]:
-    """Return the jobs of a module as the content of a jobs.toml. Raises ConfigError with all problems."""
-    return document_of(import_user_module(module), module)
+    """Import a module or a package, and return its jobs as the content of a jobs.toml."""
+    registry.cover([module])
+    imported = import_user_module(module)
+    found = document_of(imported, module, failed=import_parts(imported))
+    remarks = {
+        "warnings": [text for kind in job_classes(imported) for text in warnings_of(kind)] + list(unnamed(imported)),
+        "outside": {registry.key_of(kind): registry.target_of(kind) for kind in uncovered_jobs()},
+    }
+    return found | {key: value for key, value in remarks.items() if value}
 
 
-def document_of(module: ModuleType, name: str, keys: Iterable[str] = ()) -> dict[str, Any]:
-    """Like `document`, for a loaded module that other processes import as `name`. For `keys`, see `job_keys`."""
-    tables: list[dict[str, Any]] = []
-    problems: list[Problem] = []
+def document_of(
+    module: ModuleType,
+    name: str,
+    keys: Iterable[str] = (),
+    *,
+    failed: dict[str, str] | None = None,
+    runs_here: Callable[[type[Job]], bool] = lambda _: False,
+) -> dict[str, Any]:
+    """Return the jobs of a loaded module that other processes import as `name`.
+
+    For `keys`, see `job_keys`. `failed` has the modules of a package that cannot be imported, each with the reason.
+    `runs_here` returns whether this process runs a job, so that no other has to find it.
+    """
+    tables = []
     for kind in job_classes(module):
         try:
-            table = job_table(kind, keys)
-            tables.append(table | {"class": name + table["class"].removeprefix(module.__name__)})
+            tables.append(job_table(kind, keys, runs_here=runs_here(kind)))
         except ConfigError as error:
-            problems += error.problems
-    if problems:
-        raise ConfigError(problems)
-    return {"version": 1, "owner": f"import:{name}", "jobs": tables}
+            namespace, reason = (
+                registry.key_of(kind).partition("/")[0],
+                "; ".join(each.message for each in error.problems),
+            )
+            names = {"name": str(name_of(kind)), "namespace": namespace, "class": registry.target_of(kind)}
+            tables.append(names | {"refused": reason})
+    return {"version": 1, "owner": f"import:{name}", "jobs": tables} | ({"failed": failed} if failed else {})
 
 
 def import_problem(error: BaseException) -> dict[str, str]:
@@ -141,28 +110,34 @@ def import_problem(error: BaseException) -> dict[str, str]:
 
 
 def job_classes(module: ModuleType) -> list[type[Job]]:
-    """Return the job classes that a module defines, in order.
-
-    For a package, these include classes that it imports from its own modules.
-    """
-    prefix = f"{module.__name__}."
-    found = [kind for kind in vars(module).values() if isinstance(kind, type) and issubclass(kind, Job)]
-    return [
-        kind
-        for kind in dict.fromkeys(found)
-        if not vars(kind).get("abstract", kind is Job) and f"{kind.__module__}.".startswith(prefix)
-    ]
+    """Return the jobs that a module defines, in order. A package also has those of its loaded modules."""
+    found: list[type[Job]] = []
+    for each in (module, *loaded_parts(module)):
+        kinds = [kind for kind in list(vars(each).values()) if issubclass(type(kind), type) and issubclass(kind, Job)]
+        found += [kind for kind in kinds if _is_defined_in(kind, each)] + registry.jobs_at_home(each.__name__)
+    return [kind for kind in dict.fromkeys(found) if not _is_abstract(kind)]
 
 
-def job_table(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
+def _is_defined_in(kind: type[Job], module: ModuleType) -> bool:
+    is_replaced = registry.is_registered(kind) and not registry.is_current(kind) and not registry.is_attribute(kind)
+    return registry.is_within(registry.home_of(kind), module.__name__) and not is_replaced
+
+
+def _is_abstract(kind: type[Job]) -> bool:
+    return bool(vars(kind).get("abstract", kind is Job))
+
+
+def job_table(kind: type[Job], keys: Iterable[str] = (), *, runs_here: bool = False) -> dict[str, Any]:
     """Return the job of a class as a table of jobs.toml. Raises ConfigError with all problems."""
-    target = f"{kind.__module__}:{kind.__qualname__}"
+    target, home = registry.target_of(kind), registry.home_of(kind)
     problems = []
-    try:
-        if _named(target) is not kind:
-            problems.append(Problem(target, "another class has this name: rename one of them"))
-    except (JobClassNotFound, TypeError):
-        problems.append(Problem(target, "cannot be imported by this name: define it at the top level of its module"))
+    if (named := registry.find(home, registry.name_at_home(kind))) is not kind:
+        advice = "define it at the top level of its module"
+        why = "another class has this name: rename one of them" if isinstance(named, type) else ""
+        problems.append(Problem(target, why or f"cannot be imported by this name: {advice}"))
+    elif not runs_here and not registry.is_attribute(kind) and not registry.is_made_by_import(kind, home):
+        advice = "define it at the top level, name the module whose import makes it, or give it in_process=True"
+        problems.append(Problem(target, f"{NOT_MADE_BY_IMPORT}: {advice}"))
     try:
         table = job_keys(kind, keys)
     except ConfigError as error:
@@ -172,67 +147,34 @@ def job_table(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
     return table | {"class": target}
 
 
-def _named(target: str) -> object:
-    """Like `load`, but never waits for an import that another thread has begun."""
-    module, _, name = target.partition(":")
-    with suppress(KeyError, AttributeError):
-        return attrgetter(name)(sys.modules[module])
-    return load(target)
+def warnings_of(kind: type[Job], *, is_of_module: bool = True) -> list[str]:
+    """Return a sentence for each part of a job's code that does not do what it seems to do.
 
-
-def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
-    """Return the attributes of a class that are keys of jobs.toml. Raises ConfigError with all problems.
-
-    An application gets the `keys` from its node, which saves it the memory of their declarations.
+    `is_of_module`: False if only this job was asked for, and not all that its module defines.
     """
-    if not keys:  # imported here, because attempts do not need it, and start faster without it
-        from peercron.formats.jobspec.schema import JOB_KEYS
-
-        keys = JOB_KEYS
-    known = [key for key in keys if key not in NOT_ATTRIBUTES]
-    path = f"{kind.__module__}:{kind.__qualname__}"
-    problems = [Problem(path, f"unknown key {name}{hint}") for name, hint in _misspelt_keys(kind, known)]
-    if kind.run is Job.run:
-        problems.append(Problem(path, "has no run(self, ctx)"))
-    if problems:
-        raise ConfigError(problems)
-    given = {key: value for key in known if (value := getattr(kind, key, None)) is not None}
-    values = {key: value for key, value in given.items() if key not in LATER_KEYS or LATER_KEYS[key](value)}
-    if values.get("mode") != "parallel":  # in other modes, attributes of these names are the class's own
-        values.pop("max_failures", None)
-        values.pop("shards", None)
-    if kind.in_process is True:
-        values.setdefault("timeout", IN_PROCESS_TIMEOUT)
-    found: dict[str, Any] = {"name": name_of(kind)}
-    for key, value in values.items():
-        try:
-            found |= definition_json({key: value})
-        except (TypeError, ValueError) as error:
-            problems.append(Problem(path, f"{key}: {error}"))
-    if problems:
-        raise ConfigError(problems)
-    return found
+    texts = list(key_warnings(kind))
+    if is_of_module and registry.has_replaced(kind):
+        advice = "give each its own name=…, and use functools.wraps in a decorator below"
+        texts.append(f"the job {name_of(kind)} is defined more than once, and only the last one runs: {advice}")
+    outer = getattr(sys.modules.get(kind.__module__), kind.__qualname__, None)
+    if callable(outer) and not isinstance(outer, type) and getattr(kind, "_function", None) is not outer:
+        texts.append("its runs do not pass through the decorator above it: put the decorator of peercron on top")
+    return [f"{registry.import_name(kind.__module__)}:{kind.__qualname__}: {text}" for text in texts]
 
 
-def _misspelt_keys(kind: type[Job], known: list[str]) -> list[tuple[str, str]]:
-    """Return the attributes that look like misspelt keys of jobs.toml, each with a hint that names the right key.
-
-    Without this check, a typo would be silently ignored.
-
-    The check ignores LATER_KEYS, so that classes written before those keys existed still load. For example, an
-    attribute `slow` or `pages` would otherwise count as a typo of `flow` or `tags`.
-    """
-    from peercron.system.config.fields import nearest
-
-    early = [key for key in known if key not in LATER_KEYS]
-    own = [name for each in kind.__mro__ if each not in (Job, object) for name in vars(each)]
-    values = [name for name in own if not name.startswith("_") and _is_value(inspect.getattr_static(kind, name))]
-    return [
-        (name, hint)
-        for name in dict.fromkeys(values)
-        if name not in known and name not in ("name", "abstract", "in_process") and (hint := nearest(name, early))
-    ]
+def unnamed(module: ModuleType) -> Iterator[str]:
+    """Yield a warning for each subclass of Job that a function of the module has defined, and that is no job."""
+    listed, kinds = job_classes(module), Job.__subclasses__()
+    for kind in kinds:
+        kinds += kind.__subclasses__()
+        is_local = "<locals>" in kind.__qualname__ and registry.is_within(kind.__module__, module.__name__)
+        is_job = not registry.is_registered(kind) and not _is_abstract(kind) and not kind.__subclasses__()
+        if is_local and is_job and kind not in listed:
+            advice = "define it at the top level, or pass the class itself in Node(jobs=…)"
+            yield f"{kind.__module__}:{kind.__qualname__} does not run, because its module has no name for it: {advice}"
 
 
-def _is_value(attribute: Any) -> bool:
-    return isinstance(attribute, str | int | float | bool | dict | list | tuple | timedelta | datetime)
+def uncovered_jobs() -> list[type[Job]]:
+    """Return the decorated functions of this process in whose modules nobody has looked for jobs."""
+    kinds = [kind for kind in registry.all_jobs() if not _is_abstract(kind)]
+    return [kind for kind in kinds if not registry.is_covered(registry.home_of(kind))]

@@ -14,7 +14,7 @@ from peercron.jobs.hooks import run_hooks
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 #: These keys take effect only in a process of the job's own.
-_OWN_PROCESS_KEYS: Final = ("memory_max", "processes_max", "env", "cwd", "kill_grace")
+OWN_PROCESS_KEYS: Final = ("memory_max", "processes_max", "env", "cwd", "kill_grace")
 
 
 class Job:
@@ -76,8 +76,11 @@ def name_of(kind: type[Job]) -> str:
 
     >>> name_of(type("NightlyReport", (Job,), {}))
     'nightly-report'
+    >>> name_of(type("_send_mail", (Job,), {}))
+    '_send-mail'
     """
-    return kind.name or _WORD_BOUNDARY.sub("-", kind.__name__).replace("_", "-").lower()
+    words = kind.__name__.lstrip("_")  # a name must not begin with a dash
+    return kind.name or kind.__name__.removesuffix(words) + _WORD_BOUNDARY.sub("-", words).replace("_", "-").lower()
 
 
 def is_coroutine(run: Callable[..., object]) -> bool:
@@ -92,8 +95,9 @@ def runs_in_application(kind: type[Job], *, by_default: bool) -> bool:
     """
     if kind.in_process is not None or not by_default:
         return kind.in_process is True
-    keys = _OWN_PROCESS_KEYS if is_coroutine(kind.run) else (*_OWN_PROCESS_KEYS, "timeout")
-    has_env_file = isinstance(getattr(kind, "env_file", None), dict)
+    keys = OWN_PROCESS_KEYS if is_coroutine(kind.run) else (*OWN_PROCESS_KEYS, "timeout")
+    env_file, keywords = getattr(kind, "env_file", None), vars(kind).get("_keywords", ())
+    has_env_file = isinstance(env_file, dict) or ("env_file" in keywords and str(env_file).startswith("/"))
     return not has_env_file and all(getattr(kind, key, None) is None for key in keys)
 
 

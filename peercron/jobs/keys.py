@@ -58,11 +58,11 @@ class OnceKeys(TypedDict, total=False):
     slice: Span
     on_absent: str
     env: Table
-    env_file: Table
+    env_file: str | Table
     user: str
     cwd: str
     kill_grace: Span
-    lost_after: Span
+    lost_after: Span | float
     on_disconnect: str
     retry: int | RetryKeys
     exit_codes: Table
@@ -78,7 +78,7 @@ class OnceKeys(TypedDict, total=False):
     ping: str | Table
     ping_also: Sequence[str]
     keep: Table
-    keep_result: Span
+    keep_result: Span | float
     mailto: str
     mailfrom: str
     concurrency: ConcurrencyKeys

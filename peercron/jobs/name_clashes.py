@@ -14,16 +14,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from importlib.machinery import PathFinder
 from importlib.util import find_spec
-from operator import attrgetter
-from pathlib import Path
-from typing import Final, NamedTuple
-from weakref import WeakSet
+from typing import NamedTuple
 
 from peercron.errors import ConfigError, Problem
-from peercron.jobs.job_class import Job, name_of
+from peercron.jobs.job_class import Job
+from peercron.jobs.registry import all_jobs, find, key_of, name_at_home, target_of
 
-#: All decorated functions of this process.
-FUNCTIONS: Final[WeakSet[type[Job]]] = WeakSet()
+__all__ = ["Consumer", "check_callee", "queue_key", "target_of"]
 
 
 class Consumer(NamedTuple):
@@ -43,14 +40,14 @@ def queue_key(kind: type[Job]) -> str:
     return queue if "/" in queue else f"{getattr(kind, 'namespace', 'default')}/{queue}"
 
 
-def check_callee(kind: type[Job], find: Callable[[str], Consumer | None]) -> str:
-    """Raise ConfigError if another function would get the calls of this one. `find` returns the job with a key.
+def check_callee(kind: type[Job], job_with: Callable[[str], Consumer | None]) -> str:
+    """Raise ConfigError if another function would get the calls of this one. `job_with` returns the job with a key.
 
     Returns the name that its calls carry: the one that the cluster has for it, if any. "": its job does not exist yet.
     """
-    queue, own_key = queue_key(kind), _job_key(kind)
-    rivals = [each for each in list(FUNCTIONS) if each is not kind and queue_key(each) == queue and _is_live(each)]
-    found = {key: job for key in dict.fromkeys([own_key, queue, *map(_job_key, rivals)]) if (job := find(key))}
+    queue, own_key = queue_key(kind), key_of(kind)
+    rivals = [each for each in all_jobs() if queue_key(each) == queue and target_of(each) != target_of(kind)]
+    found = {key: job for key in dict.fromkeys([own_key, queue, *map(key_of, rivals)]) if (job := job_with(key))}
     targets = [job.target for key, job in found.items() if key == own_key or job.queue == queue]
     for target in targets or sorted(map(target_of, rivals)):  # at the first start, any of them may become the job
         if _is_another(kind, target):
@@ -60,29 +57,12 @@ def check_callee(kind: type[Job], find: Callable[[str], Consumer | None]) -> str
     return next((target for target in targets if _is_same(kind, target)), own_name)
 
 
-def _job_key(kind: type[Job]) -> str:
-    return f"{getattr(kind, 'namespace', 'default')}/{name_of(kind)}"
-
-
-def target_of(kind: type[Job]) -> str:
-    """Return "module:name" of a function. A main module has the name by which other processes import it."""
-    module = kind.__module__
-    if module in ("__main__", "__mp_main__") and (main := sys.modules.get(module)) is not None:
-        module = main.__spec__.name if main.__spec__ else Path(getattr(main, "__file__", None) or module).stem
-    return f"{module}:{kind.__qualname__}"
-
-
 def _is_same(kind: type[Job], target: str) -> bool:
     """Return whether `target` is a name of this function. A package may export it, and a file may have two names."""
     module, _, name = target.partition(":")
-    if getattr(sys.modules.get(module), name, None) is kind:
+    if find(module, name) is kind or name == name_at_home(kind) != kind.__qualname__:
         return True
     return name == kind.__name__ and (module == kind.__module__ or _file_of(module) == _file_of(kind.__module__) != "")
-
-
-def _is_live(kind: type[Job]) -> bool:
-    """Return whether the function can be imported by its name. One that a reload has replaced cannot."""
-    return getattr(sys.modules.get(kind.__module__), kind.__qualname__, None) is kind
 
 
 def _is_another(kind: type[Job], target: str) -> bool:
@@ -90,9 +70,8 @@ def _is_another(kind: type[Job], target: str) -> bool:
     module, _, name = target.partition(":")
     own_file, file = _file_of(kind.__module__), _file_of(module)
     if module == kind.__module__ or (file and file == own_file):  # a main module has two names
-        return name != kind.__qualname__ and hasattr(sys.modules.get(kind.__module__), name)
-    with suppress(KeyError, AttributeError):
-        other = attrgetter(name)(sys.modules[module])
+        return name != kind.__qualname__ and not _is_same(kind, target) and find(kind.__module__, name) is not None
+    if (other := find(module, name)) is not None:
         return isinstance(other, type) and other is not kind
     # A process that is older than its files must not take the new place of its function for a second function.
     return _defines(file, name) and (not own_file or _defines(own_file, kind.__name__))

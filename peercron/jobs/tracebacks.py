@@ -6,7 +6,7 @@ import traceback
 from types import TracebackType
 from typing import Final
 
-from peercron.jobs.functions import ArgumentError
+from peercron.jobs.arguments import ArgumentError
 
 #: An exception with this attribute is in the application's log already, and is not logged again.
 IS_LOGGED: Final = "peercron_is_logged"

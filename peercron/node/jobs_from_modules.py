@@ -3,17 +3,16 @@
 If nodes have different versions of a module, the version that was imported last wins. A node does not repeat an import
 on its own, so the jobs never flip back and forth between the versions.
 
-Jobs that are no longer in a module are deleted. If the module cannot be imported, its jobs are kept. A job that has
-moved to another module keeps its history and its calls. Apart from that, an import never changes jobs that do not
-belong to its module.
+Jobs that are no longer in a module are deleted. If the module cannot be imported, its jobs are kept. A job that is
+refused keeps its earlier version, and the other jobs of its module are applied. A job that has moved to another
+module keeps its history and its calls. Apart from that, an import never changes jobs that do not belong to its module.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NamedTuple, Protocol
@@ -22,9 +21,11 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import ApplyJobs
-from peercron.errors import ConfigError, Problem, ProposalError
+from peercron.core.model.task_kinds import ClassTask
+from peercron.errors import ConfigError, ProposalError, Refused
 from peercron.execution.interfaces import Executor, ImportedModule
-from peercron.formats.jobspec.parse import JobsDocument, read_document
+from peercron.formats.jobspec.parse import JobsDocument
+from peercron.node.module_documents import ModuleJobs, read_module, without_refused
 from peercron.node.module_import_problems import ImportProblems
 from peercron.system.telemetry.recent_warnings import PROBLEMS
 
@@ -33,13 +34,11 @@ log = logging.getLogger(__name__)
 PROPOSAL_S: Final = 10.0
 #: Pause before another try, for example while there is no leader or a member is too old for job classes.
 PAUSE_S: Final = 1.0
-#: Matches the "jobs[4]." in the path "jobs[4].schedule". A path to a whole job has no dot.
-_JOB: Final = re.compile(r"jobs\[(\d+)\]\.?")
 #: An import is also retried after these error codes, although they are not marked `retryable`.
 _TEMPORARY: Final = frozenset({"unsupported", "unknown_outcome"})
 #: Names of the log events that report a failed import. Each import first removes these events from PROBLEMS, the recent
 #: warnings. It logs them again if the problem persists.
-_WARNINGS: Final = frozenset({"import_failed", "import_refused", "import_skipped", "import_waits"})
+_WARNINGS: Final = frozenset({"import_failed", "import_refused", "import_skipped", "import_waits", "import_warning"})
 
 
 class ReplicatedState(Protocol):
@@ -68,17 +67,18 @@ class Rivals(NamedTuple):
     moved: list[str]
     #: Key -> the error, for the jobs that both modules define.
     clashes: dict[str, str]
-    #: Keys of the jobs that have left this module. A process with older code has declared them.
+    #: Keys of the jobs that need no word: a process with older code has declared them here, or a package and its
+    #: module both have them.
     outdated: list[str]
 
 
 async def compare_modules(
-    executor: Executor, module: str, owners: Mapping[str, str], *, is_one_program: bool
+    executor: Executor, module: str, owners: Mapping[str, str], *, is_one_program: bool, imported: Collection[str]
 ) -> Rivals:
     """Find out which jobs have moved to `module`. `owners` maps their keys to their modules in the cluster.
 
     A module that is missing here may be in use on other nodes. So it counts as renamed only within one package, or if
-    all nodes that import modules run one program.
+    all nodes that import modules run one program. `imported` are the modules that this node imports now.
     """
     rivals = Rivals([], {}, [])
     if not owners:
@@ -96,6 +96,10 @@ async def compare_modules(
         elif targets[other][key] != targets[module][key]:  # a package also has the jobs of its modules
             both = f"{targets[other][key]} and {targets[module][key]}"
             rivals.clashes[key] = f"{both} are both the job {key}, and only the first runs: give one another name"
+        elif other in imported:
+            rivals.outdated.append(key)
+        else:
+            rivals.moved.append(key)
     return rivals
 
 
@@ -121,6 +125,7 @@ class JobImports:
     ) -> None:
         self._cluster, self._executor, self._problems = cluster, executor, problems
         self._is_application = is_application
+        self._imported: list[str] = []
 
     async def run(self, *, renew_class_processes: bool = False) -> list[ModuleResult]:
         """Import all modules, and apply the jobs of those that can be imported. Problems are logged.
@@ -130,18 +135,22 @@ class JobImports:
                 the modules, and later attempts would run that version.
         """
         found = await self._executor.scan(renew_class_processes=renew_class_processes)
+        self._imported = [each.module for each in found]
         PROBLEMS.forget(_WARNINGS)
         for each in found:  # this comes first, because the import of the earlier module would delete a moved job
             with suppress(ProposalError):  # `_apply` reports it
                 await self._take_moved_jobs(each)
-        results = [ModuleResult(each.module, _job_count(each), await self._apply(each)) for each in found]
+        results = [await self._apply(each) for each in found]
+        _log_warnings(found, lambda key: key in self._cluster.state.job_uids)
         self._problems.set({each.module: each.problem for each in results if each.problem})
         return results
 
     async def _rivals(self, found: ImportedModule) -> Rivals:
         modules = {key: module_of(self._cluster.state, key) for key in found.targets()}
         owners = {key: module for key, module in modules.items() if module not in ("", found.module)}
-        return await compare_modules(self._executor, found.module, owners, is_one_program=self._is_application)
+        return await compare_modules(
+            self._executor, found.module, owners, is_one_program=self._is_application, imported=self._imported
+        )
 
     async def _take_moved_jobs(self, found: ImportedModule) -> None:
         while found.targets():
@@ -158,35 +167,61 @@ class JobImports:
             else:
                 return
 
-    async def _apply(self, found: ImportedModule) -> str:
-        """Apply the jobs of a module. Return "" on success, and otherwise the reason for the failure."""
+    async def _apply(self, found: ImportedModule) -> ModuleResult:
+        """Apply the jobs of a module that the cluster accepts, and log the others."""
         if found.document is None:
             more = {"traceback": found.traceback} if found.traceback else {}
             log.error("import_failed", extra={"module_name": found.module, "reason": found.problem} | more)
-            return found.problem
+            return ModuleResult(found.module, 0, found.problem)
         try:
-            document = await asyncio.to_thread(read_document, found.document, may_move=False)
-            await self._apply_document(document)
+            jobs = await asyncio.to_thread(read_module, found.document, dict(self._owned_targets(found.module)))
+            await self._apply_jobs(jobs)
         except (ConfigError, ProposalError) as error:
-            if isinstance(error, ConfigError):
-                error = ConfigError([_with_class(problem, found.document["jobs"]) for problem in error.problems])
             reason = "; ".join(str(error).splitlines())
             log.error("import_refused", extra={"owner": f"import:{found.module}", "reason": reason})  # noqa: TRY400
-            return reason
+            return ModuleResult(found.module, len(found.document["jobs"]), reason)
+        for module, reason in jobs.failed.items():
+            log.error("import_failed", extra={"module_name": module, "reason": reason})
         rivals = await self._rivals(found)
-        for key, reason in skipped_jobs(self._cluster.state, document).items():
+        for key, reason in skipped_jobs(self._cluster.state, jobs.document).items():
             if key in rivals.clashes:
-                log.error("import_refused", extra={"owner": document.owner, "reason": rivals.clashes[key]})
+                jobs.refusals.append(rivals.clashes[key])
             elif key not in rivals.outdated:
                 log.warning("import_skipped", extra={"job": key, "reason": reason})
-        return "; ".join(rivals.clashes.values())
+        for reason in jobs.refusals:
+            log.error("import_refused", extra={"owner": jobs.document.owner, "reason": reason})
+        problems = [f"{module}: {reason}" for module, reason in jobs.failed.items()] + jobs.refusals
+        return ModuleResult(found.module, len(found.document["jobs"]), "; ".join(problems))
 
-    async def _apply_document(self, document: JobsDocument) -> None:
+    def _owned_targets(self, module: str) -> Iterator[tuple[str, str]]:
+        for job in self._cluster.state.jobs.values():
+            if job.definition.owner == f"import:{module}" and isinstance(job.definition.task, ClassTask):
+                yield job.key, job.definition.task.target
+
+    async def _apply_jobs(self, jobs: ModuleJobs) -> None:
+        """Apply the jobs. Those that the cluster refuses are left out, and added to `jobs.refusals`."""
+        refusals: list[str] = []
+
+        def accepted(state: ClusterState) -> ApplyJobs | None:
+            refusals.clear()
+            command = import_command(state, jobs.document, jobs.kept)
+            return command and without_refused(state, command, refusals)
+
+        try:
+            await self._propose(jobs.document, lambda state: import_command(state, jobs.document, jobs.kept))
+        except Refused:
+            accepted(self._cluster.state)
+            if not refusals:  # no single job is the reason
+                raise
+            await self._propose(jobs.document, accepted)
+            jobs.refusals += refusals
+
+    async def _propose(self, document: JobsDocument, command_for: Callable[[ClusterState], ApplyJobs | None]) -> None:
         logged = ""
         while True:
             try:
                 await self._cluster.read_barrier(PROPOSAL_S)
-                command = import_command(self._cluster.state, document)
+                command = command_for(self._cluster.state)
                 if command is not None:
                     done = await self._cluster.propose(command, PROPOSAL_S)
                     log.info("jobs_imported", extra={"owner": document.owner, "changed": done.value})
@@ -201,17 +236,16 @@ class JobImports:
                 return
 
 
-def _with_class(problem: Problem, jobs: Sequence[Mapping[str, str]]) -> Problem:
-    """Replace "jobs[4]" in the path of a problem by the name of the class or function."""
-    found = _JOB.match(problem.path)
-    if found is None:
-        return problem
-    name, key = jobs[int(found[1])]["class"].rpartition(":")[2], problem.path[found.end() :]
-    return Problem(f"{name}: {key}" if key else name, problem.message)
-
-
-def _job_count(found: ImportedModule) -> int:
-    return len(found.document["jobs"]) if found.document is not None else 0
+def _log_warnings(found: Sequence[ImportedModule], exists: Callable[[str], bool]) -> None:
+    """Log the warnings about the code of the modules. A job that `exists` in the cluster needs no module here."""
+    documents = [each.document for each in found if each.document is not None]
+    texts = [text for document in documents for text in document.get("warnings", ())]
+    for key, target in [pair for document in documents for pair in document.get("outside", {}).items()]:
+        if not exists(key) and not any(key in each.targets() for each in found):
+            advice = f"add {target.partition(':')[0]} to --import or jobs=[…], unless other nodes run it"
+            texts.append(f"{target} does not run here, because nobody has named its module: {advice}")
+    for text in dict.fromkeys(texts):
+        log.warning("import_warning", extra={"reason": text})
 
 
 def import_command(state: ClusterState, document: JobsDocument, kept: Collection[str] = ()) -> ApplyJobs | None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import cast
 
 from peercron.client.request_encoding import seconds
 from peercron.clock import ManualClock
@@ -48,8 +48,10 @@ from peercron.core.validation.params import only_declared
 from peercron.errors import JobNotFound
 from peercron.errors import Refused as RefusedError
 from peercron.formats.jobspec.parse import read_job
-from peercron.jobs import AnyJob, Job, class_loader
+from peercron.jobs import AnyJob, Job, class_loader, registry
 from peercron.jobs.calls import LOCAL_QUEUES
+from peercron.jobs.class_keys import job_keys
+from peercron.jobs.package_modules import import_parts
 from peercron.system.serialization.json_conversion import StoredValue, to_json, to_param
 from peercron.testing.attempt import AttemptEnd, LocalAttempt, facts_of
 from peercron.testing.client import decoded
@@ -63,6 +65,8 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 #: assumed to be in an endless loop and raises AssertionError.
 ROUNDS_MAX = 10_000
 
+log = logging.getLogger(__name__)
+
 
 class LocalCluster:
     """Runs job classes on a cluster of one or more nodes in this process.
@@ -75,12 +79,13 @@ class LocalCluster:
     open, it gets all calls of `enqueue` in this process. Waiting for a result lets its time pass.
 
     Args:
-        jobs: the job classes. Their attributes define the jobs, as in a real cluster.
+        jobs: decorated functions, job classes, or names of modules or packages. A job that a real cluster would refuse
+            raises ConfigError.
         start: the initial time.
         nodes: names of the nodes. They also stand in for the workers of jobs with `workers`.
     """
 
-    def __init__(self, *jobs: AnyJob, start: datetime = START, nodes: Sequence[str] = ("n1",)) -> None:
+    def __init__(self, *jobs: AnyJob | str, start: datetime = START, nodes: Sequence[str] = ("n1",)) -> None:
         self._clock = ManualClock(wall_ms=round(start.timestamp() * 1_000))
         #: The replicated state, for details that no method returns. Tests may read it, but must not modify it.
         self.state: ClusterState = ClusterState()
@@ -101,7 +106,9 @@ class LocalCluster:
         self._checkpoints_until_crash = 0
         for name in nodes:
             self._open_session(name)
-        for kind in jobs:
+        for kind, is_of_module in {kind: isinstance(job, str) for job in jobs for kind in _classes_of(job)}.items():
+            for text in class_loader.warnings_of(kind, is_of_module=is_of_module):
+                log.warning("%s", text)
             self._add_job(kind)
         self._planner = Planner(self.state)
         self._loop = VirtualLoop(self._clock)  # created last, so that an error above leaves no loop open
@@ -346,12 +353,12 @@ class LocalCluster:
         info = MemberInfo(name, name, f"{name}:7400", f"http://{name}:8400", role=Role.VOTER, level=LEVEL)
         self._do(OpenSession(info, self._sessions[name]))
 
-    def _add_job(self, job: AnyJob) -> None:
-        kind = cast(type[Job], job)  # the decorators, such as `@every`, make a job class from a function
-        target = f"{kind.__module__}:{kind.__name__}"
-        spec = read_job(class_loader.job_keys(kind) | {"class": target})
+    def _add_job(self, kind: type[Job]) -> None:
+        is_named = registry.is_registered(kind)
+        target = registry.target_of(kind) if is_named else f"{kind.__module__}:{kind.__name__}"
+        spec = read_job(job_keys(kind) | {"class": target})
         if self._classes.setdefault(target, kind) is not kind:
-            raise ValueError(f"two classes are called {kind.__name__}: rename one of them")
+            raise ValueError(f"two jobs are called {kind.__name__}: give one of them another name")
         present = self.state.jobs.get(self.state.job_uids.get(spec.key, ""))
         if present is not None and (other := getattr(present.definition.task, "target", target)) != target:
             raise ValueError(f"{other} and {target} are both the job {spec.key}: give one of them another name")
@@ -403,6 +410,19 @@ class _Leases:
 
     def ends_ms(self) -> Iterable[int]:
         return self._ends_ms.values()
+
+
+def _classes_of(job: object) -> list[type[Job]]:
+    """Return the job class of a job, or those of a module. Raises ImportError if a module of a package is broken."""
+    if isinstance(job, str):
+        registry.cover([job])
+        module = class_loader.import_user_module(job)
+        if failed := import_parts(module):
+            raise ImportError("; ".join(f"cannot import {name}: {why}" for name, why in failed.items()))
+        return class_loader.job_classes(module)
+    if isinstance(kind := registry.unwrapped(job), type) and issubclass(kind, Job):
+        return [kind]
+    raise TypeError(f"{job!r} is not a job: pass a decorated function, a subclass of Job, or the name of a module")
 
 
 def _texts(params: Mapping[str, object]) -> Params:

@@ -354,8 +354,8 @@ async def test_a_scan_reports_all_problems_of_a_class(tmp_path: Path, monkeypatc
         (found,) = await node.supervisor.scan()
     finally:
         await node.supervisor.close(grace_s=0)
-    problems = "odd:Odd: unknown key shedule; did you mean schedule?; odd:Odd: has no run(self, ctx)"
-    assert found == ImportedModule("odd", None, problems)
+    problems = "unknown key shedule; did you mean schedule?; has no run(self, ctx)"
+    assert [job["refused"] for job in (found.document or {})["jobs"]] == [problems]
 
 
 async def test_a_scan_of_a_missing_module_names_it(tmp_path: Path) -> None:

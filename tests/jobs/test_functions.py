@@ -13,8 +13,7 @@ import pytest
 
 import peercron
 from peercron import Job, RunContext, cron, every, job, once
-from peercron.jobs import Facts, class_loader, perform
-from peercron.jobs.functions import _bind
+from peercron.jobs import Facts, class_keys, class_loader, perform
 from peercron.jobs.tracebacks import format_traceback
 from peercron.testing import LocalCluster
 from peercron.testing.cluster import START
@@ -38,10 +37,6 @@ async def send_mail(to: str, ctx: RunContext, tags: list[str] | None = None) -> 
 @every("1m")
 def anything(whatever) -> dict[str, str]:  # type: ignore[no-untyped-def]
     return {"job": whatever.job}
-
-
-@job
-def anything_else(order) -> None: ...  # type: ignore[no-untyped-def]
 
 
 async def result_of(kind: Any, **facts: Any) -> Any:
@@ -86,9 +81,7 @@ def feed(paper: Paper) -> dict[str, Any]:
 
 
 async def test_a_single_annotated_parameter_gets_a_value_of_any_type() -> None:
-    """Without its annotation, the parameter would get the context."""
     assert await result_of(feed, item={"paper": "a4"}) == {"paper": "A4"}
-    assert _bind(feed._function, (Paper.A4,), {}) == {"paper": Paper.A4}  # type: ignore[attr-defined]
 
 
 def make_coroutine(function: Any) -> Any:
@@ -153,21 +146,8 @@ async def test_only_known_arguments_can_be_put_into_the_queue() -> None:
         await send_mail.enqueue(form="x")  # type: ignore[call-overload]
     with pytest.raises(TypeError, match="missing a required argument: 'to'"):
         await send_mail.enqueue(tags=["a"])  # type: ignore[call-overload]
-    with pytest.raises(TypeError, match="anything_else: its only parameter, `order`, gets the context: add"):
-        await anything_else.enqueue(7)
     with pytest.raises(TypeError, match="report has no queue"):
         await report.enqueue(day="x")  # type: ignore[attr-defined]
-
-
-@job
-def print_all(*texts: str, **more: str) -> None: ...
-
-
-async def test_arguments_without_a_name_are_refused() -> None:
-    """The queue stores arguments by name, but `*texts` cannot be given by name. So the run would not get the texts."""
-    for call in (print_all.enqueue("a"), print_all.enqueue(text="a")):
-        with pytest.raises(TypeError, match=r"print_all: the parameter \*texts.* cannot be given by name"):
-            await call
 
 
 @job
@@ -197,7 +177,7 @@ async def test_a_type_for_type_checkers_only_leaves_the_other_parameters_alone()
 
 def test_the_decorator_has_keys_of_jobs_toml() -> None:
     made: Callable[..., Any] = peercron.job(timeout="5m", queue="mail")
-    assert class_loader.job_keys(made(greet_again)) == {"name": "greet-again", "timeout": "5m", "queue": "mail"}
+    assert class_keys.job_keys(made(greet_again)) == {"name": "greet-again", "timeout": "5m", "queue": "mail"}
 
 
 def greet_again() -> None: ...
@@ -229,9 +209,9 @@ def test_decorators_accept_python_values_where_they_accept_text() -> None:
         (every(90), {"every": "1m30s"}),
         (once(at), {"at": "2026-12-24T18:00:00+00:00"}),
         (once(at.replace(tzinfo=None), tz="Asia/Tokyo"), {"at": "2026-12-24T18:00:00", "timezone": "Asia/Tokyo"}),
-        (job(schedule=timedelta(days=1)), {"every": "1d", "queue": "print-page"}),
+        (job(schedule=timedelta(days=1)), {"every": "1d"}),
     ):
-        found: dict[str, Any] = class_loader.job_keys(decorate(print_page))  # type: ignore[arg-type]
+        found: dict[str, Any] = class_keys.job_keys(decorate(print_page))  # type: ignore[arg-type]
         assert found == {"name": "print-page", **keys}
 
 

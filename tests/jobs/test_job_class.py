@@ -17,7 +17,7 @@ from peercron.core.limits import CHECKPOINT_BYTES_MAX
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.schema import JOB_KEYS
-from peercron.jobs import Facts, class_loader
+from peercron.jobs import Facts, class_keys, class_loader, registry
 from peercron.jobs.context import payload_value
 from peercron.jobs.job_class import describe_error, name_of, perform
 
@@ -91,13 +91,12 @@ def test_functions_become_jobs() -> None:
         "every": "30s",
         "overlap": "allow",
     }
-    assert class_loader.job_keys(cron("0 2 * * *", name="x")(lambda ctx: None))["schedule"] == "0 2 * * *"
-    assert (
-        class_loader.job_keys(once("2026-12-01T10:00:00Z", name="x")(lambda ctx: None))["at"] == "2026-12-01T10:00:00Z"
-    )
+    assert class_keys.job_keys(cron("0 2 * * *", name="x")(lambda ctx: None))["schedule"] == "0 2 * * *"
+    assert class_keys.job_keys(once("2026-12-01T10:00:00Z", name="x")(lambda ctx: None))["at"] == "2026-12-01T10:00:00Z"
 
 
-def test_a_module_has_only_the_jobs_that_it_defines() -> None:
+def test_a_module_has_only_the_jobs_that_it_defines(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(registry, "_tables", {})  # other tests have decorated functions here
     assert class_loader.job_classes(HERE) == [Reindex, NightlyReport, Inherits, poll_prices]
     document = class_loader.document(__name__)
     assert document["owner"] == f"import:{__name__}"
@@ -106,7 +105,7 @@ def test_a_module_has_only_the_jobs_that_it_defines() -> None:
 
 def test_a_job_in_the_process_of_an_application_has_a_time_limit() -> None:
     limits = [
-        class_loader.job_keys(every("10s", in_process=True, **more)(lambda ctx: None)).get("timeout")  # type: ignore[arg-type]
+        class_keys.job_keys(every("10s", in_process=True, **more)(lambda ctx: None)).get("timeout")  # type: ignore[arg-type]
         for more in ({}, {"timeout": "5s"})
     ]
     assert limits == ["1m", "5s"]
@@ -142,8 +141,8 @@ def test_every_key_added_since_0_2_0_has_a_rule_for_attributes_of_that_name() ->
         user cwd kill_grace on_disconnect retry jitter checks failback failback_after after require concurrency pool
         lock queue calendar where losers count order sync quorum paused
     """
-    later = set(JOB_KEYS) - set(first.split()) - class_loader.NOT_ATTRIBUTES
-    assert later == class_loader.LATER_KEYS.keys()
+    later = set(JOB_KEYS) - set(first.split()) - class_keys.NOT_ATTRIBUTES
+    assert later == class_keys.LATER_KEYS.keys()
 
 
 def test_a_class_can_use_the_names_of_newer_keys_for_its_own_attributes() -> None:
@@ -158,8 +157,8 @@ def test_a_class_can_use_the_names_of_newer_keys_for_its_own_attributes() -> Non
     class Night(Crawl):
         flow = {"within": "4h"}  # type: ignore[assignment]  # noqa: RUF012
 
-    assert class_loader.job_keys(Crawl) == {"name": "crawl"}
-    assert class_loader.job_keys(Night) == {"name": "night", "flow": {"within": "4h"}}
+    assert class_keys.job_keys(Crawl) == {"name": "crawl"}
+    assert class_keys.job_keys(Night) == {"name": "night", "flow": {"within": "4h"}}
 
 
 def test_a_time_of_day_in_not_before_or_not_after_is_left_to_the_class() -> None:
@@ -169,7 +168,7 @@ def test_a_time_of_day_in_not_before_or_not_after_is_left_to_the_class() -> None
 
         async def run(self, ctx: Any) -> None: ...
 
-    assert class_loader.job_keys(Call) == {"name": "call", "not_after": "2027-12-31"}
+    assert class_keys.job_keys(Call) == {"name": "call", "not_after": "2027-12-31"}
 
 
 def test_a_class_that_cannot_be_imported_or_has_no_run_is_an_error() -> None:

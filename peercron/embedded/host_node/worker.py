@@ -20,7 +20,7 @@ from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.embedded.host_node.connections import Connections
 from peercron.embedded.host_node.environment import follow_environment
 from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward_log
-from peercron.errors import ConfigError, PeercronError, Refused
+from peercron.errors import ConfigError, PeercronError, Problem, Refused
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.execution.supervisor import application_of
@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 
 
 async def _report_skipped(
-    skipped: list[dict[str, str]], module: str, executor: Executor, *, may_move: bool
+    skipped: list[dict[str, str]], module: str, executor: Executor, *, may_move: bool, imported: list[str]
 ) -> list[str]:
     """Return the keys of the skipped jobs that have moved to the module. If there are none, log the skipped jobs."""
     if not skipped:
@@ -45,7 +45,7 @@ async def _report_skipped(
     from peercron.node.jobs_from_modules import compare_modules  # imported here, because most workers never need it
 
     owners = {each["job"]: each["module"] for each in skipped if each.get("module")}
-    rivals = await compare_modules(executor, module, owners, is_one_program=True)
+    rivals = await compare_modules(executor, module, owners, is_one_program=True, imported=imported)
     if may_move and rivals.moved:
         return rivals.moved
     for each in skipped:
@@ -54,6 +54,27 @@ async def _report_skipped(
         elif each["job"] not in rivals.outdated:
             log.warning("import_skipped", extra={"job": each["job"], "reason": each["reason"]})
     return []
+
+
+def _targets_of(tables: list[dict[str, Any]]) -> dict[str, str]:
+    return ImportedModule("", {"jobs": tables}).targets()
+
+
+def _check(table: dict[str, Any], defined: dict[str, str]) -> None:
+    """Raise ConfigError if the import has refused this job, or if one of the `defined` jobs has its name."""
+    (key,) = _targets_of([table])
+    clash = (
+        f"{defined[key]} is the job {key} too, and only that one runs: give one another name" if key in defined else ""
+    )
+    if reason := table.get("refused") or clash:
+        raise ConfigError([Problem("", reason)])
+
+
+def _log_refusal(module: str, prefix: str, error: Exception) -> None:
+    advice = "the token needs --namespace; or define the jobs in a jobs.toml"
+    hint = {"advice": advice} if isinstance(error, Refused) and error.code == "forbidden" else {}
+    reason = "; ".join(line.removeprefix("jobs[0].") for line in str(error).splitlines())
+    log.error("import_refused", extra={"owner": module, "reason": prefix + reason} | hint)
 
 
 class HostWorker:
@@ -70,6 +91,8 @@ class HostWorker:
         self._dependencies = WorkerDependencies(self._settings, attached=self._attached)
         #: Key -> "module:Class" of the jobs that the last import has defined. None: an import is going on.
         self._targets: dict[str, str] | None = {}
+        #: The modules of the last import.
+        self._imported: list[str] = []
 
     async def run(self, listener: socket.socket, signals: SignalHandlers) -> int:
         settings, connections = self._settings, self._connections
@@ -109,9 +132,13 @@ class HostWorker:
         self._targets = None
         targets: dict[str, str] = {}
         modules = await executor.scan(renew_class_processes=False)
+        self._imported = [each.module for each in modules]
         for index, found in enumerate(modules, 1):
             targets |= await self._define(found, executor, [key for each in modules[index:] for key in each.targets()])
         self._targets = targets
+        for each in modules:
+            for text in (each.document or {}).get("warnings", ()):
+                log.warning("import_warning", extra={"reason": text})
 
     async def _define(self, found: ImportedModule, executor: Executor, kept: list[str]) -> dict[str, str]:
         """Define the jobs of a module, and return their targets. Later modules may take over the jobs in `kept`."""
@@ -119,33 +146,62 @@ class HostWorker:
             more = {"traceback": found.traceback} if found.traceback else {}
             log.error("import_failed", extra={"module_name": found.module, "reason": found.problem} | more)
             return {}
-        body, logged = {"module": found.module, "jobs": found.document["jobs"]} | ({"kept": kept} if kept else {}), ""
+        for module, reason in found.document.get("failed", {}).items():  # the request could not spare its jobs
+            log.error("import_failed", extra={"module_name": found.module, "reason": f"{module}: {reason}"})
+            return {}
+        tables = found.document["jobs"]
+        for hint in [kept, []] if kept else [[]]:  # a member of 0.4.0 does not know the field `kept`
+            try:
+                return await self._send(found.module, tables, executor, hint)
+            except (ConfigError, Refused) as error:
+                if error.code == "forbidden" or not tables:
+                    _log_refusal(found.module, "", error)
+                    return {}
+        return await self._define_each(found, executor, kept)
+
+    async def _define_each(self, found: ImportedModule, executor: Executor, kept: list[str]) -> dict[str, str]:
+        """Define each job with a request of its own. A job that is refused keeps its earlier version."""
+        targets: dict[str, str] = {}
+        waiting, kept = (found.document or {})["jobs"], [*kept, *found.targets()]
+        while True:
+            refused: list[tuple[dict[str, Any], Exception]] = []
+            for table in waiting:
+                try:
+                    _check(table, targets)
+                    targets |= await self._send(found.module, [table], executor, kept)
+                except (ConfigError, Refused) as error:
+                    refused.append((table, error))
+            if len(refused) in (0, len(waiting)):
+                break
+            waiting = [table for table, _ in refused]  # a job may need one that comes after it
+        for table, why in refused:
+            _log_refusal(found.module, f"{table['class'].rpartition(':')[2]}: ", why)
+        return targets
+
+    async def _send(
+        self, module: str, tables: list[dict[str, Any]], executor: Executor, kept: list[str]
+    ) -> dict[str, str]:
+        """Make these the jobs of a module, and return their targets. Raises ConfigError or Refused."""
+        body, logged = {"module": module, "jobs": tables} | ({"kept": kept} if kept else {}), ""
         while True:
             try:
-                answer = await asyncio.to_thread(
-                    partial(self._connection().request, again=True), "POST", IMPORT_PATH, body
-                )
+                request = partial(self._connection().request, again=True)
+                skipped = (await asyncio.to_thread(request, "POST", IMPORT_PATH, body)).json["skipped"]
+            except (ConfigError, Refused):
+                raise
             except PeercronError as error:
-                reason = "; ".join(str(error).splitlines())
-                if isinstance(error, ConfigError | Refused):
-                    if body.pop("kept", None):  # a member of 0.4.0 does not know this field
-                        continue
-                    advice = "the token needs --namespace; or define the jobs in a jobs.toml"
-                    hint = {"advice": advice} if isinstance(error, Refused) and error.code == "forbidden" else {}
-                    log.error("import_refused", extra={"owner": found.module, "reason": reason} | hint)  # noqa: TRY400
-                    return {}
-                if reason != logged:
+                if (reason := "; ".join(str(error).splitlines())) != logged:
                     logged = reason
-                    log.warning("import_waits", extra={"owner": found.module, "reason": reason})
+                    log.warning("import_waits", extra={"owner": module, "reason": reason})
                 await asyncio.sleep(PAUSE_S)
-            else:
-                moved = await _report_skipped(
-                    answer.json["skipped"], found.module, executor, may_move="moved" not in body
-                )
-                if not moved:
-                    skipped = {each["job"] for each in answer.json["skipped"]}
-                    return {key: target for key, target in found.targets().items() if key not in skipped}
-                body["moved"] = moved
+                continue
+            may_move = "moved" not in body
+            if not (
+                moved := await _report_skipped(skipped, module, executor, may_move=may_move, imported=self._imported)
+            ):
+                keys = {each["job"] for each in skipped}
+                return {key: target for key, target in _targets_of(tables).items() if key not in keys}
+            body["moved"] = moved
 
     def _connection(self) -> Connection:
         settings = self._settings

@@ -11,7 +11,7 @@ from peercron.core.queries.retries import item_pause_ms
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.render import render_job
-from peercron.jobs.class_loader import job_keys
+from peercron.jobs.class_keys import job_keys
 from peercron.units import parse_instant_ms
 
 BERLIN = {"schedule": "@daily", "timezone": "Europe/Berlin"}

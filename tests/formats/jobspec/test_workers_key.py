@@ -9,7 +9,7 @@ from peercron.core.model.policies import Mode
 from peercron.daemon.overview.job_preview import notes
 from peercron.formats.jobspec.parse import read_job
 from peercron.formats.jobspec.render import render_job
-from peercron.jobs import class_loader
+from peercron.jobs import class_keys
 from peercron.testing import LocalCluster
 from tests.core.builders import NOW, definition
 from tests.core.worker_builders import with_workers
@@ -30,7 +30,7 @@ def test_a_number_of_workers_stays_the_own_attribute_of_a_class(value, is_key):
         def run(self, ctx):
             pass
 
-    assert ("workers" in class_loader.job_keys(Resize)) is is_key
+    assert ("workers" in class_keys.job_keys(Resize)) is is_key
 
 
 def test_the_nodes_of_a_test_cluster_stand_in_for_workers():

@@ -13,7 +13,7 @@ from peercron.core.model.policies import Concurrency, Guarantee, MaxFailures, Mo
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.reasons import words
-from peercron.jobs.class_loader import job_keys
+from peercron.jobs.class_keys import job_keys
 from peercron.views.json_rows import find_run_view
 from tests.core.builders import cluster, complaint, definition, done, finished, info, put, run_row, started
 from tests.core.placement.modes.test_rolling_runs import FAILED, grant, start

@@ -1,0 +1,312 @@
+"""Binds arguments to the parameters of a job's function: when a call is put, and again when it runs.
+
+The item of a call is a JSON object with the arguments by name. Those that have no name are a list under POSITIONAL.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import json
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from datetime import date, timedelta
+from difflib import get_close_matches
+from inspect import Parameter
+from typing import Any, Final
+
+from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.system.serialization.json_conversion import from_json, to_json
+from peercron.system.serialization.lost_subclasses import lost_subclasses
+from peercron.system.serialization.pydantic_models import is_model
+from peercron.system.serialization.type_hints import evaluated, signature_of
+
+#: Any function. Its arguments are checked when the job runs.
+Run = Callable[..., Any]
+#: The key of an item for the values of positional-only parameters and of `*args`. No parameter can have this name.
+POSITIONAL: Final = "*"
+#: Without an annotation, the text of a param is read as the type of its default, if this type is listed here.
+_VALUES: Final = (str, int, float, bytes, list, dict, tuple, set, date, timedelta)
+#: Those of them that arrive as another type, because JSON lacks them.
+_NOT_IN_JSON: Final = (tuple, set, date, timedelta)
+_SCALARS: Final = (str, int, float, bool, type(None))
+_BY_POSITION: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+_VARIADIC: Final = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+
+log = logging.getLogger("peercron.jobs.functions")  # applications configure their log by this name
+
+
+class ArgumentError(TypeError):
+    """The arguments do not fit the function. In the output of a run, users see the message without a traceback."""
+
+
+class Parameters:
+    """The parameters of a job's function.
+
+    A parameter always gets the context if its annotation names a RunContext, or if it is a `ctx` without a default.
+    A sole parameter without an annotation and a default gets the context if the run has no value for it.
+    """
+
+    def __init__(self, function: Run) -> None:
+        self._function, self._name = function, function.__name__
+        try:
+            self._all = list(signature_of(function).parameters.values())
+        except (TypeError, ValueError):  # a function in C may have no signature: pass it the context
+            self._all = [Parameter("ctx", Parameter.POSITIONAL_ONLY)]
+        #: The parameters that take arguments.
+        self._open = {each.name: each for each in self._all if not _is_context(each)}
+        self._positional = [each for each in self._open.values() if each.kind in _BY_POSITION]
+        self._rest = next((each for each in self._all if each.kind is each.VAR_POSITIONAL), None)
+        self._more = next((each for each in self._all if each.kind is each.VAR_KEYWORD), None)
+        self._signature = inspect.Signature(list(self._open.values()))
+        self._untyped = _untyped_context(self._all)
+        self._has_warned = False
+
+    def has_required(self) -> bool:
+        """Return whether a plain call of the function needs an argument."""
+        return any(map(_is_required, self._all))
+
+    def lacks(self, name: str, args: Sequence[object]) -> bool:
+        """Return whether the function takes this keyword, and the positional arguments leave it without a value."""
+        filled = [each.name for each in self._positional[: len(args)]]
+        return name in self._open and self._open[name].kind not in _VARIADIC and name not in filled
+
+    def result_type(self) -> Any:
+        """Return the type that the function is annotated to return. `object` stands for any type."""
+        try:
+            hint = signature_of(self._function).return_annotation
+        except (TypeError, ValueError):
+            return object
+        return object if hint is Parameter.empty else self._evaluated(hint)
+
+    # When a call is put.
+
+    def item_of_call(self, args: Sequence[object], named: Mapping[str, object]) -> dict[str, object]:
+        """Return the item for a call. Raises TypeError if the arguments do not fit the parameters."""
+        untyped = None if args or named or self._untyped is self._rest else self._untyped
+        if untyped is not None and (len(self._all) == 1 or untyped.name == "context"):
+            self._warn_of_context(untyped.name, log)
+            return {}
+        for name, value in named.items():
+            if name not in self._open and (self._more is None or any(each.name == name for each in self._all)):
+                raise TypeError(f"{self._name} has no parameter {name}")
+            if name == POSITIONAL and isinstance(value, list | tuple | set | frozenset):
+                raise TypeError(f"{self._name}: the keyword {name!r} cannot have a list: give it another name")
+        try:
+            self._signature.bind(*args, **named)
+        except TypeError as error:
+            raise TypeError(f"{self._name}: {error}") from None
+        for parameter, name, value in self._pairs(args, named):
+            self._check_class(parameter, name, value)
+            if type(value) in _SCALARS and parameter.annotation is not parameter.empty:
+                self._argument(parameter, name, value, is_call=True)
+        only = sum(each.kind is each.POSITIONAL_ONLY for each in self._positional)
+        unnamed = len(args) if len(args) > len(self._positional) else min(only, len(args))
+        by_name = {each.name: value for each, value in zip(self._positional[unnamed:], args[unnamed:], strict=False)}
+        return ({POSITIONAL: list(args[:unnamed])} if unnamed else {}) | by_name | dict(named)
+
+    def check_classes(self, params: Mapping[str, object]) -> None:
+        """Raise TypeError if a model among the params of the job would arrive as its base class."""
+        for parameter, name, value in self._pairs((), params):
+            self._check_class(parameter, name, value)
+
+    def _check_class(self, parameter: Parameter, name: str, value: object) -> None:
+        """Raise TypeError if a model would arrive as its base class. Warn of a dataclass, as 0.4.0 accepted it."""
+        if isinstance(value, _SCALARS) or parameter.annotation is parameter.empty:
+            return
+        for own, base in lost_subclasses(value, self._evaluated(parameter.annotation)):
+            message = f"{self._name}: {name}: {loss_in_words(own, base, 'pass')}"
+            if is_model(own):
+                raise TypeError(message)
+            log.warning("%s", message)
+
+    def _pairs(self, args: Sequence[object], named: Mapping[str, object]) -> list[tuple[Parameter, str, object]]:
+        """Return each value that has a parameter, with this parameter and with its name for messages."""
+        parameters = self._positional + ([self._rest] * len(args) if self._rest is not None else [])
+        pairs = [(each, each.name, value) for each, value in zip(parameters, args, strict=False)]
+        taken = {each.name for each, _, _ in pairs if each.kind is each.POSITIONAL_ONLY}
+        for name, value in named.items():
+            own = self._open.get(name)
+            if parameter := self._more if own is None or own.kind in _VARIADIC or name in taken else own:
+                pairs.append((parameter, name, value))
+        return pairs
+
+    def _warn_of_context(self, name: str, logger: logging.Logger) -> None:
+        if not self._has_warned and name != "context":
+            self._has_warned = True
+            advice = "pass a value; if it is meant for the context, name it ctx"
+            logger.warning("%s: `%s` gets the context, because the call has no argument: %s", self._name, name, advice)
+
+    # When it runs.
+
+    def as_run(self) -> Run:
+        """Return a function that takes the context, and calls the job's function with the arguments of the run."""
+        function = self._function
+
+        async def run_coroutine(ctx: Any) -> Any:
+            args, named = self._of_run(ctx)
+            return await function(*args, **named)
+
+        def run(ctx: Any) -> Any:
+            args, named = self._of_run(ctx)
+            return function(*args, **named)
+
+        return functools.wraps(function)(run_coroutine if inspect.iscoroutinefunction(function) else run)
+
+    def _of_run(self, ctx: Any) -> tuple[list[object], dict[str, object]]:
+        """Return the arguments for a run. Raises ArgumentError if they do not fit.
+
+        They are the fields of the run's queue item if that is a JSON object, and otherwise the run's params.
+        """
+        is_call, is_item = ctx.facts.is_call, isinstance(ctx.item, dict)
+        given = dict(ctx.item if is_item else ctx.params)
+        if self._gets_only_context(ctx, given):
+            return [ctx], {}
+        if ctx.facts.item_too_long and len(self._open) == len(self._all):
+            problem = (
+                f"item {ctx.item_id} is longer than {ITEM_VARIABLE_BYTES_MAX} bytes, which is too long for arguments"
+            )
+            advice = "add a parameter ctx, and read the item over HTTP by its ID, ctx.item_id"
+            raise ArgumentError(f"{self._name}: {problem}; {advice}")
+        args = given.pop(POSITIONAL) if isinstance(given.get(POSITIONAL), list) else []
+        self._check_surplus(ctx, args, given)
+        values: dict[str, object] = {each.name: ctx for each in self._all if _is_context(each)}
+        rest, more = [], {}
+        for parameter, name, value in self._pairs(args, given):
+            converted = self._argument(parameter, name, value, is_call=is_call, is_text=not is_item)
+            if parameter is self._rest:
+                rest.append(converted)
+            elif parameter is self._more:
+                more[name] = converted
+            elif name in values:
+                raise self._outdated(f"two values for {name}")
+            else:
+                values[name] = converted
+        for name in [name for name, each in self._open.items() if _is_required(each) and name not in values]:
+            if is_call:
+                raise self._outdated(f"no argument {name}")
+            command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
+            raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
+        return self._as_call(values, rest, more)
+
+    def _gets_only_context(self, ctx: Any, given: Mapping[str, object]) -> bool:
+        """Return whether the context goes to a parameter that does not ask for it by its name or its annotation."""
+        if (untyped := self._untyped) is None:
+            return False
+        if not ctx.facts.is_call:  # the sender of a webhook or of an item may have a field of this name by chance
+            return POSITIONAL not in given and (ctx.payload is not None or given.keys() != {untyped.name})
+        if given or untyped is self._rest:
+            return False
+        self._warn_of_context(untyped.name, ctx.log)
+        return True
+
+    def _check_surplus(self, ctx: Any, args: Sequence[object], given: Mapping[str, object]) -> None:
+        """Raise ArgumentError if an argument of a call has no parameter.
+
+        Other runs ignore unknown params, because a webhook or an item may have more fields than the function needs. If
+        one looks like a typo, a warning is logged.
+        """
+        if len(args) > len(self._positional) and self._rest is None:
+            raise self._outdated(f"{len(args)} positional arguments")
+        names = {name for name, each in self._open.items() if each.kind not in _VARIADIC}
+        for name in sorted(given.keys() - names) if self._more is None else ():
+            if ctx.facts.is_call:
+                raise self._outdated(f"the argument {name}")
+            for meant in get_close_matches(name, names - given.keys(), n=1):
+                ctx.log.warning("%s has no param %s, so it is ignored; did you mean %s?", self._name, name, meant)
+
+    def _outdated(self, what: str) -> ArgumentError:
+        shown = [each.replace(annotation=each.empty) for each in self._all]
+        advice = "keep a removed or renamed parameter while such calls wait, and give a new one a default"
+        return ArgumentError(
+            f"the call has {what}, and does not fit {self._name}{inspect.Signature(shown)}: "
+            f"other code has made the call; {advice}"
+        )
+
+    def _as_call(
+        self, values: dict[str, object], rest: list[object], more: dict[str, object]
+    ) -> tuple[list[object], dict[str, object]]:
+        """Pass values by keyword where Python allows it, except the context of `f(ctx)`."""
+        is_only_context = len(self._all) == 1 and not self._open
+        kinds = _BY_POSITION if rest or is_only_context else (Parameter.POSITIONAL_ONLY,)
+        leading = [each for each in self._all if each.kind in kinds]
+        args = [values.pop(each.name, each.default) for each in leading]
+        return args + rest, more | values
+
+    def _argument(
+        self, parameter: Parameter, name: str, value: object, *, is_call: bool, is_text: bool = False
+    ) -> object:
+        """Convert a value to the type of its parameter. Raises ArgumentError if it does not fit."""
+        if value is None and parameter.default is None:  # as in `limit: int = None`
+            return None
+        try:
+            if parameter.annotation is parameter.empty:
+                return _like_default(
+                    value, parameter.default, f"{self._name}: {name}", is_call=is_call, is_text=is_text
+                )
+            kind = self._evaluated(parameter.annotation)
+            return value if type(value) is kind else from_json(value, kind, f"{self._name}: {name}")
+        except TypeError as error:
+            if parameter is self._more:  # it also gets the fields that a webhook sends unasked
+                return value
+            raise ArgumentError(str(error)) from None
+
+    def _evaluated(self, annotation: object) -> Any:
+        if type(annotation) is type:
+            return annotation
+        return evaluated(annotation, getattr(inspect.unwrap(self._function), "__globals__", {}))
+
+
+def _like_default(value: object, default: object, name: str, *, is_call: bool, is_text: bool) -> object:
+    """Return the value for a parameter without an annotation. Raises TypeError only for text that is no JSON.
+
+    The default is no type. It only says how to read text, and what JSON may have made of the argument of a call.
+    """
+    if not isinstance(default, _NOT_IN_JSON if is_call else _VALUES):
+        return value
+    try:
+        converted = from_json(value, type(default), name)
+    except TypeError:
+        if not is_text:
+            return value
+        with suppress(ValueError):
+            return json.loads(str(value))
+        raise
+    with suppress(TypeError, ValueError):
+        if not is_call or to_json(converted) == value:
+            return converted
+    return value
+
+
+def _is_required(parameter: Parameter) -> bool:
+    return parameter.default is parameter.empty and parameter.kind not in _VARIADIC
+
+
+def _is_context(parameter: Parameter) -> bool:
+    if parameter.kind in _VARIADIC:
+        return False
+    if "RunContext" in str(parameter.annotation):  # the annotation may be text, a ForwardRef, or a union with None
+        return True
+    return parameter.name == "ctx" and _is_required(parameter) and parameter.kind is not parameter.KEYWORD_ONLY
+
+
+def _untyped_context(parameters: Sequence[Parameter]) -> Parameter | None:
+    """Return the parameter that gets the context if the run has no value for it, as in `f(run)` and `f(*args)`."""
+    if not parameters or any(map(_is_context, parameters)) or any(map(_is_required, parameters[1:])):
+        return None
+    first = parameters[0]
+    is_bare = first.default is first.empty and first.kind in (*_BY_POSITION, first.VAR_POSITIONAL)
+    is_typed = first.annotation is not first.empty and not (
+        first.kind is first.VAR_POSITIONAL and first.annotation in (Any, object, "Any", "object")
+    )
+    has_unnamed = any(each.kind in (each.POSITIONAL_ONLY, each.VAR_POSITIONAL) for each in parameters)
+    return first if is_bare and not is_typed and (len(parameters) == 1 or has_unnamed) else None
+
+
+def loss_in_words(own: type, base: type, verb: str) -> str:
+    """Return the sentence for a value that would arrive as its base class."""
+    return (
+        f"{own.__name__} would arrive as its base class {base.__name__}, because the annotation decides the class; "
+        f"write `{base.__name__} | {own.__name__}` there if their fields differ, or {verb} a {base.__name__}"
+    )

@@ -1,0 +1,216 @@
+"""Reads the keys of a job from the keywords of its decorator, or from the attributes of its class.
+
+Each keyword has an effect or gets a warning. A class may also have attributes of its own. One of them gets a warning
+only if it looks like a key, and no method of the class reads it.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Iterable, Iterator
+from datetime import date, timedelta
+from difflib import get_close_matches
+from functools import cached_property
+from types import CodeType, FunctionType
+from typing import Any, Final
+
+from peercron.errors import ConfigError, Problem
+from peercron.jobs.foreign_keys import ADVICE
+from peercron.jobs.job_class import OWN_PROCESS_KEYS, Job, name_of
+from peercron.jobs.keys import JobKeys
+from peercron.system.serialization.json_conversion import definition_json
+
+#: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
+NOT_ATTRIBUTES = frozenset(
+    {"command", "shell", "http", "tcp", "class", "container", "application", "owner", "name", "background"}
+    | {"pause", "done", "script", "script_file", "moved_from"}
+)
+#: The default of `timeout` for jobs that run in the process of an application.
+IN_PROCESS_TIMEOUT = "1m"
+_OVERLAPS = ("forbid", "allow", "queue_one", "queue_all", "replace")
+_YEAR = re.compile(r"\d{4}")
+#: Keys of jobs.toml that were added after the first release. An older job class may use an attribute of the same name
+#: for something else. So such an attribute is read as a job setting only if its value passes the test in this table.
+LATER_KEYS: dict[str, Callable[[Any], bool]] = {
+    "description": lambda value: isinstance(value, str),
+    "tags": lambda value: isinstance(value, str | list | tuple),
+    "flow": lambda value: (
+        not {"overlap", "within"}.isdisjoint(value) if isinstance(value, dict) else value in _OVERLAPS
+    ),
+    "notify": lambda value: isinstance(value, str | list | tuple | dict),
+    "expect": lambda value: isinstance(value, dict) and not {"start", "end", "success"}.isdisjoint(value),
+    "ping": lambda value: (
+        not {"file", "env", "credential"}.isdisjoint(value)
+        if isinstance(value, dict)
+        else isinstance(value, str) and value.startswith(("http://", "https://"))
+    ),
+    "declared_params": lambda value: isinstance(value, dict) and all(isinstance(each, dict) for each in value.values()),
+    "ping_reference": lambda _: False,
+    "ping_also": lambda value: isinstance(value, list | tuple) and all(each in ("start", "fail") for each in value),
+    "keep": lambda value: (
+        isinstance(value, dict) and not {"history", "output", "output_max", "attempt_output_max"}.isdisjoint(value)
+    ),
+    "mailto": lambda value: isinstance(value, str),
+    "mailfrom": lambda value: isinstance(value, str),
+    # An older class may have the path of a file that it reads itself.
+    "env_file": lambda value: isinstance(value, dict) and not {"file", "env", "credential"}.isdisjoint(value),
+    # An older class may have a time of day.
+    "not_before": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
+    "not_after": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
+    "exit_codes": lambda value: isinstance(value, dict) and not {"success", "retry", "no_retry"}.isdisjoint(value),
+    "lost_after": lambda value: isinstance(value, str | timedelta),
+    "keep_result": lambda value: isinstance(value, str | timedelta),
+    "shards": lambda value: type(value) is int,
+    "workers": lambda value: (
+        (isinstance(value, str) and not value.isdecimal())
+        or (isinstance(value, list | tuple) and all(isinstance(each, str) for each in value))
+    ),
+    "max_failures": lambda value: type(value) is int or (isinstance(value, str) and value.endswith("%")),
+}
+#: Further values of LATER_KEYS that count as keywords of a decorator, which has no attributes of its own.
+_LATER_KEYWORDS: Final[dict[str, Callable[[Any], bool]]] = {
+    "env_file": lambda value: isinstance(value, str) and value.startswith("/"),
+    "keep_result": lambda value: type(value) in (int, float),
+    "lost_after": lambda value: type(value) in (int, float),
+    "tags": lambda value: isinstance(value, set | frozenset),
+}
+#: What to write for each of LATER_KEYS.
+_FORMS: Final = {
+    "description": "text",
+    "tags": 'a list like ["billing"]',
+    "flow": 'like {"overlap": "forbid", "within": "4h"}',
+    "notify": 'a list of channels like ["ops"]',
+    "expect": 'like {"start": "5m", "end": "1h", "success": "1d"}',
+    "ping": 'a URL, or like {"env": "PING_URL"}',
+    "declared_params": 'like {"day": {"default": "monday"}}',
+    "ping_also": 'a list of "start" and "fail"',
+    "keep": 'like {"history": "30d", "output": "7d"}',
+    "mailto": "text",
+    "mailfrom": "text",
+    "env_file": 'like {"file": "/srv/shop/.env"}, with an absolute path',
+    "not_before": 'a date or an instant, like "2026-12-01"',
+    "not_after": 'a date or an instant, like "2026-12-01"',
+    "exit_codes": 'like {"success": [24]} or {"no_retry": [1]}',
+    "lost_after": 'a duration like "10m"',
+    "keep_result": 'a duration like "1d"',
+    "shards": "a whole number",
+    "workers": 'a list of groups of workers; concurrency={"per_node": 4} sets the runs at a time',
+    "max_failures": 'a whole number, or like "10%"',
+}
+_PARALLEL_KEYS: Final = ("max_failures", "shards")
+_KEYS: Final = tuple(JobKeys.__annotations__)
+#: A name that is this similar to a key is refused as its typo. A less similar one only gets a hint.
+TYPO_SIMILARITY, HINT_SIMILARITY = 0.85, 0.8
+
+
+def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
+    """Return the attributes of a class that are keys of jobs.toml. Raises ConfigError with all problems.
+
+    An application gets the `keys` from its node, which saves it the memory of their declarations.
+    """
+    if not keys:  # imported here, because attempts do not need it, and start faster without it
+        from peercron.formats.jobspec.schema import JOB_KEYS
+
+        keys = JOB_KEYS
+    path = f"{kind.__module__}:{kind.__qualname__}"
+    typos = [(name, key) for name in _meant_as_keys(kind) if (key := _misspelt_key(name))]
+    problems = [Problem(path, f"unknown key {name}; did you mean {key}?") for name, key in typos]
+    if kind.run is Job.run:
+        problems.append(Problem(path, "has no run(self, ctx)"))
+    values = {key: getattr(kind, key) for key in keys if key not in NOT_ATTRIBUTES and _is_set(kind, key)}
+    if kind.in_process is True:
+        values.setdefault("timeout", IN_PROCESS_TIMEOUT)
+    found: dict[str, Any] = {"name": name_of(kind)}
+    for key, value in values.items():
+        try:
+            found |= definition_json({key: value})
+        except (TypeError, ValueError) as error:
+            problems.append(Problem(path, f"{key}: {error}"))
+    if problems:
+        raise ConfigError(problems)
+    return found
+
+
+def key_warnings(kind: type[Job]) -> Iterator[str]:
+    """Yield a sentence for each keyword or attribute that is meant as a key, but has no effect."""
+    for name in _meant_as_keys(kind):
+        if why := _why_no_effect(kind, name):
+            yield f"{name} has no effect: {why}"
+
+
+def _why_no_effect(kind: type[Job], name: str) -> str:
+    value = inspect.getattr_static(kind, name)
+    if name == "in_process":
+        return "" if isinstance(value, bool | None) else "it must be True or False"
+    if name in ("name", "abstract") or _misspelt_key(name) or (name in _KEYS and value is None):
+        return ""
+    if name not in _KEYS:
+        near = get_close_matches(name, _KEYS, n=1, cutoff=HINT_SIMILARITY)
+        hint = f"did you mean {near[0]}?" if near else ""
+        return ADVICE.get(name) or hint or ("a Python job has no such key" if name in _keywords(kind) else "")
+    if _is_set(kind, name):
+        is_idle = kind.in_process is True and name in (*OWN_PROCESS_KEYS, "env_file")
+        return "it needs a process of the job's own; leave out in_process=True" if is_idle else ""
+    if name in _PARALLEL_KEYS and getattr(kind, "mode", None) != "parallel":
+        return 'it needs mode="parallel"'
+    return f"it must be {_FORMS[name]}" if name in _FORMS else ""
+
+
+def _is_set(kind: type[Job], key: str) -> bool:
+    """Return whether the attribute with the name of this key is a setting of the job, and not the class's own."""
+    value, is_keyword = getattr(kind, key, None), key in _keywords(kind)
+    if value is None or (not is_keyword and _is_method(inspect.getattr_static(kind, key, None))):
+        return False
+    if key in _PARALLEL_KEYS and getattr(kind, "mode", None) != "parallel":
+        return False
+    if key not in LATER_KEYS or LATER_KEYS[key](value):
+        return True
+    return is_keyword and key in _LATER_KEYWORDS and _LATER_KEYWORDS[key](value)
+
+
+def _keywords(kind: type[Job]) -> tuple[str, ...]:
+    """Return the keywords of the decorator that has made a class."""
+    return tuple(vars(kind).get("_keywords", ()))
+
+
+def _meant_as_keys(kind: type[Job]) -> list[str]:
+    """Return the keywords of a decorator, or the public attributes of a class that none of its methods reads."""
+    if "_keywords" in vars(kind):
+        return list(_keywords(kind))
+    own = {
+        name: each for base in reversed(kind.__mro__) if base not in Job.__mro__ for name, each in vars(base).items()
+    }
+    read = {name for each in own.values() if (code := _code_of(each)) is not None for name in _names_in(code)}
+    return [
+        name for name, each in own.items() if not name.startswith("_") and name not in read and not _is_method(each)
+    ]
+
+
+def _is_method(attribute: object) -> bool:
+    return isinstance(attribute, FunctionType | classmethod | staticmethod | property | cached_property)
+
+
+def _code_of(attribute: object) -> CodeType | None:
+    if not _is_method(attribute):
+        return None
+    function: Any = next(filter(None, (getattr(attribute, name, None) for name in ("fget", "func"))), attribute)
+    return getattr(inspect.unwrap(function), "__code__", None)
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for inner in code.co_consts:
+        if isinstance(inner, CodeType):
+            yield from _names_in(inner)
+
+
+def _misspelt_key(name: str) -> str:
+    """Return the key of which a name is clearly a typo, or "". Without this key, the job would run by other rules.
+
+    A class may be older than LATER_KEYS, so these do not count. Neither does a longer word, such as `users`.
+    """
+    if name in _KEYS or name in ADVICE:
+        return ""
+    early = [key for key in _KEYS if key not in LATER_KEYS and key not in name and key != "in_process"]
+    return next(iter(get_close_matches(name, early, n=1, cutoff=TYPO_SIMILARITY)), "")

@@ -1,0 +1,59 @@
+"""The options of tasks in Celery, huey, RQ and APScheduler, each with what to write in a Python job instead."""
+
+from __future__ import annotations
+
+from typing import Final
+
+#: Advice -> the options that it is for.
+_OPTIONS: Final = {
+    'write retry={"max": 3}': ("max_retries", "retries", "retry_kwargs", "max_attempts"),
+    'write retry={"max": 3, "base": "3m", "backoff": "fixed"}': ("default_retry_delay", "retry_delay"),
+    'write retry={"max": 3, "base": "1s", "backoff": "exponential"}': ("retry_backoff",),
+    'write retry={"max": 3, "cap": "10m"}': ("retry_backoff_max",),
+    'write retry={"max": 3, "jitter": False}': ("retry_jitter",),
+    'each exception is retried, as often as retry={"max": 3} says': ("autoretry_for",),
+    "catch these exceptions, and raise peercron.DoNotRetry": ("dont_autoretry_for",),
+    "each exception fails the run; catch those that you expect": ("throws",),
+    'write timeout="10m"': ("time_limit", "job_timeout"),
+    'write timeout="10m", and kill_grace="30s" for the time to clean up': ("soft_time_limit",),
+    "give the function a parameter ctx, and no self or task": ("bind", "context", "takes_context"),
+    'a call runs again if its process is lost, unless guarantee="at_most_once"': (
+        "acks_late", "reject_on_worker_lost", "retry_on_worker_lost",
+    ),
+    "retry decides whether a failed call runs again": (
+        "acks_on_failure_or_timeout", "acks_on_failure", "acks_on_timeout",
+    ),
+    'write keep_result="0s" to keep no result': ("ignore_result", "store_errors_even_if_ignored"),
+    'write keep_result="1d"': ("result_expires", "result_ttl", "failure_ttl"),
+    'calls do not expire; for slots, write misfire={"window": "10m"}': ("expires", "ttl"),
+    'write misfire={"window": "10m"}': ("misfire_grace_time", "coalesce"),
+    'peercron has no rate limits; concurrency={"per_job": 2} limits the runs at a time': ("rate_limit",),
+    'write concurrency={"per_job": 2}': ("max_instances",),
+    "give it to each call: using(priority=5).enqueue(…)": ("priority", "at_front"),
+    'give it to each call: using(delay="5m").enqueue(…)': ("countdown", "delay"),
+    "give it to each call: using(at=time).enqueue(…)": ("eta",),
+    'give it to each call: using(key="order-17").enqueue(…)': ("key", "task_id", "job_id"),
+    "each function has a queue of its own; nodes or workers says where it runs": (
+        "routing_key", "exchange", "queue_name", "queue_class",
+    ),
+    "arguments and results are JSON, and come back as their annotated types": (
+        "serializer", "compression", "typing", "pydantic", "pydantic_strict", "pydantic_context",
+        "pydantic_dump_kwargs",
+    ),
+    "the cluster stores each call, its status and its result": (
+        "backend", "connection", "track_started", "send_events", "trail", "store_eager_result", "delivery_mode",
+        "resultrepr_maxsize", "meta",
+    ),
+    "put common code into a decorator below this one, or into a subclass of Job": ("base", "Request", "Strategy"),
+    "jobs=[…] or --import says which jobs exist": ("shared", "lazy", "autoregister"),
+    'write notify=["ops"] to hear of failures, and handle the rest in the function': (
+        "on_failure", "on_success", "on_retry", "on_stopped", "after_return", "before_start", "link_error",
+    ),
+    'write after=["other-job"]': ("depends_on", "link"),
+    'write name="…"': ("shadow",),
+    'write timezone="Europe/Berlin"': ("tz",),
+    'write params={"day": "monday"}': ("kwargs",),
+    'use @cron("0 2 * * *") or @every("30s")': ("run_every", "validate_datetime", "crontab", "cron"),
+}  # fmt: skip
+#: Option -> advice.
+ADVICE: Final = {option: advice for advice, options in _OPTIONS.items() for option in options}

@@ -1,0 +1,85 @@
+"""A decorated function runs, or the log says why not: in an application, in its own process, and on plain nodes."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.applications import App, free_addresses, until
+from tests.e2e.worker_processes import fleet_in
+
+BILLING = """
+import functools, os, peercron, extras
+
+def done(name):
+    with open(os.path.join(os.path.dirname(__file__), "done"), "a") as file:
+        file.write(f"{name}\\n")
+
+def logged(function):
+    return functools.wraps(function)(lambda *args: function(*args))
+
+@logged
+@peercron.every("3s")
+def below(): done("below")
+
+@peercron.every("3s", max_retries=3)
+def _private(): done("private")
+
+for shop in "ab":
+    @peercron.every("3s", name=f"sync-{shop}")
+    def sync(shop=shop): done(shop)
+
+@peercron.cron("0 25 * * *")
+def bad_hour(): ...
+
+@peercron.job(after=["nobody"])
+def bad_order(): ...
+
+def create_app(name):
+    @peercron.every("3s", name=name)
+    def made(): done(name)
+
+create_app("imported")
+"""
+PROGRAM = """
+import peercron, sys, time
+node = peercron.start_in_thread(jobs=["shop"], in_process=sys.argv[1] != "own process")
+node.ready(90)
+from shop.billing import create_app
+create_app("late")
+time.sleep(300)
+"""
+LOGGED = ["bad_hour: schedule", "nobody", "max_retries has no effect", "extras:forgotten does not run", "above it"]
+
+
+@pytest.mark.parametrize(
+    "where", ["in process", "own process", "worker", pytest.param("plain node", marks=pytest.mark.exhaustive)]
+)
+def test_each_function_of_a_package_runs_or_is_in_the_log(tmp_path: Path, where: str) -> None:
+    (package := tmp_path / "app" / "shop").mkdir(parents=True)
+    files = {"__init__": "", "billing": BILLING, "../extras": "import peercron\n@peercron.job\ndef forgotten(): ..."}
+    for name, text in files.items():
+        (package / f"{name}.py").write_text(text, encoding="utf-8")
+    (done := package / "done").touch()
+    runs, logged = {"below", "private", "a", "b", "imported"}, list(LOGGED)
+    with ExitStack() as stack:
+        (peer, http), folder = free_addresses(2), package.parent
+        environ, command = {"PEERCRON_PEERS": peer}, ["-c", PROGRAM, where]
+        if where == "worker":
+            fleet = stack.enter_context(fleet_in(tmp_path))
+            voter, body = fleet.cluster.nodes[0], {"name": "a", "scopes": ["worker"], "group": "a"}
+            environ = {"PEERCRON_ROLE": "worker", "PEERCRON_ADDR": f"http://{voter.host}:{voter.http_port}"}
+            environ["PEERCRON_TOKEN"] = fleet.request("POST", "/v1/tokens", body | {"namespace": "default"})["token"]
+        if where == "plain node":
+            command = ["-m", "peercron", "--http", http, "--import", "shop", "--data-dir", "node"]
+        elif where == "own process":
+            logged.append("made does not run: a process of its own cannot find it")
+        else:
+            runs.add("late")
+        app = stack.enter_context(App(folder / "peercron-data", HOME=str(folder), **environ))
+        app.start(sys.executable, "-B", *command, cwd=folder)
+        until(lambda: set(done.read_text().split()) == runs, "a run of each function")
+        until(lambda: all(text in app.log for text in logged), "the reasons")

@@ -1,0 +1,194 @@
+"""A module has each job that it makes, whatever name the job has there."""
+
+import importlib
+import sys
+
+import pytest
+
+import peercron
+from peercron.embedded.job_modules import JobModules
+from peercron.jobs import class_loader, registry
+from peercron.jobs.class_loader import uncovered_jobs
+from peercron.testing import LocalCluster
+
+HEAD = "import functools, peercron\n"
+ABOVE = """
+def logged(function):
+    return functools.wraps(function)(lambda *args: function(*args))
+
+@logged
+@peercron.job
+def double(number: int):
+    return 2 * number
+"""
+LOOP = """
+JOBS = []
+for shop in "ab":
+    @peercron.job(name=f"sync-{shop}")
+    def sync(shop=shop):
+        return shop
+    JOBS.append(sync)
+"""
+FACTORY = """
+def create_app(**keys):
+    @peercron.job(**keys)
+    def clean():
+        return "clean"
+    return clean
+"""
+JOB = "@peercron.job\ndef {}(): ...\n"
+
+
+@pytest.fixture
+def write(tmp_path, monkeypatch):
+    """Return a function that writes modules, with `__` for a slash. Only their jobs are registered."""
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    monkeypatch.setattr(registry, "_tables", {})
+    monkeypatch.setattr(registry, "COVERED", {})
+    monkeypatch.setattr(class_loader, "uncovered_jobs", uncovered_jobs)
+
+    def write(**modules):
+        for name, text in modules.items():
+            (path := tmp_path / f"{name.replace('__', '/').replace('init', '__init__')}.py").parent.mkdir(exist_ok=True)
+            path.write_text(HEAD + text)
+        importlib.invalidate_caches()
+
+    yield write
+    forget()
+
+
+def forget():
+    """Continue like a new process."""
+    for name in [name for name in sys.modules if name.partition(".")[0] in ("store", "store_wsgi", "store_tools")]:
+        del sys.modules[name]
+
+
+def listed(module):
+    return {job["name"]: job["class"] for job in class_loader.document(module)["jobs"]}
+
+
+def results_in_a_new_process(targets):
+    forget()
+    return {name: class_loader.load(target)() for name, target in targets.items()}
+
+
+def test_a_job_below_another_decorator_runs_without_it_and_with_a_warning(write, caplog):
+    write(store=ABOVE)
+    assert listed("store") == {"double": "store:double"}
+    assert class_loader.load("store:double")(2) == 4
+    wrapper = sys.modules["store"].double
+    peercron.Node(jobs=[wrapper], enabled=False)
+    with LocalCluster(wrapper):
+        assert wrapper.enqueue_sync(4).result_sync() == 8
+    assert "store:double: its runs do not pass through the decorator above it" in caplog.text
+
+
+def test_each_job_of_a_loop_runs_its_own_function(write):
+    write(store=LOOP)
+    assert results_in_a_new_process(listed("store")) == {"sync-a": "a", "sync-b": "b"}
+    with LocalCluster("store"):
+        assert [job.enqueue_sync().result_sync() for job in sys.modules["store"].JOBS] == ["a", "b"]
+
+
+def test_a_job_of_a_loop_keeps_its_target_when_the_loop_changes(write):
+    write(store=LOOP)
+    before = listed("store")
+    forget()
+    write(store=LOOP.replace('"ab"', '"cba"'))
+    assert listed("store").items() > before.items()
+
+
+def test_a_loop_without_names_gets_a_warning_but_a_reload_does_not(write):
+    write(store=LOOP.replace('name=f"sync-{shop}"', ""))
+    (warning,) = class_loader.document("store")["warnings"]
+    assert "sync is defined more than once, and only the last one runs: give each its own name" in warning
+    write(store=LOOP)
+    importlib.reload(sys.modules["store"])
+    assert "warnings" not in class_loader.document("store")
+    assert sorted(listed("store")) == ["sync-a", "sync-b"]
+
+
+@pytest.mark.parametrize(
+    ("modules", "named"),
+    [
+        ({"store": f"{FACTORY}create_app()"}, "store"),
+        ({"store": FACTORY, "store_wsgi": "import store\nstore.create_app()"}, "store_wsgi"),
+        (
+            {"store_tools": "def clean(): return 'clean'", "store": "import store_tools as t\npeercron.job(t.clean)"},
+            "store",
+        ),
+    ],
+)
+def test_a_new_process_finds_a_job_that_an_import_makes(write, modules, named):
+    write(**modules)
+    assert results_in_a_new_process(listed(named)) == {"clean": "clean"}
+
+
+@pytest.mark.parametrize("keys", [{}, {"timeout": "1m"}])
+def test_a_job_that_no_import_makes_runs_only_in_the_application(write, keys):
+    write(store=FACTORY)
+    clean = importlib.import_module("store").create_app(**keys)
+    modules = JobModules(["store"], main="", in_process=True)
+    declared = modules.load()["jobs"]
+    (table,) = modules.describe("store", ())["document"]["jobs"]
+    if keys:
+        assert "a process of its own cannot find it" in table["refused"]
+    else:
+        assert (list(declared), modules.find(table["class"]), "refused" in table) == ([table["class"]], clean, False)
+
+
+def test_a_late_job_makes_its_process_hardly_newer(write):
+    write(store=FACTORY)
+    modules = JobModules(["store"], main="", in_process=True)
+    first = modules.load()
+    assert not modules.take_late_jobs()
+    sys.modules["store"].create_app()
+    assert modules.take_late_jobs()
+    second = modules.load()
+    assert (len(first["jobs"]), len(second["jobs"])) == (0, 1)
+    assert 0 < second["loaded_s"] - first["loaded_s"] < 1e-5
+
+
+def test_a_package_has_the_jobs_of_its_modules_and_runs_no_script(write):
+    script = "raise SystemExit('must not be imported')"
+    write(store__init="", store__billing=JOB.format("bill"), store__mail__out=JOB.format("send"), store__reset=script)
+    write(store__tests=JOB.format("fake"), store__broken=f"import nothing\n{JOB.format('lost')}")
+    assert listed("store") == {"bill": "store.billing:bill", "send": "store.mail.out:send"}
+    failed = class_loader.document("store")["failed"]
+    assert failed == {"store.broken": "ModuleNotFoundError: No module named 'nothing'"}
+    with pytest.raises(ImportError, match=r"cannot import store\.broken"):
+        LocalCluster("store")
+
+
+def test_a_name_may_begin_with_an_underscore(write):
+    write(store=JOB.format("_clean_up") + JOB.format("clean_up"))
+    store = importlib.import_module("store")
+    with LocalCluster(store._clean_up, store.clean_up) as cluster:
+        store._clean_up.enqueue_sync().result_sync()
+        assert (len(cluster.runs("_clean-up")), len(cluster.runs("clean-up"))) == (1, 0)
+
+
+def test_a_function_outside_the_named_modules_gets_one_warning(write, caplog):
+    write(store="import store_tools", store_tools=JOB.format("sweep"))
+    modules = JobModules(["store"], main="", in_process=True)
+    for _ in range(2):
+        modules.load()
+    (message,) = caplog.messages
+    assert message.startswith(
+        'store_tools:sweep does not run here, because jobs=[…] lacks its module: add "store_tools"'
+    )
+
+
+def test_a_class_in_a_function_runs_if_the_node_gets_it_and_else_has_a_warning(write):
+    write(store="def make():\n    class Sweep(peercron.Job):\n        def run(self, ctx): ...\n    return Sweep")
+    sweep = importlib.import_module("store").make()
+    assert any("Sweep does not run" in text for text in class_loader.document("store")["warnings"])
+    peercron.Node(jobs=[sweep], enabled=False)
+    assert class_loader.job_classes(sys.modules["store"]) == [sweep]
+
+
+def test_a_refused_job_is_listed_beside_the_others(write):
+    write(store=JOB.format("good") + "@peercron.job(timeout=object())\ndef bad(): ...")
+    good, bad = class_loader.document("store")["jobs"]
+    assert ("refused" in good, bad["name"], bad["refused"].startswith("timeout: ")) == (False, "bad", True)
