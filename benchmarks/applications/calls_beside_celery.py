@@ -47,9 +47,9 @@ Times = dict[str, float]
 class Programs:
     """The processes of one system. They run in `folder`, and write their output to a log there."""
 
-    def __init__(self, folder: Path, **variables: str) -> None:
+    def __init__(self, folder: Path) -> None:
         path = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), str(THIS_CHECKOUT)]))
-        self._log, self._environ = folder / "log", os.environ | variables | {"PYTHONPATH": path}
+        self.folder, self._log, self.environ = folder, folder / "log", os.environ | {"PYTHONPATH": path}
         self._started: dict[str, subprocess.Popen[str]] = {}
 
     def start(self, name: str, *command: str) -> None:
@@ -57,8 +57,8 @@ class Programs:
             output = subprocess.PIPE if name == "caller" else log
             self._started[name] = subprocess.Popen(
                 command,
-                cwd=self._log.parent,
-                env=self._environ,
+                cwd=self.folder,
+                env=self.environ,
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=log,
@@ -101,30 +101,28 @@ class Programs:
         wait_until(reap, "the end of all processes")
 
 
-def start_celery(folder: Path) -> Programs:
+def start_celery(programs: Programs) -> None:
     port, module = str(free_ports(1)[0]), f"{_PACKAGE}.called_with_celery"
-    programs = Programs(folder, BENCHMARK_REDIS=f"redis://127.0.0.1:{port}")
+    programs.environ["BENCHMARK_REDIS"] = f"redis://127.0.0.1:{port}"
     durable = ("--appendonly", "yes", "--appendfsync", "always", "--save", "")
-    programs.start("Redis", "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", str(folder), *durable)
+    programs.start("Redis", "redis-server", "--port", port, "--bind", "127.0.0.1", *durable)
     programs.start("worker", sys.executable, "-m", "celery", "-A", module, "worker", f"--concurrency={CONCURRENCY}")
     programs.start("caller", sys.executable, "-m", f"{_PACKAGE}.caller", module)
-    return programs
 
 
-def start_peercron(folder: Path) -> Programs:
+def start_peercron(programs: Programs) -> None:
     module = f"{_PACKAGE}.called_with_peercron"
-    programs = Programs(folder)
     programs.start("application", sys.executable, "-m", module, free_peers(1)[0])
-    wait_until((folder / DEFAULT_FOLDER / RECORD).exists, "the node")
+    wait_until((programs.folder / DEFAULT_FOLDER / RECORD).exists, "the node")
     programs.start("caller", sys.executable, "-m", f"{_PACKAGE}.caller", module)
-    return programs
 
 
-def trial(start: Callable[[Path], Programs], cases: list[tuple[str, int]], calls: int) -> list[Times]:
+def trial(start: Callable[[Programs], None], cases: list[tuple[str, int]], calls: int) -> list[Times]:
     """Start a system, and return its times for each case: (function, calls at once)."""
     with temporary_folder() as folder:
-        programs = start(folder)
+        programs = Programs(folder)
         try:
+            start(programs)
             return [programs.measure(function, calls, at_once) for function, at_once in cases]
         finally:
             programs.end()
