@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import threading
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
@@ -91,7 +92,9 @@ class InlineCalls:
 
     def of(self, function: object) -> list[RecordedCall]:
         """Return the calls of a decorated function, or of a task of Django."""
-        if not any(hasattr(function, name) for name in ("enqueue", "enqueue_sync")):
+        if callable(function):  # another decorator may stand above peercron's
+            function = inspect.unwrap(function, stop=lambda each: isinstance(each, type))
+        if not hasattr(function, "enqueue"):
             raise TypeError(f"{function!r} has no calls: pass a function with @peercron.job, or a task of Django")
         return [call for call in self.all if call.function == function]
 

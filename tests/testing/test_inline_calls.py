@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import functools
 import sqlite3
 import sys
 import threading
@@ -85,6 +86,12 @@ def test_a_call_is_recorded_and_has_run_when_enqueue_returns(calls):
     assert (made.key, made.priority, made.delay, made.status, made.attempts) == ("first", 3, None, "succeeded", 1)
 
 
+def test_a_function_below_another_decorator_has_its_calls(calls):
+    wrapped = functools.wraps(note)(lambda what: note(str(what)))
+    wrapped.enqueue_sync("a")
+    assert len(calls.of(wrapped)) == 1
+
+
 def test_arguments_and_results_are_converted_as_in_a_cluster(calls):
     parcel = Parcel(7, date(2027, 1, 8))
     inline = ship.enqueue_sync(parcel, (1, 2)).result_sync()
@@ -130,8 +137,10 @@ async def test_blocking_methods_work_in_an_event_loop(function):
 
 
 def test_a_plain_function_may_start_a_loop_if_the_application_has_a_thread_of_its_own(calls):
-    request = plain.enqueue(doing(lambda _: asyncio.run(asyncio.sleep(0))))
-    server = threading.Thread(target=asyncio.run, args=(request,))
+    async def request():
+        await plain.enqueue(doing(lambda _: asyncio.run(asyncio.sleep(0))))
+
+    server = threading.Thread(target=asyncio.run, args=(request(),))
     server.start()
     server.join()
     assert [call.status for call in calls.all] == ["succeeded"]
