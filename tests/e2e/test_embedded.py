@@ -219,7 +219,8 @@ def test_a_program_of_apscheduler_runs_on_the_cluster_until_ctrl_c(tmp_path: Pat
         program.send_signal(signal.SIGINT)
         assert program.wait(STOP_S) == 0, seen
         assert set(program.stdout.read().splitlines()) <= expected, "the program must print no error when it ends"
-        assert {line for line in seen if "cluster_founded" not in line} == expected
+        (advice,) = [line for line in seen if "peercron.contrib.apscheduler replaces it" in line]
+        assert {line for line in seen if "cluster_founded" not in line} == expected | {advice}
     finally:
         program.kill()
         program.communicate()
