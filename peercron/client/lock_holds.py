@@ -14,7 +14,7 @@ from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.leases import TRANSIENT, ClientLease, Grant, RenewedLease
 from peercron.client.lock_options import LockOptions
-from peercron.client.request_encoding import name_parameters, seconds
+from peercron.client.request_encoding import format_duration, name_parameters, seconds
 from peercron.client.session import CLOSED, Session, SessionManager
 from peercron.clock import LeaseClock
 from peercron.core.row_copies import replace
@@ -121,7 +121,15 @@ class LockHold:
         return answer, sent_s
 
     def _new_lease(self, ttl_s: float | None, sent_s: float) -> ClientLease:
-        on_lost = self._report_loss
+        # The callback does not refer to this object: that cycle would cost each lock a visit of the garbage collector.
+        recently_lost, contender, report = self._sessions.recently_lost, self._contender, self._options.on_lost
+        lasts_s = self._session.ttl_s if self._session is not None else ttl_s or 0.0
+
+        def on_lost(reason: str) -> None:
+            recently_lost.add(contender, lasts_s)
+            if report is not None:
+                report(reason)
+
         if self._options.ttl is not None and ttl_s is not None:
             return RenewedLease(self._what, Grant(sent_s, float(ttl_s)), self._renew, self._clock, on_lost=on_lost)
         lease = ClientLease(self._what, parent=self._session, on_lost=on_lost)
@@ -129,21 +137,15 @@ class LockHold:
             self._session.add_lease(self.token, lease)
         return lease
 
-    def _report_loss(self, reason: str) -> None:
-        if self._lease is not None:
-            self._sessions.recently_lost.add(self._contender, self._lease.ttl_s)
-        if self._options.on_lost is not None:
-            self._options.on_lost(reason)
-
     def _may_ask_again(self, error: Refused, until_s: float | None) -> bool:
         if error.code == "stale_token" and self._session is not None:
             self._sessions.mark_ended(self._session)
             return True
         # If this owner has just lost a lock, the cluster may still count it as held and report a deadlock. That lock
-        # will expire soon, so the request can be retried.
-        own_lost_lock = error.code == "deadlock" and self._sessions.recently_lost.has(self._contender)
-        is_temporary = error.code == "locked" or own_lost_lock
-        return is_temporary and (until_s is None or self._clock.monotonic() < until_s - PAUSE_S)
+        # will expire soon, so the request can be retried. The last try does not wait, and so is told "locked".
+        if error.code == "deadlock" and self._sessions.recently_lost.has(self._contender):
+            return self._last_body is not None and self._last_body.wait != format_duration(0)
+        return error.code == "locked" and (until_s is None or self._clock.monotonic() < until_s - PAUSE_S)
 
     async def _release_late_grant(self) -> None:
         """Leave the lock's queue, or release the lock if it was granted after the caller stopped waiting.

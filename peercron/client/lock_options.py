@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from peercron.client.leases import OnLost
 from peercron.client.request_encoding import format_duration
@@ -11,8 +11,7 @@ from peercron.formats.api import locks as api
 from peercron.units import Duration
 
 
-@dataclass(frozen=True, slots=True)
-class LockOptions:
+class LockOptions(NamedTuple):
     """The options with which a client acquires a lock."""
 
     name: str

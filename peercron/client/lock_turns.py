@@ -111,7 +111,7 @@ class Turns:
         """Wait for the lock, and set `wanted.hold`. When the time is up, the cluster is asked once more."""
         with self._waiting(wanted) as owner:
             # A caller that holds the lock itself may be what the others wait for, so it must not wait behind them.
-            is_in_the_way = any(self._is_stuck(each, wanted) for each in owner.granted)
+            is_in_the_way = owner.granted and any(self._is_stuck(each, wanted) for each in owner.granted)
             has_turn = not is_in_the_way and await _take(owner.turn, wanted.left_s)
             try:
                 await self._ask(owner, wanted, new_hold)
@@ -121,13 +121,19 @@ class Turns:
                     owner.turn.release()
 
     def end(self, ended: Acquisition) -> None:
-        """Record that a grant was released or lost."""
+        """Record that a grant was released."""
         self._releases.add()
         owner = self._owners.get(ended.key)
         if owner is not None and ended in owner.granted:
             owner.granted.remove(ended)
             owner.releases.add()
             self._drop_if_idle(ended.key)
+
+    def end_lost(self, key: tuple[str, str]) -> None:
+        """Record that a grant of this owner was lost."""
+        granted = self._owners[key].granted if key in self._owners else []
+        for lost in [each for each in granted if each.hold.lost]:
+            self.end(lost)
 
     def close(self) -> None:
         """End all waits, and give back each grant that still arrives."""
@@ -142,9 +148,10 @@ class Turns:
         await self._releases.wait(timeout_s)
 
     async def _ask(self, owner: _OwnerAtLock, wanted: Acquisition, new_hold: Callable[[], Hold]) -> None:
+        """Ask the cluster, again after each deadlock that is none. A request without time to wait meets no deadlock."""
         is_blocked = len(owner.granted) >= wanted.holders_max
         while True:
-            if is_blocked and self._may_wait(owner, wanted):
+            if is_blocked and self._may_end(owner, wanted) and wanted.left_s != 0 and not self._is_closed:
                 await owner.releases.wait(wanted.left_s)
             self._raise_if_closed()
             releases, wanted.hold = owner.releases.count, new_hold()
@@ -152,7 +159,7 @@ class Turns:
                 await wanted.hold.acquire()
             except Refused as error:
                 is_blocked = releases == owner.releases.count
-                if error.code != "deadlock" or (is_blocked and not self._may_wait(owner, wanted)):
+                if error.code != "deadlock" or (is_blocked and not self._may_end(owner, wanted)):
                     raise
             else:
                 if self._is_closed:
@@ -160,10 +167,9 @@ class Turns:
                 self._raise_if_closed()
                 return
 
-    def _may_wait(self, owner: _OwnerAtLock, wanted: Acquisition) -> bool:
+    def _may_end(self, owner: _OwnerAtLock, wanted: Acquisition) -> bool:
         """Return whether a grant of the owner may end while the caller waits."""
-        can_end = not all(self._is_stuck(each, wanted) for each in owner.granted)
-        return can_end and wanted.left_s != 0 and not self._is_closed
+        return not all(self._is_stuck(each, wanted) for each in owner.granted)
 
     def _raise_if_closed(self) -> None:
         if self._is_closed:
@@ -203,6 +209,8 @@ async def _take(turn: asyncio.Lock, timeout_s: float | None) -> bool:
     """Return whether the turn has come in time."""
     if timeout_s == 0:
         return False
+    if timeout_s is None:
+        return await turn.acquire()
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             return await turn.acquire()

@@ -10,7 +10,7 @@ import os
 import threading
 import warnings
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import wraps
 from types import TracebackType
 from typing import Any, Concatenate, Final, ParamSpec, TypedDict, TypeVar
@@ -237,13 +237,12 @@ class Lock:
         wanted = Acquisition(caller, shared, key, until_s, is_block, options.holders_max)
 
         def on_lost(reason: str) -> None:
-            if wanted.hold.lost:
-                source.turns.end(wanted)
+            source.turns.end_lost(key)
             if options.on_lost is not None:
                 options.on_lost(reason)
 
         def new_hold() -> Hold:
-            return source.new_hold(replace(options, wait=wanted.left_s, on_lost=on_lost), owner)
+            return source.new_hold(options._replace(wait=wanted.left_s, on_lost=on_lost), owner)
 
         await source.turns.acquire(wanted, new_hold)
         while not self._has_room():

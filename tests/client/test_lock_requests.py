@@ -123,7 +123,7 @@ def test_a_lock_that_is_not_waited_for_is_requested_once(client: Client) -> None
 
 @pytest.mark.parametrize(
     ("code", "lost_before", "requests"),
-    [("locked", False, 5), ("deadlock", False, 1), ("deadlock", True, 6), ("conflict", False, 1), ("limit", True, 1)],
+    [("locked", False, 5), ("deadlock", False, 1), ("deadlock", True, 7), ("conflict", False, 1), ("limit", True, 1)],
 )
 def test_only_temporary_refusals_are_waited_for(client: Client, code: str, requests: int, *, lost_before: bool) -> None:
     client.connection.replies[ACQUIRE] = [(0.1 if code == "locked" else 0.0, Refused(code, "why"))]
