@@ -162,7 +162,7 @@ def test_the_django_project_runs_its_jobs_and_tests(application, tmp_path: Path)
         "urlpatterns = [path('register', register), path('progress', progress)]\n"
     )
     project.run("django", "migrate")
-    assert "Ran 1 test" in project.run("django", "test", "--pythonpath", ".")
+    assert "Ran 2 tests" in project.run("django", "test", "--pythonpath", ".")
     with project.server("gunicorn", "--preload", "--bind", f"127.0.0.1:{project.port}"):
         wait_for(lambda: project.jobs() == {"delete-expired-sessions", "django-default"}, "the jobs", START_S)
         (shown,) = code_blocks(project.page, "text")
