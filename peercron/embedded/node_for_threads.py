@@ -90,6 +90,8 @@ class NodeInThread:
 
     def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until the cluster takes calls; see `Node.ready`. Raises TimeoutError after `timeout_s` seconds."""
+        if asyncio._get_running_loop() is not None:  # noqa: SLF001 - the public function raises instead
+            raise RuntimeError("`ready` would block the event loop: write `await asyncio.to_thread(node.ready)`")
         # `asyncio.run` would replace the handler of SIGINT in the main thread, by which uWSGI ends its workers.
         with closing(asyncio.new_event_loop()) as loop:
             loop.run_until_complete(self._node.ready(timeout_s))

@@ -7,6 +7,7 @@ import base64
 import json
 import math
 import os
+import threading
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
@@ -44,6 +45,7 @@ class ClusterClient:
         self._token = int(environ["PEERCRON_FENCING_TOKEN"])
         self._client: Client | None = None
         self._plain_client: SyncClient | None = None
+        self._creating = threading.Lock()
         self._client_arguments: dict[str, Any] = {
             "addresses": ",".join(self._addresses),
             "token": self._credential,
@@ -84,11 +86,12 @@ class ClusterClient:
 
     @property
     def plain_client(self) -> SyncClient:
-        if self._plain_client is None:
-            from peercron.client import SyncClient
+        with self._creating:  # the threads of a run take turns at a lock only if they have the same client
+            if self._plain_client is None:
+                from peercron.client import SyncClient
 
-            self._plain_client = SyncClient(**self._client_arguments)
-        return self._plain_client
+                self._plain_client = SyncClient(**self._client_arguments)
+            return self._plain_client
 
     async def close(self) -> None:
         if self._client is not None:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 #: A hook is a generator function with one `yield`, or it returns a context manager.
 Around = Iterator[object] | AbstractContextManager[object]
 EnqueueHook = TypeVar("EnqueueHook", bound=Callable[[str, dict[str, str]], Around])
-RunHook = TypeVar("RunHook", bound=Callable[[Any], Around])
+RunHook = TypeVar("RunHook", bound="Callable[[RunContext], Around] | Callable[[PlainRunContext], Around]")
 
 #: The hooks of this process, the outermost first.
 ENQUEUE_HOOKS: Final[list[Callable[..., Any]]] = []

@@ -37,6 +37,7 @@ from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.serialization.exception_json import class_path, exception_json
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
+from peercron.testing.loop_driver import IN_JOB
 
 
 def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) -> Facts:
@@ -140,6 +141,7 @@ class LocalAttempt:
 
     async def _perform(self, context: RunContext) -> Any:
         """Return the result of the job. SystemExit and KeyboardInterrupt are returned: they would end the test."""
+        IN_JOB.set(True)
         try:
             with own_error_scope():
                 return await perform(self._kind, context)

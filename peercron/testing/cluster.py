@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from peercron.client.request_encoding import seconds
+from peercron.client.request_encoding import key_parts, seconds
 from peercron.clock import ManualClock
 from peercron.core.apply import apply
 from peercron.core.cluster_state import ClusterState
@@ -55,6 +55,7 @@ from peercron.jobs.package_modules import import_parts
 from peercron.system.serialization.json_conversion import StoredValue, to_json, to_param
 from peercron.testing.attempt import AttemptEnd, LocalAttempt, facts_of
 from peercron.testing.client import decoded
+from peercron.testing.loop_driver import LoopDriver
 from peercron.testing.outcome import FlowOutcome, Outcome, flow_outcome, outcome_of
 from peercron.testing.queues import LocalQueues
 from peercron.testing.virtual_time_loop import VirtualLoop
@@ -112,7 +113,8 @@ class LocalCluster:
             self._add_job(kind)
         self._planner = Planner(self.state)
         self._loop = VirtualLoop(self._clock)  # created last, so that an error above leaves no loop open
-        self._queues = LocalQueues(self, self._loop, self._clock, self._run_until)
+        self._driver = LoopDriver(self._loop)
+        self._queues = LocalQueues(self, self._loop, self._driver, self._clock, self._run_until)
         LOCAL_QUEUES.append(self._queues)
 
     def __enter__(self) -> LocalCluster:
@@ -205,8 +207,8 @@ class LocalCluster:
 
     def value(self, key: str) -> StoredValue:
         """Return the value of a key in the shared state, or None. A value that is not JSON is returned as bytes."""
-        namespace, _, name = key.rpartition(":")
-        found = self.state.keys.get(namespace or "default", {}).get(name)
+        namespace, name = key_parts(key)
+        found = self.state.keys.get(namespace, {}).get(name)
         return None if found is None else decoded(found.value)
 
     def crash_after_checkpoints(self, count: int) -> None:
@@ -220,7 +222,7 @@ class LocalCluster:
 
     def _run_until(self, done: Callable[[], bool], until_ms: int | None = None) -> None:
         """Run the cluster until `done()` is true or the clock reaches `until_ms`."""
-        self._loop.run_until_complete(self._run(done, until_ms))
+        self._driver.run_alone(lambda: self._run(done, until_ms))
 
     async def _run(self, done: Callable[[], bool], until_ms: int | None) -> None:
         while True:

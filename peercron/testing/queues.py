@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from peercron.client.request_encoding import as_json, seconds
 from peercron.clock import Clock
@@ -17,13 +17,12 @@ from peercron.jobs.hooks import headers_json
 from peercron.jobs.interfaces import Options, Put
 from peercron.jobs.name_clashes import Consumer, check_callee, target_of
 from peercron.testing.client import ClusterAccess
+from peercron.testing.loop_driver import LoopDriver
 from peercron.testing.virtual_time_loop import VirtualLoop
 from peercron.views.calls import call_view, is_pending
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
-
-T = TypeVar("T")
 
 
 def _delay_ms(options: Options) -> int:
@@ -40,10 +39,12 @@ class LocalQueues:
         self,
         cluster: ClusterAccess,
         loop: VirtualLoop,
+        driver: LoopDriver,
         clock: Clock,
         run_until: Callable[[Callable[[], bool], int | None], None],
     ) -> None:
         self._cluster, self._loop, self._clock, self._run_until = cluster, loop, clock, run_until
+        self._driver = driver
 
     async def put(self, queue: str, arguments: object, options: Options) -> Put:
         if asyncio.get_running_loop() is not self._loop:
@@ -67,7 +68,7 @@ class LocalQueues:
         return Put(abs(id_), id_ > 0)
 
     def put_sync(self, queue: str, arguments: object, options: Options) -> Put:
-        return self._block(lambda: self.put(queue, arguments, options))
+        return self._driver.run(lambda: self.put(queue, arguments, options))
 
     async def change(self, queue: str, call: int | str, options: Options | None) -> bool:
         if asyncio.get_running_loop() is not self._loop:
@@ -80,7 +81,7 @@ class LocalQueues:
         return self._cluster.do(command).value is not None
 
     def change_sync(self, queue: str, call: int | str, options: Options | None) -> bool:
-        return self._block(lambda: self.change(queue, call, options))
+        return self._driver.run(lambda: self.change(queue, call, options))
 
     async def read(self, queue: str, id_: int, wait_s: float) -> CallView:
         if asyncio.get_running_loop() is not self._loop:
@@ -92,8 +93,8 @@ class LocalQueues:
         return self._view(queue, id_)
 
     def read_sync(self, queue: str, id_: int, wait_s: float) -> CallView:
-        if wait_s and self._loop.is_running():
-            return self._block(lambda: self._read_for_thread(queue, id_, wait_s))
+        if wait_s and self._driver.is_job_thread:
+            return self._driver.run(lambda: self._read_for_thread(queue, id_, wait_s))
         if wait_s and self._must_wait(queue, id_):
             until_ms = None if math.isinf(wait_s) else self._clock.wall_ms() + round(wait_s * 1_000)
             self._run_until(lambda: not is_pending(self._cluster.state, queue, id_), until_ms)
@@ -118,12 +119,3 @@ class LocalQueues:
 
     def _view(self, queue: str, id_: int) -> CallView:
         return call_view(self._cluster.state, queue, id_, self._clock.wall_ms())
-
-    def _block(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Run a coroutine in the cluster's loop, from the test or from the thread of a job."""
-        if not self._loop.is_running():
-            return self._loop.run_until_complete(work())
-        with contextlib.suppress(RuntimeError):
-            if asyncio.get_running_loop() is self._loop:
-                raise TypeError("an `async def` job must not block its event loop: await `enqueue` and `result`")
-        return asyncio.run_coroutine_threadsafe(work(), self._loop).result()
