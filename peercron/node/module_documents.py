@@ -89,7 +89,8 @@ def without_refused(state: ClusterState, command: ApplyJobs, refusals: list[str]
     def accept(keys: Sequence[str]) -> None:
         """Accept these changes together, or else each half of them."""
         nonlocal accepted
-        trial = {key: each for key, each in accepted.items() if key not in keys}
+        changing = set(keys)
+        trial = {key: each for key, each in accepted.items() if key not in changing}
         trial |= {key: wanted[key] for key in keys if key in wanted}
         checks = checks_of_file(state, ApplyJobs(tuple(trial.values()), command.prune_owner), owned, checked=True)
         if (refused := next(filter(None, checks), None)) is None:
