@@ -70,8 +70,8 @@ class CallableClass(type):
 
         A node then calls the function with the arguments. `using` describes `delay` and `key`.
 
-        This method works anywhere a `Client` works, and in a LocalCluster. In a thread without an event loop it needs
-        no `await`, and blocks like `enqueue_sync`.
+        This method works anywhere a `Client` works, and in a LocalCluster. If code without an event loop ignores the
+        result, as Django's `on_commit` does, it blocks like `enqueue_sync`.
 
         Raises:
             TypeError: the job has no queue, the function does not take these arguments, or a model would arrive as

@@ -1,19 +1,23 @@
 """Keeps a write from being lost because nobody awaits its coroutine.
 
 Synchronous code cannot await, and a caller such as Django's `transaction.on_commit` drops what its callback returns.
+A caller that keeps the coroutine may await it later, in a loop and with a node that do not exist yet. So only the
+caller's next instruction tells the two apart.
 """
 
 from __future__ import annotations
 
 import asyncio
+import dis
 import functools
 import inspect
 import logging
 from collections.abc import Callable, Coroutine, Generator
-from types import MethodType
-from typing import Any, NoReturn, TypeVar, cast
+from types import CodeType, FrameType, MethodType
+from typing import Any, Final, NoReturn, TypeVar, cast
 
-from peercron.jobs.calls import Call
+#: For so many places in the code, the instruction after the call is remembered.
+CALL_SITES_KEPT: Final = 1_024
 
 Method = TypeVar("Method", bound=Callable[..., Coroutine[Any, Any, Any]])
 
@@ -21,10 +25,9 @@ log = logging.getLogger(__name__)
 
 
 def blocks_without_loop(method: Method) -> Method:
-    """Let an `async def NAME` call `NAME_sync` at once if its thread has no running event loop.
+    """Let an `async def NAME` call `NAME_sync` at once if its caller drops the result, and has no event loop.
 
-    The result is still a coroutine, so `asyncio.run` takes it. Within an event loop nothing may block, so there a
-    coroutine that never starts logs an error.
+    Every other caller gets an ordinary coroutine, which logs an error if it never starts.
     """
     return cast("Method", _Method(method))
 
@@ -46,15 +49,26 @@ class _Method:
 
     def __call__(self, owner: Any, /, *args: object, **named: object) -> object:
         name = self._method.__name__
-        if _has_loop():
+        if _has_loop() or not _drops_result(inspect.currentframe()):
             work = functools.partial(self._method, owner, *args, **named)
             coroutine: Any = _Unstarted(owner.__name__, name).start(work)
             coroutine.__qualname__ = f"{owner.__name__}.{name}"  # for Python's own warning
             return coroutine
-        value = getattr(owner, f"{name}_sync")(*args, **named)
-        finished = _FinishedCall(value) if isinstance(value, Call) else _FinishedChange(value)
-        vars(finished).update(getattr(value, "__dict__", {}), _outcome=value)
-        return finished
+        return _Finished(getattr(owner, f"{name}_sync")(*args, **named))
+
+
+def _drops_result(frame: FrameType | None) -> bool:
+    """Return whether the value that this frame returns is thrown away, perhaps after a lambda has returned it too."""
+    while frame is not None and (frame := frame.f_back) is not None:
+        if (following := _after_call(frame.f_code, frame.f_lasti)) != "RETURN_VALUE":
+            return following == "POP_TOP"
+    return False
+
+
+@functools.lru_cache(maxsize=CALL_SITES_KEPT)
+def _after_call(code: CodeType, offset: int) -> str:
+    """Return the name of the instruction that gets the value of the call at this offset."""
+    return next((each.opname for each in dis.get_instructions(code) if each.offset > offset), "")
 
 
 def _has_loop() -> bool:
@@ -83,9 +97,13 @@ class _Unstarted:
 
 
 class _Finished:
-    """A coroutine whose work is done. Unlike a native one, it may be dropped without a warning."""
+    """A coroutine whose work is done. Unlike a native one, it may be dropped without a warning.
 
-    _outcome: object
+    A function of C between the caller and the method, such as `list.extend`, may still keep it.
+    """
+
+    def __init__(self, outcome: object) -> None:
+        self._outcome = outcome
 
     def __await__(self) -> Generator[None, None, object]:
         yield from ()
@@ -99,11 +117,3 @@ class _Finished:
 
     def close(self) -> None:
         pass
-
-
-class _FinishedCall(_Finished, Call[Any]):
-    """The call that `enqueue` has put."""
-
-
-class _FinishedChange(_Finished, int):
-    """Whether `cancel` or `reschedule` has found the call."""

@@ -4,12 +4,13 @@ import asyncio
 import inspect
 import subprocess
 import sys
+from functools import partial
 from unittest import mock
 
 import pytest
 
 import peercron
-from peercron.testing import LocalCluster
+from peercron.testing import InlineCalls, LocalCluster
 
 ON_COMMIT = """
 from functools import partial
@@ -50,24 +51,42 @@ def test_on_commit_of_django_puts_each_call():
     assert (ended.stdout.split(), ended.stderr) == (["1", "2", "3"], "")
 
 
-def test_without_an_event_loop_a_write_needs_no_await():
-    with LocalCluster(double):
-        first, second = double.enqueue(1, delay="1h"), double.using(delay="1h").enqueue(2)
-        assert (bool(double.cancel(first)), bool(double.cancel(first))) == (True, False)
-        assert double.reschedule(second)
-        assert (first.status_sync(), second.result_sync("1s"), second.added) == ("cancelled", 4, True)
+def test_without_an_event_loop_a_write_whose_result_is_ignored_needs_no_await():
+    def run_all(*callbacks):
+        for callback in callbacks:
+            callback()
+
+    with LocalCluster(double) as cluster:
+        for number in range(100):  # Python rewrites the instructions of code that runs often
+            double.enqueue(number, delay="1h", key=str(number))
+            run_all(partial(double.cancel, str(number)), lambda: double.using(delay="1h").enqueue(-1))
+        assert cluster.queued("double") == [{"number": -1}] * 100
         with pytest.raises(TypeError, match="missing a required argument"):
             double.enqueue()
 
 
-def test_a_write_that_is_done_can_still_be_awaited():
-    async def wait_for(work):
-        return await work
+def test_a_coroutine_that_is_kept_does_nothing_until_it_is_awaited():
+    async def gather(works):
+        return await asyncio.gather(*works, return_exceptions=True)
 
+    early = [double.enqueue(1, key="k"), double.enqueue(1, key="k"), double.enqueue()]
+    with InlineCalls():
+        first, second, refused = asyncio.run(gather(early))
+    assert (first.added, second.added, type(refused)) == (True, False, TypeError)
+
+
+def test_a_write_that_is_done_can_still_be_awaited():
     with LocalCluster(double) as cluster:
-        call = asyncio.run(double.enqueue(1, delay="1h"))
-        assert (type(call), cluster.queued("double")) == (peercron.Call, [{"number": 1}])
-        assert asyncio.run(wait_for(double.cancel(call))) is True
+        kept = []
+        kept.extend(map(double.using(delay="1h").enqueue, [1]))
+        assert (type(asyncio.run(kept[0])), cluster.queued("double")) == (peercron.Call, [{"number": 1}])
+
+
+def test_without_an_event_loop_a_kept_coroutine_that_never_starts_is_logged(caplog):
+    call = double.enqueue(1)
+    with pytest.warns(RuntimeWarning, match="never awaited"):
+        del call
+    assert "use enqueue_sync in a plain function" in caplog.text
 
 
 async def test_in_an_event_loop_a_dropped_coroutine_is_logged(caplog):
