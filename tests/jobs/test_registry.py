@@ -161,6 +161,23 @@ def test_a_package_has_the_jobs_of_its_modules_and_runs_no_script(write):
         LocalCluster("store")
 
 
+def test_a_package_has_the_jobs_of_its_own_decorators_and_bases_but_runs_no_other_tasks(write, tmp_path):
+    write(store__init="", store__tasks__init="", store__speed_test=JOB.format("measure"))
+    write(store__tools="nightly = peercron.cron('0 2 * * *')\nclass Base(peercron.Job):\n    abstract = True")
+    write(store__late="import peercron as pc\ndef g(): ...\ng = pc.every('1h')(g)")
+    texts = {
+        "reports": "from store.tools import nightly\n@nightly\ndef report(): ...",
+        "sweeps": "from . import tools\nclass Sweep(tools.Base):\n    def run(self, ctx): ...",
+        "more": "from .sweeps import Sweep\nclass Deep(Sweep): ...",
+        "tasks/backfill": "raise SystemExit('must not be imported')",
+        "fabfile": "from fabric import task\nfrom store import tools\n@task\ndef deploy(): ...",
+    }
+    for name, text in texts.items():
+        (tmp_path / f"store/{name}.py").write_text(text)
+    assert set(listed("store")) == {"measure", "g", "report", "sweep", "deep"}
+    assert "failed" not in class_loader.document("store")
+
+
 def test_a_name_may_begin_with_an_underscore(write):
     write(store=JOB.format("_clean_up") + JOB.format("clean_up"))
     store = importlib.import_module("store")
