@@ -62,6 +62,7 @@ class Parameters:
         self._signature = inspect.Signature(list(self._open.values()))
         self._untyped = _untyped_context(self._all)
         self._has_warned = False
+        self._outer = _outer_kinds(function)
 
     def has_required(self) -> bool:
         """Return whether a plain call of the function needs an argument."""
@@ -96,15 +97,35 @@ class Parameters:
         try:
             self._signature.bind(*args, **named)
         except TypeError as error:
-            raise TypeError(f"{self._name}: {error}") from None
+            if not self._may_be_completed(args, named):
+                raise TypeError(f"{self._name}: {error}") from None
+            return {POSITIONAL: list(args), **named}
         for parameter, name, value in self._pairs(args, named):
             self._check_class(parameter, name, value)
             if type(value) in _SCALARS and parameter.annotation is not parameter.empty:
-                self._argument(parameter, name, value, is_call=True)
+                self._check_scalar(parameter, name, value)
         only = sum(each.kind is each.POSITIONAL_ONLY for each in self._positional)
         unnamed = len(args) if len(args) > len(self._positional) else min(only, len(args))
         by_name = {each.name: value for each, value in zip(self._positional[unnamed:], args[unnamed:], strict=False)}
         return ({POSITIONAL: list(args[:unnamed])} if unnamed else {}) | by_name | dict(named)
+
+    def _may_be_completed(self, args: Sequence[object], named: Mapping[str, object]) -> bool:
+        """Return whether the call only lacks arguments, which a decorator around the function may supply."""
+        if not self._outer or len(self._open) < len(self._all):
+            return False
+        try:
+            self._signature.bind_partial(*args, **named)
+        except TypeError:
+            return False
+        return True
+
+    def _check_scalar(self, parameter: Parameter, name: str, value: object) -> None:
+        """Raise ArgumentError if the value does not fit its annotation. Warn if text would arrive as a container."""
+        converted = self._argument(parameter, name, value, is_call=True)
+        if isinstance(value, str) and isinstance(converted, dict | list) and not self._has_warned:
+            self._has_warned = True
+            advice = "pass the value itself, or annotate the parameter with str"
+            log.warning("%s: the text for %s arrives as a %s: %s", self._name, name, type(converted).__name__, advice)
 
     def check_classes(self, params: Mapping[str, object]) -> None:
         """Raise TypeError if a model among the params of the job would arrive as its base class."""
@@ -169,8 +190,11 @@ class Parameters:
             )
             advice = "add a parameter ctx, and read the item over HTTP by its ID, ctx.item_id"
             raise ArgumentError(f"{self._name}: {problem}; {advice}")
-        args = given.pop(POSITIONAL) if isinstance(given.get(POSITIONAL), list) else []
+        has_positional = isinstance(given.get(POSITIONAL), list)
+        args = given.pop(POSITIONAL) if has_positional else []
         self._check_surplus(ctx, args, given)
+        if is_call and has_positional and self._may_be_completed(args, given) and self._is_incomplete(args, given):
+            return self._as_given(args, given)
         values: dict[str, object] = {each.name: ctx for each in self._all if _is_context(each)}
         rest, more = [], {}
         for parameter, name, value in self._pairs(args, given):
@@ -189,6 +213,21 @@ class Parameters:
             command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
             raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
         return self._as_call(values, rest, more)
+
+    def _is_incomplete(self, args: Sequence[object], named: Mapping[str, object]) -> bool:
+        filled = {parameter.name for parameter, _, _ in self._pairs(args, named)}
+        return any(_is_required(each) and name not in filled for name, each in self._open.items())
+
+    def _as_given(self, args: list[object], named: dict[str, object]) -> tuple[list[object], dict[str, object]]:
+        """Pass the arguments as the caller has. A decorator may shift them, so one that does not fit is kept."""
+        for at, (parameter, name, value) in enumerate(self._pairs(args, named)):
+            with suppress(ArgumentError):
+                converted = self._argument(parameter, name, value, is_call=True)
+                if at < len(args):
+                    args[at] = converted
+                else:
+                    named[name] = converted
+        return args, named
 
     def _gets_only_context(self, ctx: Any, given: Mapping[str, object]) -> bool:
         """Return whether the context goes to a parameter that does not ask for it by its name or its annotation."""
@@ -229,7 +268,8 @@ class Parameters:
     ) -> tuple[list[object], dict[str, object]]:
         """Pass values by keyword where Python allows it, except the context of `f(ctx)`."""
         is_only_context = len(self._all) == 1 and not self._open
-        kinds = _BY_POSITION if rest or is_only_context else (Parameter.POSITIONAL_ONLY,)
+        takes_no_keywords = self._outer == {Parameter.VAR_POSITIONAL}
+        kinds = _BY_POSITION if rest or is_only_context or takes_no_keywords else (Parameter.POSITIONAL_ONLY,)
         leading = [each for each in self._all if each.kind in kinds]
         args = [values.pop(each.name, each.default) for each in leading]
         return args + rest, more | values
@@ -277,6 +317,15 @@ def _like_default(value: object, default: object, name: str, *, is_call: bool, i
         if not is_call or to_json(converted) == value:
             return converted
     return value
+
+
+def _outer_kinds(function: Run) -> set[object]:
+    """Return the kinds of the parameters of a decorator's wrapper. Empty: the function has no such wrapper."""
+    if not hasattr(function, "__wrapped__"):
+        return set()
+    with suppress(TypeError, ValueError):
+        return {each.kind for each in inspect.signature(function, follow_wrapped=False).parameters.values()}
+    return set()
 
 
 def _is_required(parameter: Parameter) -> bool:

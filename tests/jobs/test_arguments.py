@@ -1,5 +1,6 @@
 """The arguments of a call bind as in a plain call of the function, which is the oracle."""
 
+import functools
 from datetime import date, timedelta
 
 import pytest
@@ -143,3 +144,48 @@ def test_a_plain_value_that_contradicts_its_annotation_is_refused_at_once():
         with pytest.raises(TypeError, match="f: pages: Expected `int`"):
             job.enqueue_sync(1, 9.5)
         assert job.enqueue_sync(1, limit=None).result_sync() == "{'limit': None, 'pages': (1,)}"
+
+
+def with_session(function):
+    return functools.wraps(function)(lambda *args, **named: function(*args, session="db", **named))
+
+
+def with_session_first(function):
+    return functools.wraps(function)(lambda *args, **named: function("db", *args, **named))
+
+
+@peercron.job(retry=False)
+@with_session
+def load(day: date, session: str):
+    return [day.year, session]
+
+
+@peercron.job(retry=False)
+@with_session_first
+def store(session: str, number):
+    return [number, session]
+
+
+def test_a_decorator_below_may_supply_an_argument():
+    with LocalCluster(load, store):
+        assert load.enqueue_sync(date(2026, 1, 1)).result_sync() == load(date(2026, 1, 1))
+        assert store.enqueue_sync(7).result_sync() == store.enqueue_sync(number=7).result_sync() == store(7)
+        with pytest.raises(TypeError, match="has no parameter nummer"):
+            store.enqueue_sync(nummer=7)
+        with pytest.raises(CallFailed, match="missing 1 required positional argument: 'number'"):
+            store.enqueue_sync().result_sync()
+
+
+def test_a_wrapper_without_keywords_gets_the_arguments_by_position():
+    def add(a, b=2):
+        return a + b
+
+    job = peercron.job(retry=False)(functools.wraps(add)(lambda *args: add(*args)))  # noqa: PLW0108
+    with LocalCluster(job):
+        assert job.enqueue_sync(1).result_sync() == 3
+
+
+def test_text_that_arrives_as_a_dict_gets_a_warning(caplog):
+    with LocalCluster(job := job_of("a: dict")):
+        assert job.enqueue_sync('{"b": 1}').result_sync() == repr({"a": {"b": 1}})
+    assert "the text for a arrives as a dict" in caplog.text
