@@ -199,12 +199,21 @@ def test_a_job_has_the_time_zone_that_it_sets(monkeypatch: pytest.MonkeyPatch, t
     assert (tmp_path / "found").read_text() == "[]"
 
 
+@pytest.mark.parametrize(("asked", "keys"), [({}, ["jobs"]), ({"remarks": True}, ["jobs", "warnings", "outside"])])
+def test_only_a_node_that_asks_gets_remarks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, asked, keys) -> None:
+    """A node of 0.5.0 may run over upgraded files. It would refuse a module whose document has unknown keys."""
+    document = {"jobs": [], "warnings": ["a"], "outside": {"b": "c"}}
+    monkeypatch.setattr(class_process.class_loader, "document", lambda _: document)
+    class_process._scan({"scan": ["a"], "into": str(tmp_path / "found"), **asked}, FakeSocket())
+    assert list(json.loads((tmp_path / "found").read_text())[0]["document"]) == keys
+
+
 def test_the_jobs_of_modules_have_a_maximum_size(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     found = [{"module": name, "document": {}} for name in ("a", "b")]
     size, shepherd = len(json.dumps(found)), FakeSocket()
     work: Any = {"scan": ["a", "b"], "into": str(tmp_path / "found")}
     socket_: Any = shepherd
-    monkeypatch.setattr(class_process, "_import_jobs", lambda _: {"document": {}})
+    monkeypatch.setattr(class_process, "_import_jobs", lambda *_: {"document": {}})
     monkeypatch.setattr(class_process, "IMPORT_BYTES_MAX", size)
     class_process._scan(work, socket_)
     assert (json.loads((tmp_path / "found").read_text()), shepherd.messages) == (found, [])
