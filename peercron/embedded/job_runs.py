@@ -24,6 +24,7 @@ from peercron.embedded.loop_watch import Watched
 from peercron.embedded.run_output import RunOutput
 from peercron.errors import RetryLater
 from peercron.jobs.context import RunContext
+from peercron.jobs.django_setup import close_django_connections
 from peercron.jobs.error_scopes import own_error_scope
 from peercron.jobs.interrupts import is_from_signal
 from peercron.jobs.job_class import Job, describe_error, is_coroutine, perform
@@ -144,7 +145,7 @@ class JobRun:
         returned, failure = None, None
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(asgiref.ThreadSensitiveContext())
-            stack.push_async_callback(asgiref.sync_to_async(_close_django_connections))
+            stack.push_async_callback(asgiref.sync_to_async(close_django_connections))
             try:
                 returned = await work
             except GeneratorExit:  # the event loop has closed, so nothing can be awaited
@@ -213,7 +214,7 @@ class JobRun:
                 try:
                     returned = function(*arguments)
                 finally:
-                    _close_django_connections()
+                    close_django_connections()
             except BaseException as error:  # noqa: BLE001 - the task of the run raises it again
                 self._exit_if_forked(error)
                 outcome.set_exception(error)
@@ -255,10 +256,3 @@ def log_retry(job: str, run_id: str, attempt: int, reason: str) -> None:
     logging.getLogger(f"peercron.job.{job}").warning(
         "job %s asks for a retry (run %s, attempt %d): %s", name, run_id, attempt, reason
     )
-
-
-def _close_django_connections() -> None:
-    """Close the database connections that Django has opened for this thread."""
-    if (database := sys.modules.get("django.db")) is not None:
-        with suppress(Exception):  # the job has ended: an error here must not change its outcome
-            database.connections.close_all()

@@ -16,7 +16,7 @@ from types import CodeType, FunctionType
 from typing import Any, Final
 
 from peercron.errors import ConfigError, Problem
-from peercron.jobs.foreign_keys import ADVICE
+from peercron.jobs.foreign_keys import ADVICE, advice_for
 from peercron.jobs.job_class import OWN_PROCESS_KEYS, Job, name_of
 from peercron.jobs.keys import JobKeys
 from peercron.system.serialization.json_conversion import definition_json
@@ -148,7 +148,7 @@ def _why_no_effect(kind: type[Job], name: str) -> str:
     if name not in _KEYS:
         near = get_close_matches(name, _KEYS, n=1, cutoff=HINT_SIMILARITY)
         hint = f"did you mean {near[0]}?" if near else ""
-        return ADVICE.get(name) or hint or ("a Python job has no such key" if name in _keywords(kind) else "")
+        return advice_for(name, value) or hint or ("a Python job has no such key" if name in _keywords(kind) else "")
     if _is_set(kind, name):
         is_idle = kind.in_process is True and name in (*OWN_PROCESS_KEYS, "env_file")
         return "it needs a process of the job's own; leave out in_process=True" if is_idle else ""

@@ -44,7 +44,7 @@ _OPTIONS: Final = {
         "backend", "connection", "track_started", "send_events", "trail", "store_eager_result", "delivery_mode",
         "resultrepr_maxsize", "meta",
     ),
-    "put common code into a decorator below this one, or into a subclass of Job": ("base", "Request", "Strategy"),
+    "put common code into a hook of around_run, or a decorator below this one": ("base", "Request", "Strategy"),
     "jobs=[…] or --import says which jobs exist": ("shared", "lazy", "autoregister"),
     'write notify=["ops"] to hear of failures, and handle the rest in the function': (
         "on_failure", "on_success", "on_retry", "on_stopped", "after_return", "before_start", "link_error",
@@ -57,3 +57,24 @@ _OPTIONS: Final = {
 }  # fmt: skip
 #: Option -> advice.
 ADVICE: Final = {option: advice for advice, options in _OPTIONS.items() for option in options}
+#: Option -> advice that keeps its value, if that is a whole number.
+_WITH_NUMBER: Final = {
+    **dict.fromkeys(("max_retries", "retries"), 'write retry={{"max": {0}}}'),
+    **dict.fromkeys(("default_retry_delay", "retry_delay"), 'add "base": "{0}s", "backoff": "fixed" to retry={{…}}'),
+    "retry_backoff_max": 'add "cap": "{0}s" to retry={{…}}',
+    **dict.fromkeys(("time_limit", "job_timeout"), 'write timeout="{0}s"'),
+    "soft_time_limit": 'write timeout="{0}s", and kill_grace="30s" for the time to clean up',
+    **dict.fromkeys(("result_expires", "result_ttl", "failure_ttl"), 'write keep_result="{0}s"'),
+    "max_instances": 'write concurrency={{"per_job": {0}}}',
+}
+
+
+def advice_for(option: str, value: object) -> str:
+    """Return what to write instead of another library's option, or "" if it is none.
+
+    >>> advice_for("retries", 0), advice_for("time_limit", 90)
+    ('write retry={"max": 0}', 'write timeout="90s"')
+    """
+    if type(value) is int and value >= 0 and option in _WITH_NUMBER:
+        return _WITH_NUMBER[option].format(value)
+    return ADVICE.get(option, "")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import logging
 import threading
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Final, cast
 from peercron.client.request_encoding import as_json, seconds
 from peercron.clock import SystemClock
 from peercron.errors import RetryLater
-from peercron.jobs import Job, RunContext
+from peercron.jobs import Job, RunContext, class_loader
 from peercron.jobs.calls import LOCAL_QUEUES, Status
 from peercron.jobs.interfaces import PENDING, Options, Put
 from peercron.jobs.tracebacks import IS_LOGGED
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
 #: One call may lead to this many runs. More are taken for a function that calls itself without end.
 RUNS_IN_A_ROW_MAX: Final = 10_000
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -140,6 +143,8 @@ class _InlineQueues:
     """Implements `jobs.interfaces.Queues`."""
 
     def __init__(self, *, runs_due: bool, propagates: bool) -> None:
+        #: The jobs whose warnings are logged.
+        self._checked: set[type[Job]] = set()
         self.held, self.test_thread = HeldCalls(), threading.current_thread()
         self.entries: dict[int, _Entry] = {}
         self._runs_due, self._propagates = runs_due, propagates
@@ -204,6 +209,10 @@ class _InlineQueues:
         # Only Django's backend names no function. Its package is in a higher layer, and imports Django.
         kind = options.callee or import_module("peercron.contrib.django.recorded_tasks").describe(queue, call)
         with self.held.lock:  # other threads must find no waiting call without its entry
+            if kind not in self._checked:
+                self._checked.add(kind)
+                for text in class_loader.warnings_of(kind, is_of_module=False):
+                    log.warning("%s", text)
             put = self.held.put(kind, queue, arguments, options)
             if put.added:
                 call.id = put.id
