@@ -65,14 +65,14 @@ class Application:
     Args:
         folder: the data directory.
         peers: the argument `peers` of its `Node`. Empty: none was given.
-        urls: the HTTP addresses of these peers, or else the default ones.
+        urls: the HTTP addresses of these peers, or else the default ones. None: look for those when they are needed.
         is_switched_off: the program says that it has no node, so a node that runs on its own may serve it.
     """
 
     def __init__(
-        self, folder: Path, peers: Sequence[str] = (), urls: Sequence[str] = (), *, is_switched_off: bool = False
+        self, folder: Path, peers: Sequence[str] = (), urls: Sequence[str] | None = (), *, is_switched_off: bool = False
     ) -> None:
-        self.folder, self._peers, self._urls = folder, tuple(peers), tuple(urls)
+        self.folder, self._peers, self._urls = folder, tuple(peers), None if urls is None else tuple(urls)
         self._is_switched_off = is_switched_off
         #: True: this process is attached to the node, or about to attach.
         self.is_attached = False
@@ -101,7 +101,8 @@ class Application:
         if record is not None and is_own and any(not _is_on_loopback(url) for url in record.urls[1:]):
             return _location(record)  # other hosts can answer meanwhile
         may_guess = self._peers or self._is_switched_off or not (record or self.is_attached)
-        urls = tuple(url for url in self._urls if may_guess and not _is_reserved(url))
+        guesses = (default_addresses() if self._urls is None else self._urls) if may_guess else ()
+        urls = tuple(url for url in guesses if not _is_reserved(url))
         advice = "start the application, or name another cluster in PEERCRON_ADDR"
         if is_starting or self.is_attached:
             advice = "it has not started yet; the application's log says why"
@@ -147,7 +148,7 @@ def find_application() -> Application | None:
         folder = Path(lasting_path(Path(parent, DEFAULT_FOLDER), of_program=True))
         if any(os.path.exists(folder / name) for name in ((RECORD, START_LOCK) if is_linux() else (DEVELOPMENT,))):
             is_switched_off = os.environ.get("PEERCRON_EMBEDDED") == "0"
-            return Application(folder.absolute(), urls=default_addresses(), is_switched_off=is_switched_off)
+            return Application(folder.absolute(), urls=None, is_switched_off=is_switched_off)
     return None
 
 

@@ -68,6 +68,16 @@ def test_a_management_command_finds_the_directory_and_gets_the_root_credential(p
     assert is_root_credential(location.credential, b"0123456789abcdef", "shop", SystemClock().wall_ms())
 
 
+def test_a_command_reads_the_sockets_of_the_host_only_if_it_must_guess(publish, tmp_path, monkeypatch) -> None:
+    """The time for that grows with the connections of the host, and each request would pay it."""
+    looks = []
+    monkeypatch.setattr(application, "default_addresses", lambda: looks.append(1) or ("http://127.0.0.1:1002",))
+    (tmp_path / "peercron-data" / START_LOCK).touch()
+    assert (application.locate().addresses, looks) == (("http://127.0.0.1:1002",), [1])
+    publish(RECORD)
+    assert (application.locate().addresses, looks) == (RECORD.urls, [1])
+
+
 async def test_requests_wait_for_a_starting_node_and_follow_it_to_its_port(publish, tmp_path) -> None:
     async def status(request):
         return web.json_response({"sent": request.headers.get("Authorization", "")}, headers={"Peercron-Index": "1"})
