@@ -24,6 +24,7 @@ from peercron.client.errors import (
 )
 from peercron.client.failover import PAUSE_S
 from peercron.client.idempotency import LIVE, Progress, RepeatRule, probe_path
+from peercron.client.kept_links import KeptLinks
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.clock import Clock, SystemClock
@@ -86,6 +87,8 @@ class Connection:
     pause: Callable[[float], object] = field(default_factory=lambda: Event().wait)
     #: Returns the exception for an error response, from its status and body, the node's address and the method.
     to_error: Callable[[int, bytes, str, str], PeercronError] = error_of
+    #: Keeps connections open for further requests. None: each request has its own.
+    links: KeptLinks | None = None
 
     def request(
         self,
@@ -235,13 +238,17 @@ class Connection:
     def _send(self, address: str, request: Request, timeout_s: float, answer_s: float | None = None) -> Answer:
         """Send the request to one node and read the whole answer."""
         link, response = self._open(address, request, timeout_s, read_s=timeout_s, answer_s=answer_s or timeout_s)
+        content = None
         try:
             content = response.read()
         except (OSError, http.client.HTTPException) as error:
             raise no_response_error(shown_address(urlsplit(address).netloc), request.method, reason_of(error)) from None
         finally:
             response.close()
-            link.close()
+            if content is None or self.links is None:
+                link.close()
+            else:
+                self.links.keep(address, link, self.clock.monotonic())
         return Answer(response.status, {name.lower(): value for name, value in response.getheaders()}, content)
 
     def _open(
@@ -302,6 +309,9 @@ class Connection:
 
     def _connect(self, address: str, pin: str, timeout_s: float) -> http.client.HTTPConnection:
         """Return an open connection to a node, which is verified if it has TLS. Raises Unreachable."""
+        if self.links is not None and (kept := self.links.take(address, self.clock.monotonic())) is not None:
+            kept.sock.settimeout(timeout_s)
+            return kept
         url, link = urlsplit(address), None
         try:
             if url.scheme == "http":

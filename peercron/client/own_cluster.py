@@ -12,6 +12,7 @@ from peercron.client import application, pins
 from peercron.client.application import POLL_S, START_S, Location
 from peercron.client.blocking_connection import Answer, Connection
 from peercron.client.idempotency import RepeatRule
+from peercron.client.kept_links import OWN_LINKS
 from peercron.client.launcher.node_enabled import VARIABLE, is_test_run
 from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
@@ -99,4 +100,8 @@ def connect(location: Location, timeout_s: float) -> Connection:
         raise Unreachable(location.problem)
     token = pins.or_pin(application.token_of_environment() or location.credential, location.pin)
     urls = [pins.found_url(url, pins.pin_in(token)) for url in location.addresses]
-    return Connection(urls, timeout_s, token, os.environ.get("PEERCRON_CACERT") or location.ca_file or None)
+    # Another host may have died without closing its connections. A write would then have an unknown outcome.
+    links = OWN_LINKS if urls[0].startswith("http://127.0.0.1:") and len(urls) == 1 else None
+    return Connection(
+        urls, timeout_s, token, os.environ.get("PEERCRON_CACERT") or location.ca_file or None, links=links
+    )
