@@ -240,7 +240,7 @@ def _scan(work: dict[str, Any], shepherd: ShepherdSocket) -> None:
         file.write(text)
 
 
-def _import_jobs(module: str, has_remarks: bool) -> dict[str, Any]:
+def _import_jobs(module: str, has_remarks: bool = True) -> dict[str, Any]:
     """Import a module, and return {"document": its jobs}. A node of release 0.5.0 refuses remarks, and asks for none.
 
     If that fails, return a dict with the key "problem", and for some errors also "traceback".
