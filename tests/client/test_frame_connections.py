@@ -170,10 +170,12 @@ async def test_a_cancelled_wait_leaves_the_queue_of_the_lock(
         acquiring = asyncio.ensure_future(client.lock("db", owner="you").acquire())
         await site.node.waiting.wait()
         assert len(site.node.state.lock_waiters["default/db"]) == 1
+        (answering,) = [task for task in asyncio.all_tasks() if task.get_coro().__name__ == "_answer"]
         acquiring.cancel()
         async with asyncio.timeout(5):
             while site.node.state.lock_waiters.get("default/db"):
                 await site.node.wait_changed(site.node.state.index, 5)
+            await answering  # nobody awaits this task, so asyncio would log its exception as an error
 
 
 async def test_a_block_ends_before_its_release_is_committed(start_site: StartSite) -> None:

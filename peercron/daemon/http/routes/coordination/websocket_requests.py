@@ -157,6 +157,8 @@ class FrameConnection:
                 inner.respond() if names is None else acquire_directly(self._request, self._acquire_route, inner, names)
             )
             self._send(frame_of(frame.id, await responding))
+        except ConnectionError:  # the client has abandoned the request, such as its wait for a lock
+            pass
         finally:
             del self._inner[frame.id]
             self._forget(frame)
