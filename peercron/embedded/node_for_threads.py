@@ -20,6 +20,7 @@ from peercron.client.launcher import server_processes
 from peercron.client.launcher.node_enabled import log_once, why_not_attached
 from peercron.embedded.node import STOP_S, Node
 from peercron.errors import ConfigError, Problem
+from peercron.jobs.missing_await import has_running_loop
 from peercron.system.host.systems import is_linux
 
 if TYPE_CHECKING:
@@ -90,7 +91,7 @@ class NodeInThread:
 
     def ready(self, timeout_s: float = 30.0) -> None:
         """Wait until the cluster takes calls; see `Node.ready`. Raises TimeoutError after `timeout_s` seconds."""
-        if asyncio._get_running_loop() is not None:  # noqa: SLF001 - the public function raises instead
+        if has_running_loop():
             raise RuntimeError("`ready` would block the event loop: write `await asyncio.to_thread(node.ready)`")
         # `asyncio.run` would replace the handler of SIGINT in the main thread, by which uWSGI ends its workers.
         with closing(asyncio.new_event_loop()) as loop:

@@ -49,7 +49,7 @@ class _Method:
 
     def __call__(self, owner: Any, /, *args: object, **named: object) -> object:
         name = self._method.__name__
-        if _has_loop() or not _drops_result(inspect.currentframe()):
+        if has_running_loop() or not _drops_result(inspect.currentframe()):
             work = functools.partial(self._method, owner, *args, **named)
             coroutine: Any = _Unstarted(owner.__name__, name).start(work)
             coroutine.__qualname__ = f"{owner.__name__}.{name}"  # for Python's own warning
@@ -71,7 +71,8 @@ def _after_call(code: CodeType, offset: int) -> str:
     return next((each.opname for each in dis.get_instructions(code) if each.offset > offset), "")
 
 
-def _has_loop() -> bool:
+def has_running_loop() -> bool:
+    """Return whether this thread runs an event loop."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:

@@ -59,7 +59,7 @@ def register(kind: type[Job], caller: FrameType | None = None) -> None:
             origin.module = name if frame is caller else origin.module
         frame = frame.f_back
     origin.has_replaced = origin.alias in _table(origin.module)
-    setattr(kind, "_origin", origin)  # noqa: B010 - not for users
+    setattr(kind, "_job_origin", origin)  # noqa: B010 - not for users
     for module in {origin.module, *origin.importers}:
         _table(module)[origin.alias] = kind
     for listener in [] if origin.has_replaced else list(LISTENERS):
@@ -75,7 +75,7 @@ def _table(module: str) -> dict[str, type[Job]]:
 
 
 def _origin(kind: type[Job]) -> _Origin | None:
-    return vars(kind).get("_origin")
+    return vars(kind).get("_job_origin")
 
 
 def _alias(kind: type[Job]) -> str:

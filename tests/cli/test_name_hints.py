@@ -14,6 +14,7 @@ from tests.cli.conftest import Shell
 REST = {
     "job backfill": "--from 2026-12-01 --to 2026-12-02",
     "job move": "other",
+    "queue move": "crm/mailer",
     "queue ack": "1",
     "queue nack": "1",
     "queue cancel": "1",

@@ -364,7 +364,10 @@ def replay(name: str, most: int | None) -> None:
 @click.argument("job")
 @common()
 def move(name: str, job: str) -> None:
-    """Hand the calls in QUEUE to JOB, after their function was renamed. No job may take them from QUEUE any more."""
+    """Hand the calls in QUEUE to JOB.
+
+    Use this after their function was renamed. No job may take them from QUEUE any more.
+    """
     from peercron.formats.api import queues as api
 
     options, moved = options_of(), 0
