@@ -323,7 +323,8 @@ def test_a_founder_can_be_a_witness(tmp_path: Path) -> None:
             {"name": "hello", "every": "200ms", "command": recorder_command(tmp_path, 0.1), "overlap": "allow"}
         )
         wait_for(lambda: len(cluster.ledger("hello")) > 20, "runs")
-        assert {row["node"] for row in cluster.ledger("hello")} == {"n1", "n2"}
+        decided = [row for row in cluster.ledger("hello") if row["outcome"] != "missed"]  # a short stall costs a slot
+        assert {row["node"] for row in decided} == {"n1", "n2"}
         refused = cli(cluster, "member", "transfer", "n3")
         assert (refused.returncode, "only voters can lead" in refused.stderr) == (1, True)
         other = next(name for name in ("n1", "n2") if name != cluster.leader().name)

@@ -71,12 +71,12 @@ def test_schedules_go_on_after_the_clock_was_ahead(tmp_path: Path, offset: str, 
         clock.set("+0")
         if restarts:
             cluster.start()
-            assert node.status()["healthy"] is False
+            assert node.get("/v1/status?consistency=stale")["healthy"] is False
             assert "ran early" in rewind("--dry-run")
-            assert node.status()["note_codes"] == ["time_ahead"]
+            assert node.get("/v1/status?consistency=stale")["note_codes"] == ["time_ahead"]
             assert "due again" in rewind("--yes")
         wait_for_tick(ticks)
-        assert node.status()["healthy"]
+        assert node.get("/v1/status?consistency=stale")["healthy"]
         listed = rewind()
         assert "nothing to do" in listed
         assert "default/tick" in listed
