@@ -22,6 +22,10 @@ PAGE = "docs/testing.md"
 #: The report lists this many of the costliest tests.
 COSTLIEST_MAX = 30
 _LISTED = re.compile(r"^\| `(tests/[\w/]+\.py::\w+)` \|", re.MULTILINE)
+#: A file for another test runner -> the test that starts this runner, and checks how many tests it has run.
+RUN_BY = {
+    "tests/testing/django_suite.py": "tests/testing/test_inline_calls_in_django.py::test_the_tests_of_a_project_pass"
+}
 
 #: Step -> its results, oldest first.
 Steps = Mapping[str, list[Result]]
@@ -58,6 +62,7 @@ def faults_of_selection(script: str, steps: Steps, root: Path) -> list[str]:
     declared, listed = declared_functions(root), listed_functions(root)
     counted = [each for results in steps.values() for each in results if script == "run" or each.outcome != "skipped"]
     seen = {result.test.partition("[")[0] for result in counted}
+    seen |= {file for file, test in RUN_BY.items() if test in seen}
     reached = {function for function in declared if function in seen or function.partition("::")[0] in seen}
     faults = [f"{function}: {PAGE} lists it, but it does not exist" for function in listed - declared]
     if script == "run":
