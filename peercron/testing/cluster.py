@@ -358,6 +358,8 @@ class LocalCluster:
     def _add_job(self, kind: type[Job]) -> None:
         is_named = registry.is_registered(kind)
         target = registry.target_of(kind) if is_named else f"{kind.__module__}:{kind.__name__}"
+        if kind.__module__ == "__main__" and not all(map(str.isidentifier, target.partition(":")[0].split("."))):
+            target = f"__main__:{target.partition(':')[2]}"  # no `import` can name a script such as 01-check.py
         spec = read_job(job_keys(kind) | {"class": target})
         if self._classes.setdefault(target, kind) is not kind:
             raise ValueError(f"two jobs are called {kind.__name__}: give one of them another name")
