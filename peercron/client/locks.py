@@ -45,7 +45,7 @@ class LockArguments(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True)
 class LockSource:
-    """What all locks of one client share."""
+    """The state that all locks of one client share."""
 
     #: Makes a hold from its options and its owner.
     new_hold: Callable[[LockOptions, str], Hold]
@@ -58,7 +58,7 @@ class LockSource:
 
 @dataclass(eq=False, slots=True)
 class _Shared:
-    """What a lock object shares with those that its `with` blocks give to `as`. Only the event loop changes it."""
+    """The state that a lock shares with the objects of its `with` blocks. Only the event loop changes it."""
 
     source: LockSource
     options: LockOptions

@@ -1,4 +1,4 @@
-"""What type checkers know about a decorated function. `callable_class` implements it."""
+"""The types of a decorated function, for type checkers. `callable_class` implements it."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ class Options:
     callee: type[Job] | None = None
     #: True: the call is not delivered again after a run; see `has_one_run`.
     has_one_run: bool = False
-    #: What the hooks around `enqueue` send to the run; see `hooks`.
+    #: The texts that the hooks around `enqueue` send to the run; see `hooks`.
     headers: Mapping[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:

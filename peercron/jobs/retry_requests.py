@@ -1,4 +1,4 @@
-"""What the exceptions RetryLater and DoNotRetry ask of the cluster."""
+"""Turns the exceptions RetryLater and DoNotRetry into requests to the cluster."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ DEAD_LETTER_SUFFIX = ".dead"
 
 @dataclass(frozen=True, slots=True)
 class CallProgress:
-    """What the ended runs of a call leave for its next one. To its job, they look like the attempts of one run."""
+    """The state that a call keeps between its runs. To its job, they look like the attempts of one run."""
 
     #: The job gets this as its `ctx.run_id` in all runs.
     first_run_id: str

@@ -1,4 +1,4 @@
-"""What a run must not pass on to the next run of its class process.
+"""The state of a class process that a run must not pass on to the next one.
 
 Context variables, the environment and the working directory are restored. After any other change, the process is not
 used again. The globals of modules stay, as they do in the application's process.
