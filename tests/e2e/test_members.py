@@ -319,12 +319,10 @@ def test_a_founder_can_be_a_witness(tmp_path: Path) -> None:
     with cluster_in(tmp_path, own_flags={2: ("--role", "witness")}) as cluster:
         wait_for_members(cluster, n1="voter", n2="voter", n3="witness")
         wait_for(lambda: cluster.leader().name != "n3", "a leader that is no witness")
-        cluster.add_job(
-            {"name": "hello", "every": "200ms", "command": recorder_command(tmp_path, 0.1), "overlap": "allow"}
-        )
+        job = {"name": "hello", "every": "200ms", "command": recorder_command(tmp_path, 0.1), "overlap": "allow"}
+        cluster.add_job(job | {"misfire": {"policy": "all"}})  # otherwise a short stall costs a slot
         wait_for(lambda: len(cluster.ledger("hello")) > 20, "runs")
-        decided = [row for row in cluster.ledger("hello") if row["outcome"] != "missed"]  # a short stall costs a slot
-        assert {row["node"] for row in decided} == {"n1", "n2"}
+        assert {row["node"] for row in cluster.ledger("hello")} == {"n1", "n2"}
         refused = cli(cluster, "member", "transfer", "n3")
         assert (refused.returncode, "only voters can lead" in refused.stderr) == (1, True)
         other = next(name for name in ("n1", "n2") if name != cluster.leader().name)
