@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Builds a deb and an rpm of this checkout, with their own Python, for the architecture of this machine.
 
-It needs micromamba, dpkg-deb, rpmbuild and strip, and no root. docs/packages.md describes the packages.
+It needs micromamba and strip, and no root. It builds the deb if dpkg-deb is installed, and the rpm if rpmbuild is.
+docs/packages.md describes the packages.
 """
 
 # ruff: noqa: T201 - the program prints its steps and results
@@ -32,7 +33,9 @@ LIBRARY = f"lib/python{PYTHON}"
 GLIBC_MINOR = 28
 DEBIAN_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 #: Each program, and the package of Debian or conda-forge that has it.
-PROGRAMS = {"micromamba": "micromamba", "dpkg-deb": "dpkg", "rpmbuild": "rpm", "strip": "binutils"}
+PROGRAMS = {"micromamba": "micromamba", "strip": "binutils"}
+#: The program that packs each format, and its package.
+PACKERS = {"deb": ("dpkg-deb", "dpkg"), "rpm": ("rpmbuild", "rpm")}
 HOME = Path("/usr/lib/peercron")
 #: The operator's own Python packages. They outlive an upgrade.
 LOCAL = Path("/usr/local/lib/peercron")
@@ -267,7 +270,8 @@ def pack_deb(build: Build, out: Path) -> Path:
     for script in ("postinst", "prerm"):
         write(control / script, build.render(f"deb/{script}"))
     path = out / f"peercron_{build.version}-{build.revision}_{architecture}.deb"
-    run("dpkg-deb", "--root-owner-group", "-Zzstd", "-z6", "--build", build.root, path)
+    # The dpkg of Debian 11 cannot read zstd.
+    run("dpkg-deb", "--root-owner-group", "-Zxz", "-z1", "--build", build.root, path)
     remove(control)
     return path
 
@@ -283,7 +287,14 @@ def pack_rpm(build: Build, out: Path) -> Path:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("out", type=Path, help="folder for the two packages")
+    parser.add_argument("out", type=Path, help="folder for the packages")
+    parser.add_argument(
+        "--format",
+        dest="formats",
+        action="append",
+        choices=PACKERS,
+        help="build only this format; can be repeated (default: each one whose program is installed)",
+    )
     parser.add_argument(
         "--revision",
         default=time.strftime("%Y%m%d%H%M%S", time.gmtime()),
@@ -297,7 +308,13 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--maintainer must have the form 'NAME <ADDRESS>'")
     if sys.platform != "linux" or platform.machine() not in DEBIAN_ARCHITECTURES:
         parser.error(f"this machine must have Linux on {' or '.join(DEBIAN_ARCHITECTURES)}")
-    if missing := [package for program, package in PROGRAMS.items() if not shutil.which(program)]:
+    possible = [name for name, (program, _) in PACKERS.items() if shutil.which(program)]
+    arguments.formats = list(dict.fromkeys(arguments.formats or possible))
+    needed = PROGRAMS | dict(PACKERS[name] for name in arguments.formats)
+    missing = [package for program, package in needed.items() if not shutil.which(program)]
+    if not arguments.formats:
+        missing.append(" or ".join(package for _, package in PACKERS.values()))
+    if missing:
         parser.error(f"programs are missing: install {', '.join(missing)}")
     return arguments
 
@@ -314,8 +331,11 @@ def main() -> None:
             for step in (*steps, check):
                 print(step.__name__.replace("_", " "), file=sys.stderr)
                 step(build)
-            for pack in (pack_deb, pack_rpm):
-                print(pack(build, arguments.out.resolve()), flush=True)
+            for name, pack in (("deb", pack_deb), ("rpm", pack_rpm)):
+                if name in arguments.formats:
+                    print(pack(build, arguments.out.resolve()), flush=True)
+                elif not shutil.which(PACKERS[name][0]):
+                    print(f"no {name}: {PACKERS[name][0]} is not installed", file=sys.stderr)
     except (BuildError, OSError) as error:
         sys.exit(f"cannot build the packages: {error}")
 

@@ -93,9 +93,22 @@ def test_dpkg_orders_the_versions_as_pip_does() -> None:
 
 @pytest.mark.parametrize(
     ("options", "message"),
-    [(["--revision", "1/2"], "--revision must be"), (["--maintainer", "x"], "NAME <ADDRESS>"), ([], "micromamba")],
+    [
+        (["--revision", "1/2"], "--revision must be"),
+        (["--maintainer", "x"], "NAME <ADDRESS>"),
+        ([], "install micromamba, binutils, dpkg or rpm\n"),
+        (["--format", "rpm"], "install micromamba, binutils, rpm\n"),
+    ],
 )
 def test_the_build_says_what_it_lacks_before_it_starts(tmp_path: Path, options: list[str], message: str) -> None:
     command = [sys.executable, HERE / "build.py", tmp_path / "out", *options]
     done = subprocess.run(command, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
     assert (done.returncode, message in done.stderr, list(tmp_path.iterdir())) == (2, True, [])
+
+
+def test_the_deb_needs_no_rpmbuild(tmp_path: Path) -> None:
+    for program in ("micromamba", "strip", "dpkg-deb"):
+        (tmp_path / program).symlink_to(shutil.which("false"))
+    command = [sys.executable, HERE / "build.py", tmp_path / "out"]
+    done = subprocess.run(command, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
+    assert "cannot build the packages: micromamba create" in done.stderr
