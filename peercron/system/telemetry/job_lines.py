@@ -31,17 +31,17 @@ class Origin(NamedTuple):
 
 
 class JobLineFormatter:
-    """Formats the lines of jobs for the node of this name."""
+    """Formats the lines of jobs for the node of this name. Each line begins with `prefix`."""
 
-    def __init__(self, node: str, *, is_json: bool) -> None:
-        self.node, self.is_json = node, is_json
+    def __init__(self, node: str, *, is_json: bool, prefix: str = "") -> None:
+        self.node, self.is_json, self._prefix = node, is_json, prefix
 
     def format(self, origin: Origin, time_ms: int, text: str, *, is_partial: bool = False) -> bytes:
         """Return the line of the log with its line end, or several if the text is very long.
 
         `is_partial`: the job's line goes on in the next one.
         """
-        line = _head(self.node, origin, time_ms, is_json=self.is_json)
+        line = self._prefix + _head(self.node, origin, time_ms, is_json=self.is_json)
         if not self.is_json:
             line += f"{' partial=true' * is_partial} | {printable(text, keep=_TAB)}\n"
         elif is_partial:

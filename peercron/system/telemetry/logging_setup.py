@@ -20,6 +20,7 @@ from peercron.system.config.settings import Settings
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.telemetry.job_lines import JobLineFormatter, log_time
 from peercron.system.telemetry.job_log import JOB_LOG, JobLog
+from peercron.system.telemetry.journal import JournalHandler, is_journal, level_prefix
 from peercron.system.telemetry.log_writer import Descriptor, LogWriter
 from peercron.system.telemetry.recent_warnings import PROBLEMS, extra_fields
 from peercron.system.text.control_characters import printable
@@ -108,13 +109,16 @@ class RepeatFilter(logging.Filter):
 
 def configure(settings: Settings | WorkerSettings, stream: TextIO | None = None, clock: Clock | None = None) -> None:
     """Send all logs of this process to `stream` (default: stderr) in the format of the settings."""
+    to_journal = is_journal(stream or sys.stderr)
     if settings.log_job_output and stream is None:
         # Jobs can fill the pipe of stderr. So no write to it may block, not even that of the last error message.
         writer = LogWriter(Descriptor(sys.stderr.fileno()), _report_dropped)
         atexit.register(writer.stop, EXIT_WAIT_S)
         sys.stderr = writer
-        JOB_LOG.log = JobLog(JobLineFormatter(settings.name, is_json=settings.log_format == "json"), writer)
-    handler = logging.StreamHandler(stream or sys.stderr)
+        prefix = level_prefix(logging.INFO) if to_journal else ""
+        formatter = JobLineFormatter(settings.name, is_json=settings.log_format == "json", prefix=prefix)
+        JOB_LOG.log = JobLog(formatter, writer)
+    handler = (JournalHandler if to_journal else logging.StreamHandler)(stream or sys.stderr)
     handler.setFormatter(
         JsonFormatter(settings.name) if settings.log_format == "json" else TextFormatter(settings.name)
     )

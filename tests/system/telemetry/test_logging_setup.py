@@ -106,3 +106,17 @@ def test_strangers_cannot_fill_the_log() -> None:
     for number in range(3 * logging_setup.REMEMBERED_MAX):
         logging.getLogger("peercron.consensus.transport").warning("peer_refused", extra={"origin": number})
     assert stream.getvalue().count("peer_refused") == logging_setup.REMEMBERED_MAX
+
+
+@pytest.mark.parametrize("is_journal", [True, False])
+def test_only_journald_gets_the_level_before_each_line(tmp_path, monkeypatch, *, is_journal: bool) -> None:
+    with (tmp_path / "log").open("w") as stream:
+        status = (tmp_path / "log" if is_journal else tmp_path).stat()
+        monkeypatch.setenv("JOURNAL_STREAM", f"{status.st_dev}:{status.st_ino}")
+        logging_setup.configure(load({"peers": "127.0.0.1:1", "log_level": "debug"}, {}), stream)
+        for level in (logging.DEBUG, logging.INFO, logging.WARNING, logging.CRITICAL):
+            logging.getLogger("x").log(level, "event")
+        logging.getLogger("x").error("failed", exc_info=ValueError("why"))
+        configured()
+    prefixes = re.findall(r"(?m)^(?:<(\d)>)?(?:20|ValueError)", (tmp_path / "log").read_text())
+    assert prefixes == (list("764233") if is_journal else [""] * 6)
