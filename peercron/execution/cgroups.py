@@ -58,7 +58,8 @@ def _is_delegated(folder: str) -> bool:
         with contextlib.suppress(OSError):
             if os.getxattr(folder, name) == b"1":
                 return True
-    return False
+    # Before version 251, systemd marks the group only for root. But it gives a delegated group to the service's user.
+    return folder.endswith(".service") and os.stat(folder).st_uid == os.geteuid() != os.stat(f"{folder}/..").st_uid
 
 
 def _move_processes(source: str, target: str) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -61,6 +62,26 @@ def test_a_group_of_others_is_left_alone(unit: Path, monkeypatch: pytest.MonkeyP
     assert cgroups.prepare_parent() == ""
     assert (unit / "cgroup.subtree_control").read_text() == ""
     assert not (unit / "peercron-node").exists()
+
+
+@pytest.mark.parametrize(
+    ("name", "owner", "parent_owner", "is_delegated"),
+    [
+        ("a.service", 7, 0, True),
+        ("a.service", 0, 0, False),
+        ("a.service", 7, 7, False),  # a service of the user's own systemd
+        ("container", 7, 0, False),
+    ],
+)
+def test_an_older_systemd_delegates_a_group_by_giving_it_to_the_user(
+    tmp_path: Path, name: str, owner: int, parent_owner: int, *, is_delegated: bool
+) -> None:
+    folder = f"{tmp_path}/{name}"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "geteuid", lambda: 7)
+        patch.setattr(os, "stat", lambda path: SimpleNamespace(st_uid=owner if path == folder else parent_owner))
+        found = cgroups._is_delegated(folder)
+    assert found == is_delegated
 
 
 def test_without_the_memory_controller_there_are_no_groups(unit: Path) -> None:
