@@ -6,20 +6,33 @@ Each test boots systemd in namespaces of its own, on an overlay that is thrown a
 from __future__ import annotations
 
 import re
-import sys
-from pathlib import Path
 
 import pytest
 
-from tests.deploy.systemd_host import Host, boot, execute, require_hosts
+from tests.deploy.service_hosts import install, service_host
+from tests.deploy.systemd_host import Host
 
 pytestmark = [pytest.mark.root, pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
-REPOSITORY = Path(__file__).resolve().parents[2]
 ENVIRONMENT = {
     "PATH": "/opt/peercron/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "PEERCRON_TOKEN_FILE": "/var/lib/peercron/first.token",
 }
+MAIL_SETTINGS = """set -e
+printf '127.0.0.1 localhost\\n127.0.1.1 cronhost.test cronhost\\n' > /etc/hosts
+echo cronhost.test > /etc/mailname
+echo 'postfix postfix/main_mailer_type select Local only' | debconf-set-selections
+rm -rf /var/mail/*
+useradd --create-home ops
+"""
+UNITS_BY_HAND = """set -e
+useradd --system --shell /usr/sbin/nologin peercron
+install -d /etc/peercron
+echo PEERCRON_PEERS=127.0.0.1:7400 > /etc/peercron/peercron.env
+head -c 32 /dev/urandom | base64 > /etc/peercron/secret
+install -m 0644 /opt/source/deploy/systemd/*.service /opt/source/deploy/systemd/*.socket /etc/systemd/system/
+systemctl daemon-reload
+"""
 JOBS = """
 [[jobs]]
 name = "mailto"
@@ -41,33 +54,28 @@ def wait_for_mail(host: Host, line: str) -> None:
     host.wait_for(f"grep -qsx '{line}' /var/mail/ops")
 
 
-def download(folder: Path, package: str) -> None:
-    """Download a mail program, `mail`, and the packages that they need on this host."""
-    plan = execute(["apt-get", "--simulate", "--no-install-recommends", "install", package, "bsd-mailx"])
-    names = {package, *re.findall(r"(?m)^Inst (\S+)", plan.stdout)}
-    if "Remv " in plan.stdout:
-        pytest.skip("this host has another mail program")
-    if plan.returncode or execute(["apt-get", "download", *names], cwd=folder).returncode:
-        pytest.skip(f"apt-get cannot download {package}")
-
-
-@pytest.fixture(scope="module", params=["postfix", "exim4-daemon-light"])
-def packages(request, tmp_path_factory) -> Path:
-    """Return a folder with the packages of a mail program. It has the name of that program."""
-    require_hosts("apt-get", "/lib/systemd/systemd")
-    if {path.stat().st_dev for path in (REPOSITORY, Path(sys.prefix))} != {Path("/").stat().st_dev}:
-        pytest.skip("the repository and Python must be on the root file system")
-    folder = tmp_path_factory.mktemp("packages") / request.param
-    folder.mkdir()
-    download(folder, request.param)
-    return folder
-
-
-@pytest.fixture
-def host(packages, tmp_path):
-    with boot("mail_host.sh", tmp_path / "host", packages, REPOSITORY, sys.executable, variables=ENVIRONMENT) as found:
-        found.run(f"systemctl start {'postfix@-' if packages.name == 'postfix' else 'exim4'} peercron")
+@pytest.fixture(params=["postfix", "exim4-daemon-light"])
+def host(request, system, tmp_path):
+    packages = system.download(request.param, "bsd-mailx")
+    with service_host(system, tmp_path / "host", **ENVIRONMENT) as found:
+        found.run(MAIL_SETTINGS)
+        install(found, packages)
+        found.run(UNITS_BY_HAND)
+        # Debian 13 has no instance of Postfix's unit.
+        found.run(f"systemctl start {'postfix postfix@-' if request.param == 'postfix' else 'exim4'} || true")
+        found.run("systemctl start peercron")
         yield found
+
+
+def test_five_mails_arrive_at_once_and_once(host: Host) -> None:
+    job = '[[jobs]]\nname = "m{0}"\nshell = "echo mail number {0}"\nmailto = "ops"\n'
+    host.run("peercron apply -f -", "".join(map(job.format, range(5))))
+    for number in range(5):
+        host.run(f"peercron job run m{number} -f")
+    host.wait_for("[ $(grep -c '^mail number' /var/mail/ops) -ge 5 ]")
+    # A delivery that was killed stays in the queue, whose next run repeats it.
+    host.wait_for("! mailq | grep ops")
+    assert sorted(re.findall(r"(?m)^mail number (.)", host.run("cat /var/mail/ops"))) == list("01234")
 
 
 def test_the_node_and_its_jobs_send_mail_from_their_sandbox(host: Host) -> None:

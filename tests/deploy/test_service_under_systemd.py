@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import json
 import shlex
-import sys
-from pathlib import Path
 
 import pytest
 
-from tests.deploy.systemd_host import boot, require_hosts
+from tests.deploy.service_hosts import service_host
 
 pytestmark = pytest.mark.root
 
-REPOSITORY = Path(__file__).resolve().parents[2]
 ENVIRONMENT = "/opt/a b%h${HOME}$$"
 TEXT = "a \"b\" 'c' \\n $HOME %h `x` #"
 PEERCRON = shlex.quote(f"{ENVIRONMENT}/bin/peercron")
@@ -23,16 +20,16 @@ MAIN_PID = "systemctl show --property=MainPID --value peercron"
 LONG_JOB = "echo started >> /tmp/starts; until [ -e /tmp/go ]; do sleep .2; done; peercron job list && touch /tmp/done"
 
 PRINTS = """echo dump started; echo '{"rows": 3}'"""
+#: No driver has this number, so the kernel answers "No such device" to those who may open it.
+DEVICE = "mknod -m 0660 /dev/tape c 60 0 && chgrp tape /dev/tape"
+#: At its default rate, journald takes at most 60,000 lines in 30 s.
+MANY_LINES = 70_000
 JOURNAL = """journalctl -u peercron -o cat -g '"job_output","job":"default/backup"'"""
 
 
 @pytest.fixture
-def host(tmp_path):
-    require_hosts("/lib/systemd/systemd", "setpriv")
-    if {path.stat().st_dev for path in (REPOSITORY, Path(sys.prefix))} != {Path("/").stat().st_dev}:
-        pytest.skip("the repository and Python must be on the root file system")
-    variables = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
-    with boot("service_host.sh", tmp_path / "host", REPOSITORY, sys.executable, ENVIRONMENT, variables=variables) as up:
+def host(system, tmp_path):
+    with service_host(system, tmp_path / "host", ENVIRONMENT) as up:
         yield up
 
 
@@ -51,6 +48,12 @@ def finds_lines_in_the_journal(host):
         (each["job"], each["attempt"], each.get("line") or each["json"]) for each in map(json.loads, text.splitlines())
     ]
     assert found == [("default/backup", 1, "dump started"), ("default/backup", 1, {"rows": 3})]
+
+
+def run_job(host, name, script):
+    """Return the output of a job, also if it fails."""
+    host.run(f"peercron job add {name} --shell {shlex.quote(script)}")
+    return host.attempt(f"peercron job run {name} --follow").stdout
 
 
 @pytest.mark.long
@@ -96,3 +99,57 @@ def test_a_worker_says_whether_it_has_joined(host):
     refused = host.attempt(f"{worker} < /var/lib/peercron/first.token").stdout
     assert "no worker token" in refused
     assert "the worker runs: worker w, voter https://cronhost:8400" in host.run(f"{worker} < /root/token")
+
+
+@pytest.mark.exhaustive
+def test_systemd_knows_each_line_of_the_units(host):
+    host.run(f"{PEERCRON} service install --peers cronhost")
+    host.run("cp /opt/source/deploy/systemd/peercron-worker.service /etc/systemd/system/")
+    host.run(f"ln -s {shlex.quote(ENVIRONMENT)} /opt/peercron")
+    assert host.run("systemd-analyze verify --man=no /etc/systemd/system/peercron*.s* | grep peercron; true") == ""
+    assert host.run("journalctl --quiet -p warning _PID=1 | grep peercron; true") == ""
+
+
+@pytest.mark.exhaustive
+def test_a_job_opens_the_devices_that_its_user_may_open(host):
+    host.run(f"{DEVICE} && useradd --system --groups tape peercron && {PEERCRON} service install --peers cronhost")
+    assert "No such device" in host.attempt("runuser -u peercron cat /dev/tape").stdout
+    assert "No such device" in run_job(host, "tape", "cat /dev/tape")
+    host.run("chmod 0600 /dev/tape")
+    assert "Permission denied" in run_job(host, "closed", "cat /dev/tape")
+
+
+@pytest.mark.exhaustive
+def test_the_guardian_knows_that_its_control_group_is_its_own(host):
+    """That is the condition for `memory_max` in the kernel, beside a memory controller, which not all machines have."""
+    host.run(f"{PEERCRON} service install --peers cronhost")
+    program = (
+        "import os; from peercron.execution import cgroups as c; "
+        "f = c._MOUNT + c._own_group().removesuffix('/' + c._NODE); "
+        "os.mkdir(f + '/new'); print('delegated:', c._is_delegated(f))"
+    )
+    assert "delegated: True" in run_job(host, "group", shlex.join([f"{ENVIRONMENT}/bin/python", "-c", program]))
+
+
+@pytest.mark.exhaustive
+def test_the_journal_knows_warnings_and_why_the_node_has_ended(host):
+    host.run(f"{PEERCRON} service install --peers cronhost --log-job-output")
+    run_job(host, "talks", "echo '<3>no error'")
+    host.run("kill -KILL $(grep -lx peercron-guard /proc/[0-9]*/comm | cut -d/ -f3)")
+    journal = "journalctl --quiet -o cat _SYSTEMD_UNIT=peercron.service"
+    host.wait_for(f"""{journal} | grep -E '"level":"(warning|error)"' && {journal} | grep '<3>no error'""")
+    host.run("systemctl stop peercron && journalctl --sync")
+    lines = [json.loads(line) for line in host.run(journal).splitlines()]
+    warnings = [json.loads(line) for line in host.run(f"{journal} -p warning").splitlines()]
+    assert warnings == [line for line in lines if line["level"] != "info"]
+
+    host.run("echo PEERCRON_PROFILE=wrong >> /etc/peercron/peercron.env; ! systemctl start peercron")
+    host.wait_for(f"{journal} -p err | grep PEERCRON_PROFILE")
+
+
+@pytest.mark.exhaustive
+def test_the_journal_gets_each_line_of_a_talkative_job(host):
+    host.run(f"{PEERCRON} service install --peers cronhost --log-job-output")
+    run_job(host, "backup", f"seq {MANY_LINES}")
+    host.wait_for(f"""journalctl -u peercron -o cat -n 20 | grep '"line":"{MANY_LINES}"'""")
+    assert host.run("journalctl -u peercron -o cat | grep -c job_output") == f"{MANY_LINES}\n"

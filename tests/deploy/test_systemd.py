@@ -101,3 +101,21 @@ def test_a_worker_has_the_sandbox_and_the_restart_rules_of_a_node() -> None:
         return [line for line in unit[unit.index("WatchdogSec") :].splitlines() if line and line[0] != "#"]
 
     assert rules((FOLDER / "peercron-worker.service").read_text(encoding="utf-8")) == rules(UNIT)
+
+
+def test_the_units_need_no_newer_systemd_than_247_and_deny_no_device() -> None:
+    """test_service_under_systemd.py tries them on that version. ProtectClock= implies a list of allowed devices."""
+    for path in FOLDER.glob("*.s*"):
+        assert not re.findall(r"(?m)^(?:ExitType=|ProtectClock=|Device\w+=|PrivateDevices=|\w.*%d)", path.read_text())
+
+
+@pytest.mark.processes
+@pytest.mark.skipif(not shutil.which("perl"), reason="needs perl")
+def test_needrestart_restarts_only_the_units_without_jobs() -> None:
+    units = [path.name.replace("@", "@0-1-2") for path in sorted(FOLDER.glob("*.service"))]
+    program = """use strict; our %nrconf = (blacklist_rc => [], override_rc => {});
+        do shift; die $@ if $@;
+        for my $patterns ($nrconf{blacklist_rc}, [keys %{$nrconf{override_rc}}]) {
+            print join(" ", grep { my $unit = $_; !grep { $unit =~ /$_/ } @$patterns } @ARGV), "\\n" }"""
+    output = subprocess.check_output(["perl", "-e", program, FOLDER / "needrestart.pl", *units], text=True)
+    assert output == "peercron-worker.service peercron.service\n" * 2

@@ -11,8 +11,8 @@ from typing import Final
 from peercron.cli.output import print_line
 from peercron.cli.service.given_settings import OPTIONS, Given
 from peercron.cli.service.host import Host
-from peercron.cli.service.plans import PUBLIC, File, example_files, lost_keys
-from peercron.cli.service.unit_files import EXAMPLES, SHARED_UNITS, UNITS, USER, Service
+from peercron.cli.service.plans import PUBLIC, File, example_files, files_for_other_programs, lost_keys
+from peercron.cli.service.unit_files import EXAMPLES, FOR_OTHER_PROGRAMS, SHARED_UNITS, UNITS, USER, Service
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.system.config.fields import Kind
 from peercron.system.host.file_status import exists
@@ -82,8 +82,8 @@ def write_files(host: Host, files: Iterable[File]) -> None:
 
 
 def offer_programs(host: Host) -> None:
-    """Let sudo and jobs find this `peercron`, and people the drop-ins."""
-    write_files(host, example_files())
+    """Let sudo and jobs find this `peercron`, and people the drop-ins. Tell needrestart about the units."""
+    write_files(host, [*example_files(), *files_for_other_programs()])
     if host.path(SENDMAIL_LINK).is_symlink():
         host.link(SENDMAIL_LINK, f"{host.scripts}/peercron-sendmail")
     script = f"{host.scripts}/peercron"
@@ -140,8 +140,9 @@ def remove(host: Host, services: list[Service]) -> None:
     for name in names:
         host.path(f"{UNITS}/multi-user.target.wants/{name}").unlink(missing_ok=True)
     paths = [f"{UNITS}/{name}" for name in (*SHARED_UNITS, *names)] + [file.path for file in example_files()]
-    write_files(host, [File(path, None) for path in paths])
-    with suppress(OSError):  # people have added files
-        host.path(EXAMPLES).rmdir()
+    write_files(host, [File(path, None) for path in (*paths, *FOR_OTHER_PROGRAMS)])
+    for folder in (EXAMPLES, "/etc/needrestart/conf.d", "/etc/needrestart"):
+        with suppress(OSError):  # it has other files
+            host.path(folder).rmdir()
     if host.has_systemd():
         host.run("systemctl", "daemon-reload")

@@ -16,6 +16,7 @@ from peercron.cli.service.host import Host
 from peercron.cli.service.unit_files import (
     CREDENTIALS,
     EXAMPLES,
+    FOR_OTHER_PROGRAMS,
     MEMBER,
     SECOND_SECRET_DROP_IN,
     SECOND_SECRET_LINES,
@@ -41,7 +42,7 @@ SECRET: Final = CREDENTIALS["secret_file"]
 #: The values of these variables may have a password.
 SECRET_VARIABLES: Final = frozenset(spec.variable for spec in OPTIONS.values() if spec.is_secret or spec.key == "beat")
 #: Lines that the units of the release before had. Losing them needs no warning.
-_FORMER_LINES: Final = frozenset({("ExitType", "cgroup")})
+_FORMER_LINES: Final = frozenset({("ExitType", "cgroup"), ("ExitType", "main"), ("ProtectClock", "yes")})
 
 
 class File(NamedTuple):
@@ -154,7 +155,7 @@ def _credential_files(host: Host, credentials: dict[str, bytes]) -> Iterator[Fil
         is_same = stored is not None and stored.strip() == credentials[key]
         yield File(path, stored if is_same else credentials[key] + b"\n", PRIVATE)
         if is_second:
-            yield File(SECOND_SECRET_DROP_IN, rendered(SECOND_SECRET_LINES, host, host.systemd_version()).encode())
+            yield File(SECOND_SECRET_DROP_IN, SECOND_SECRET_LINES.encode())
 
 
 def _env_file(host: Host, service: Service, text: str) -> File:
@@ -166,10 +167,10 @@ def _env_file(host: Host, service: Service, text: str) -> File:
 
 def unit_files(host: Host, services: Iterable[Service]) -> list[File]:
     """Return the units of these services for this interpreter. Raises PeercronError if one is masked."""
-    version, files = host.systemd_version(), []
+    files = []
     for name in (*SHARED_UNITS, *(service.unit for service in services)):
         if os.path.realpath(host.path(f"{UNITS}/{name}")) != os.devnull:
-            files.append(File(f"{UNITS}/{name}", rendered(shipped(name), host, version).encode()))
+            files.append(File(f"{UNITS}/{name}", rendered(shipped(name), host).encode()))
         elif name not in SHARED_UNITS:
             raise PeercronError(f"{name} is masked; run: systemctl unmask {name}")
     return files
@@ -177,6 +178,10 @@ def unit_files(host: Host, services: Iterable[Service]) -> list[File]:
 
 def example_files() -> list[File]:
     return [File(f"{EXAMPLES}/{path.name}", path.read_bytes()) for path in sorted(SHIPPED.glob("*.conf"))]
+
+
+def files_for_other_programs() -> list[File]:
+    return [File(path, shipped(name).encode()) for path, name in FOR_OTHER_PROGRAMS.items()]
 
 
 def lost_keys(host: Host, file: File) -> list[str]:
@@ -187,7 +192,7 @@ def lost_keys(host: Host, file: File) -> list[str]:
     lost = [
         (key, value) for key, value in directives(host.read_text(file.path)) if (key, value) not in kept | _FORMER_LINES
     ]
-    ours = r"-m peercron\S*( node| worker)?$|%t/peercron-sendmail$|_FILE=%t/credentials/%n/(secret|token)$"
+    ours = r"-m peercron\S*( node| worker)?$|%t/peercron-sendmail$|_FILE=%d/(secret|token)$"
     return list(dict.fromkeys(f"{key}=" for key, value in lost if not re.search(ours, value)))
 
 

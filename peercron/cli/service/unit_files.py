@@ -38,10 +38,10 @@ SECOND_SECRET_LINES: Final = f"""\
 
 [Service]
 LoadCredential=second-secret:{CREDENTIALS["second_secret_file"]}
-Environment=PEERCRON_SECOND_SECRET_FILE=%d/second-secret
+Environment=PEERCRON_SECOND_SECRET_FILE=%t/credentials/%n/second-secret
 """
-#: The first version of systemd that knows %d, the folder of the credentials.
-_SYSTEMD_WITH_D: Final = 251
+#: File of another program -> the shipped file with its content. That program may be installed later.
+FOR_OTHER_PROGRAMS: Final = {"/etc/needrestart/conf.d/peercron.conf": "needrestart.pl"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,12 +76,10 @@ def shipped(name: str) -> str:
     return (SHIPPED / name).read_text(encoding="utf-8")
 
 
-def rendered(text: str, host: Host, systemd_version: int | None) -> str:
-    """Return the text of a unit for this host's interpreter and systemd."""
+def rendered(text: str, host: Host) -> str:
+    """Return the text of a unit for this host's interpreter."""
     if re.search(r"""["'\\\x00-\x1f\x7f\ud800-\udfff]""", host.python + host.scripts):
         raise PeercronError(f"systemd cannot start {host.python!r}; install peercron in a path without such characters")
-    if systemd_version is not None and systemd_version < _SYSTEMD_WITH_D:
-        text = text.replace("=%d/", "=%t/credentials/%n/")
     # systemd expands $ in the arguments, but not in the path. Python finds its environment through argument 0.
     python = f"{_word(f'@{host.python}')} {_argument(host.python)}" if "$" in host.python else _word(host.python)
     programs = {"python": python, "peercron-sendmail": _argument(f"{host.scripts}/peercron-sendmail")}

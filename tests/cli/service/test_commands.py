@@ -22,7 +22,8 @@ NO_RESTART = ["systemctl enable peercron.service", "systemctl start peercron.ser
 def by_hand(host):
     """Return a host that was set up as the manual of 0.4.0 said."""
     for path in SHIPPED.glob("*.s*"):
-        content = path.read_bytes().replace(b"ExitType=main", b"ExitType=cgroup")
+        content = path.read_bytes().replace(b"=%t/credentials/%n/", b"=%d/")
+        content = content.replace(b"[Service]\n", b"[Service]\nExitType=cgroup\nExitType=main\nProtectClock=yes\n")
         host.write(f"/etc/systemd/system/{path.name}", content, 0o644)
     host.write(ENV, b"# ours\nPEERCRON_PEERS=a:7400,b:7400,c:7400\n#PEERCRON_DC=fra\nDB='x y'", 0o640)
     host.write(SECRET, b"short but in use", 0o600)
@@ -207,6 +208,16 @@ def test_an_older_systemd_gets_the_folder_of_the_credentials_in_full(host):
     host.version = 249
     host.install("--peers", "a")
     assert "\nEnvironment=PEERCRON_SECRET_FILE=%t/credentials/%n/secret\n" in host.read_text(UNIT)
+
+
+def test_needrestart_has_its_file_from_the_installation_or_an_upgrade_until_the_removal(by_hand):
+    for command in ("upgrade", "install"):
+        assert by_hand.attempt_service(command).exit_code == 0
+        by_hand.path("/etc/needrestart/conf.d/peercron.conf").unlink()
+    by_hand.install()
+    assert by_hand.changes() == NO_RESTART
+    by_hand.attempt_service("uninstall")
+    assert not by_hand.path("/etc/needrestart").exists()
 
 
 def test_a_dry_run_prints_the_files_but_no_secret(by_hand):

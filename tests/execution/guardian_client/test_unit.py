@@ -138,7 +138,7 @@ async def test_a_guardian_in_its_own_unit_has_the_node_s_variables_and_ends_on_s
 @pytest.mark.processes
 async def test_the_main_process_of_the_unit_outlives_its_guardian_until_the_jobs_have_ended(tmp_path, monkeypatch):
     """systemd kills the unit's other processes when this one ends. So it must end neither too early nor never."""
-    assert "\nExitType=main\n" in (ROOT / "deploy/systemd/peercron-guardian@.service").read_text()
+    assert "ExitType=" not in (ROOT / "deploy/systemd/peercron-guardian@.service").read_text()
     monkeypatch.chdir(tmp_path)
     node = Harness(tmp_path)
     config = ExecutionConfig(node.data_dir, "a", guardian_socket=Path("unit.socket"))

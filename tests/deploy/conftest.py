@@ -1,0 +1,21 @@
+"""Fixtures for the tests with hosts."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.deploy.service_hosts import SYSTEMS, System, system_of
+
+
+@pytest.fixture(scope="session")
+def systems_folder(tmp_path_factory) -> Path:
+    """Return the folder in which all tests share the fresh systems and their packages."""
+    return tmp_path_factory.mktemp("systems")
+
+
+@pytest.fixture(params=SYSTEMS)
+def system(request, systems_folder) -> System:
+    """Run the test on this machine's systemd, and with --exhaustive on that of each release of Debian."""
+    return system_of(request.param, systems_folder)
