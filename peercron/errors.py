@@ -75,6 +75,10 @@ class ConfigError(PeercronError):
         super().__init__("\n".join(str(problem) for problem in self.problems))
 
 
+class AddressUnavailable(ConfigError):
+    """A node cannot listen at its address now. The settings may be right, so a later start can succeed."""
+
+
 class ScheduleError(PeercronError):
     """The schedule is not valid."""
 
@@ -85,6 +89,10 @@ class DataDirError(PeercronError):
     """The data directory cannot be used."""
 
     code = "data_dir"
+
+
+class DataDirInUse(DataDirError):
+    """Another process has the data directory now. It may be about to end, so a later start can succeed."""
 
 
 class DiskFull(DataDirError, OSError):

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 import ssl
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from peercron.system.net.address import is_ip_address
+from peercron.system.net.host_addresses import look_up
 
 #: Time limit for the look-up of a host name. By default, Linux waits 5 s before it asks the second name server.
 LOOK_UP_TIMEOUT_S: Final = 15.0
@@ -33,7 +32,7 @@ async def connect(
     """
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(LOOK_UP_TIMEOUT_S):
-        addresses = await _look_up(host, port)
+        addresses = await look_up(host)
     while True:
         address = addresses.pop(0)
         try:
@@ -44,20 +43,3 @@ async def connect(
         except OSError as error:  # a TimeoutError is an OSError too
             if isinstance(error, ssl.SSLError) or not addresses:
                 raise
-
-
-async def _look_up(host: str, port: int) -> list[str]:
-    """Return the IP addresses of a host, at least one. Raises OSError if the name cannot be resolved."""
-    if is_ip_address(host):
-        return [host]
-    try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (UnicodeError, RuntimeError) as error:
-        # A part of the name is too long, or the system allows no more threads. asyncio looks up names in threads.
-        raise OSError(str(error)) from error
-    return [_with_interface(*address) for *_, address in found]
-
-
-def _with_interface(address: str, port: int, flow: int = 0, interface: int = 0) -> str:
-    """Return an IP address with its interface, if it has one. A link-local IPv6 address is invalid without it."""
-    return f"{address}%{interface}" if interface else address

@@ -11,7 +11,7 @@ import asyncio
 import logging
 import random
 import ssl
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, Protocol
@@ -133,8 +133,12 @@ class Transport:
         self._dialer.set_targets(self._peers, self._hints)
 
     async def listen(self, host: str, port: int) -> None:
-        """Accept connections at one more address. Raises OSError if it is not available."""
+        """Accept connections. Raises OSError if the address is not available."""
         await self._acceptor.listen(host, port)
+
+    def listen_at(self, addresses: Collection[str], port: int) -> Mapping[str, OSError]:
+        """Accept connections at these IP addresses from now on. Returns the error of each that is not available."""
+        return self._acceptor.listen_at(addresses, port)
 
     async def close(self) -> None:
         self.closing = True

@@ -8,6 +8,7 @@ import signal
 import sys
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
@@ -22,22 +23,24 @@ from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.disconnect_when_killed import free_memory_last
 from peercron.daemon.http.app import Server, serve
 from peercron.daemon.http.route_table import route_names
+from peercron.daemon.listening import Listeners, Port
 from peercron.daemon.long_turns import LongTurnLog
-from peercron.daemon.loopback_hostname import listen_for_members
+from peercron.daemon.own_address import ReadSettings, next_address, wait_for_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.replicas import Replica, enter_cluster
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.daemon.systemd import SystemdReporter, report_loading
 from peercron.errors import (
+    AddressUnavailable,
     ConfigError,
     DataDirError,
+    DataDirInUse,
     DiskFull,
     Expelled,
     NoLeader,
     OutcomeUnknown,
     PeercronError,
     PeerRejected,
-    Problem,
     ProposalError,
     Refused,
     TooOld,
@@ -56,6 +59,7 @@ from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.config.settings import OPEN_HTTP, Settings
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.open_files_limit import raise_soft_limit
+from peercron.system.net.host_addresses import cannot_listen
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.telemetry.logging_setup import rename_node
 
@@ -92,6 +96,7 @@ class RunningNode(NamedTuple):
     server: Server
     background: BackgroundTasks
     replica: Replica
+    listeners: Listeners
 
 
 class Host(NamedTuple):
@@ -102,10 +107,21 @@ class Host(NamedTuple):
     serve: Callable[[RunningNode], Coroutine[Any, Any, None]]
 
 
-async def run_node(settings: Settings) -> int:
+class _Process(NamedTuple):
+    """The parts that stay when this process starts its node again."""
+
+    received: Signals
+    signals: SignalHandlers
+    reporter: SystemdReporter
+    host: Host | None = None
+    read: ReadSettings | None = None
+
+
+async def run_node(settings: Settings, read: ReadSettings) -> int:
     """Run one node until SIGTERM, SIGINT or SIGUSR2, and return the exit code.
 
     SIGUSR2 means that the node will be started again at once. Its attempts then go on, as far as they can.
+    `read` gives the settings again, if the host gets the node's address late or gets another one.
 
     0: the node stopped normally.
     1: the node has one of these problems:
@@ -113,6 +129,7 @@ async def run_node(settings: Settings) -> int:
     - Another error of the disk, or an internal error, has halted the node.
     - A newer release wrote the node's data, or the installed pysyncobj is not the tested one.
     - At the start, the log could not be read or written, or the guardian of the jobs did not start.
+    - Another process has one of its ports, or its data directory.
     - With --rejoin: the membership has ended. The next start joins the cluster again.
     - With --expect: the cluster was not founded in time. The next start looks for its founders again.
     2: the settings are wrong, the cluster rejected the node, or its data directory is damaged or cannot be used. A
@@ -121,36 +138,60 @@ async def run_node(settings: Settings) -> int:
     received = Signals.unset()
     signals = received.handle()
     try:
-        return await run_until_stopped(settings, received, signals)
+        return await run_until_stopped(settings, received, signals, read=read)
     finally:
         # Ignore further signals, because a second SIGTERM would change the exit code.
         signals.ignore()
 
 
 async def run_until_stopped(
-    settings: Settings, received: Signals, signals: SignalHandlers, host: Host | None = None
+    settings: Settings,
+    received: Signals,
+    signals: SignalHandlers,
+    host: Host | None = None,
+    read: ReadSettings | None = None,
 ) -> int:
-    """Like `run_node`, for a caller that handles the signals already."""
+    """Like `run_node`, for a caller that handles the signals already. Without `read`, the address must be there."""
     raise_soft_limit()
     set_time_slice(SHORT_NS)
-    for warning in settings.warnings:
-        if warning.code != OPEN_HTTP:  # `_warn_open_access` checks this later
-            log.warning("settings", extra={"reason": warning.text})
-    reporter = SystemdReporter()
-    reporter.start()
+    process = _Process(received, signals, SystemdReporter(), host, read)
+    process.reporter.start()
+    try:
+        outcome = await _with_address(settings, process)
+        if isinstance(outcome, Settings):
+            for warning in outcome.warnings:
+                if warning.code != OPEN_HTTP:  # `_warn_open_access` checks this later
+                    log.warning("settings", extra={"reason": warning.text})
+        while isinstance(outcome, Settings):
+            outcome = await _with_certificates(outcome, process)
+    except ConfigError as error:
+        return _exit(error, USAGE)
+    finally:
+        process.reporter.stop()
+    return outcome
+
+
+async def _with_address(settings: Settings, process: _Process) -> Settings | int:
+    """Return the settings once this host has the node's address, or the exit code if a signal came first."""
+    if process.read is None:
+        return settings
+    waiting = wait_for_address(settings, process.read, partial(setattr, process.reporter, "address_problem"))
+    found = await _unless(process.received.stopping, waiting)
+    process.reporter.address_problem = ""
+    return 0 if found is None else found
+
+
+async def _with_certificates(settings: Settings, process: _Process) -> Settings | int:
     renewal = None
     try:
         certificates = NodeCertificates.of(settings)
         if certificates is not None:
-            signals.handlers[signal.SIGHUP] = partial(_reload, certificates, received)
+            process.signals.handlers[signal.SIGHUP] = partial(_reload, certificates, process.received)
             renewal = start_task(certificates.watch())
-        return await _start_and_run(settings, certificates, received, reporter, host)
-    except ConfigError as error:
-        return _exit(error, USAGE)
+        return await _start_and_run(settings, certificates, process)
     finally:
         if renewal is not None:
             renewal.cancel()
-        reporter.stop()
 
 
 def _reload(certificates: NodeCertificates, received: Signals) -> None:
@@ -159,36 +200,32 @@ def _reload(certificates: NodeCertificates, received: Signals) -> None:
 
 
 async def _start_and_run(
-    settings: Settings,
-    certificates: NodeCertificates | None,
-    received: Signals,
-    reporter: SystemdReporter,
-    host: Host | None = None,
-) -> int:
+    settings: Settings, certificates: NodeCertificates | None, process: _Process
+) -> Settings | int:
+    """Run a node once. Return the exit code, or the settings with which this process starts the node again."""
+    stopping = process.received.stopping
     try:
-        running = await _start(settings, certificates, received.stopping, host)
+        running = await _start(settings, certificates, stopping, process.host)
     except OSError as error:
         full = disk_full(error, settings.data_dir)
         return _exit_disk_full(full) if full is not None else _exit(error, FAILED)
+    except (TooOld, KernelMismatch, AddressUnavailable, DataDirInUse) as error:
+        return _exit(error, FAILED)
     except (ConfigError, DataDirError, Refused, PeerRejected) as error:
         return _exit(error, USAGE)
     except (JournalDamaged, SnapshotDamaged, SnapshotUnreadable) as error:
         return _exit(DataDirError(f"{settings.data_dir} is damaged: {error}; {REJOIN_ADVICE}"), USAGE)
-    except (TooOld, KernelMismatch) as error:
-        return _exit(error, FAILED)
     if running is None:
         return 0
-    reporter.api = running.api
-    code = await _run(running, received, reporter, host)
-    if code or not running.replica.recovers:
-        return code
+    process.reporter.api = running.api
+    outcome = await _run(running, process)
+    if outcome != 0 or not running.replica.recovers:
+        return outcome
     try:
         running.replica.recover()
     except (OSError, DataDirError) as error:
         return _exit(error, FAILED)
-    if host is not None or received.stopping.is_set():  # an application starts its node again
-        return 0
-    return await _start_and_run(settings, certificates, received, reporter, host)
+    return 0 if process.host is not None or stopping.is_set() else settings  # an application starts its node again
 
 
 async def _start(
@@ -216,12 +253,27 @@ async def _start(
     except BaseException:
         await background.close()
         raise
-    return RunningNode(node, api, server, background, Replica(node, names, certificates))
+    listeners = _listeners(node, api, server, certificates)
+    return RunningNode(node, api, server, background, Replica(node, names, certificates), listeners)
 
 
-async def _run(running: RunningNode, received: Signals, reporter: SystemdReporter, host: Host | None = None) -> int:
-    """Wait for a signal, or until the node must exit. Then stop the node and return the exit code."""
-    node, api, server, background, replica = running
+def _listeners(node: Node, api: NodeApi, server: Server, certificates: NodeCertificates | None) -> Listeners:
+    settings = node.settings
+    for_members = Port(settings.self_address, lambda: settings.secret is not None, node.listen_at)
+    for_clients = Port(settings.http, lambda: not api.open_access_warning, server.listen_at)
+    if certificates is not None:
+        for_clients = replace(for_clients, known_at=certificates.add_hosts)
+
+    def members() -> tuple[str, ...]:
+        return (*settings.peers, *settings.join, *(seat.address for seat in node.status.seats))
+
+    return Listeners((for_members, for_clients), members, node.clock)
+
+
+async def _run(running: RunningNode, process: _Process) -> Settings | int:
+    """Wait for a signal, or until the node must stop. Then return the exit code, or the settings for a new address."""
+    node, api, server, background, replica, listeners = running
+    received, _, reporter, host, read = process
     gc_tuning = GcTuning()
     gc_tuning.start()
     long_turns = LongTurnLog(route_names())
@@ -231,10 +283,8 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     rename_node(api.name)
     log.info("node_started", extra={"node": api.name, "address": node.settings.self_address, "http": server.url})
     settings = node.settings
-    members = tuple(dict.fromkeys((*settings.peers, *settings.join, *(seat.address for seat in node.status.seats))))
     duties: list[Coroutine[Any, Any, None]] = [
-        listen_for_members(settings.self_address, members, node.listen),
-        listen_for_members(settings.http, members, server.listen),
+        listeners.run(),
         _warn_open_access(api),
         _create_first_token(node, api),
         _apply_seed(api),
@@ -246,14 +296,17 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
     until_stopped.start(replica.call_new_replicas())
     for duty in duties:
         tasks.start(duty)
-    await _unless(received.stopping, _ended(node, replica))
+    moved = await _unless(received.stopping, _ended(node, replica, read))
     failure = _failure(node, was_stopped=received.stopping.is_set())
     node.hurry = received.hurrying
-    if not replica.recovers:
+    if moved is not None:
+        log.info("address_changed", extra={"old": settings.self_address, "new": moved.self_address})
+    if moved is None and not replica.recovers:
         reporter.stop(settings.stop_wait_ms / 1000)
+    reporter.api = None
     log.info("node_stopping", extra={"node": api.name})
     tasks.cancel()
-    await _stop(running, received)
+    await _stop(running, received, is_restart=received.restarting.is_set() or moved is not None)
     until_stopped.cancel()
     await background.close()
     long_turns.stop()
@@ -262,15 +315,17 @@ async def _run(running: RunningNode, received: Signals, reporter: SystemdReporte
         return _exit_disk_full(node.driver.halt_error)
     if node.failed.is_set() and (failure is None or not isinstance(failure[0], Expelled)):
         return _exit(PeercronError(f"this node has halted: {node.driver.halt_reason}; {HALT_ADVICE}"), FAILED)
-    return _exit(*failure) if failure is not None else 0
+    if failure is not None:
+        return _exit(*failure)
+    return 0 if moved is None or received.stopping.is_set() else moved
 
 
-async def _stop(running: RunningNode, received: Signals) -> None:
-    node, _, server, _, replica = running
+async def _stop(running: RunningNode, received: Signals, *, is_restart: bool) -> None:
+    node, server, replica = running.node, running.server, running.replica
     if node.membership.own.expelled:
         # The node cannot answer requests any more, so close HTTP at once: clients then ask another node.
         await asyncio.gather(node.stop(), server.close())
-    elif received.restarting.is_set():
+    elif is_restart:
         await node.stop(restart=True)
         await server.close()
     else:
@@ -309,8 +364,11 @@ async def _unless(stopping: asyncio.Event, work: Coroutine[Any, Any, Result]) ->
         stop.cancel()
 
 
-async def _ended(node: Node, replica: Replica) -> None:
-    """Wait until the node must stop: it is expelled, has failed or must recover, or no cluster was founded in time."""
+async def _ended(node: Node, replica: Replica, read: ReadSettings | None) -> Settings | None:
+    """Wait until the node must stop: it is expelled, has failed or must recover, or no cluster was founded in time.
+
+    It also stops if its host has a new address. Then return the settings for that.
+    """
     waits: list[asyncio.Future[Any]] = [
         asyncio.ensure_future(event.wait()) for event in (node.membership.own.ended, node.failed)
     ]
@@ -318,8 +376,13 @@ async def _ended(node: Node, replica: Replica) -> None:
         waits.append(asyncio.ensure_future(replica.watch_majority()))
     if node.settings.expect and not node.membership.own.had_leader:
         waits.append(asyncio.ensure_future(_founding_failed(node)))
+    moving = None
+    if read is not None and node.settings.finds_address:
+        moving = asyncio.ensure_future(next_address(node.settings, read, lambda: node.leadership.leader is not None))
+        waits.append(moving)
     try:
-        await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        return moving.result() if moving is not None and done == {moving} else None
     finally:
         for wait in waits:
             wait.cancel()
@@ -342,8 +405,7 @@ async def _start_node(node: Node) -> None:
     except OSError as error:
         if (full := disk_full(error, settings.data_dir)) is not None:
             raise full from error
-        message = f"cannot listen on {settings.self_address}: {error.strerror or error}"
-        raise ConfigError([Problem("--self", message)]) from error
+        raise cannot_listen("--self", settings.self_address, error) from error
 
 
 async def _reload_modules(api: NodeApi, reloading: asyncio.Event) -> None:

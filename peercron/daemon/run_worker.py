@@ -12,7 +12,7 @@ from typing import Any
 
 from peercron.daemon.signals import Signals
 from peercron.daemon.systemd import SystemdReporter
-from peercron.errors import ConfigError, DataDirError, PeercronError, Refused
+from peercron.errors import ConfigError, DataDirError, DataDirInUse, PeercronError, Refused
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.system.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
 from peercron.system.host.open_files_limit import raise_soft_limit
@@ -45,7 +45,7 @@ async def run_worker(settings: WorkerSettings) -> int:
 
     0: the worker stopped normally.
     1: a service manager should start it again. The disk is full, the guardian did not start, a newer release wrote the
-    data directory, or another process still runs with a copy of that directory.
+    data directory, or another process still runs with that directory or a copy of it.
     2: it should not. The settings or the data directory cannot be used, or the cluster refuses the worker.
     """
     received = Signals.unset()
@@ -104,4 +104,5 @@ async def _reload_modules(reloading: asyncio.Event, worker: Worker) -> None:
 def _exit(error: PeercronError | OSError) -> int:
     """Print the error for the user and return the exit code."""
     sys.stderr.writelines(f"peercron: {printable(line)}\n" for line in str(error).splitlines())
-    return 2 if isinstance(error, ConfigError | DataDirError | Refused) and not isinstance(error, OSError) else 1
+    can_pass = isinstance(error, OSError | DataDirInUse)
+    return 2 if isinstance(error, ConfigError | DataDirError | Refused) and not can_pass else 1

@@ -65,6 +65,8 @@ class SystemdReporter:
     def __init__(self) -> None:
         #: None until the node has started, for example while it still asks to join a cluster.
         self.api: NodeApi | None = None
+        #: Why the node waits for its address. Empty: it does not.
+        self.address_problem = ""
         self._reporting: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -100,6 +102,8 @@ class SystemdReporter:
         return self.api is not None and all(passed for _, passed, _ in self.api.ready())
 
     def _status(self) -> str:
+        if self.address_problem:
+            return f"waits for its address: {self.address_problem}"
         if self.api is None:
             return "is starting, or waits for its cluster"
         leader = self.api.leader()

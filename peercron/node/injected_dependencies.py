@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock, SystemClock
@@ -43,8 +43,8 @@ class Network(PeerTransport, Protocol):
     async def start(self, host: str, port: int) -> None:
         """Listen, and connect to the other members. Raises OSError if the node cannot listen on this address."""
 
-    async def listen(self, host: str, port: int) -> None:
-        """Listen on one more address. Raises OSError if the address is not available."""
+    def listen_at(self, addresses: Collection[str], port: int) -> Mapping[str, OSError]:
+        """Listen at these IP addresses from now on. Returns the error of each that is not available."""
 
     def set_peers(self, peers: Mapping[str, tuple[str, int]], hints: tuple[tuple[str, int], ...] = ()) -> None:
         """Set the addresses of the members by id. `hints` are more addresses at which members may be found."""

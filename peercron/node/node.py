@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -339,9 +339,9 @@ class Node:
         log.info("awaiting_old_leases", extra={"ms": self.settings.timers.lease_ms})
         await asyncio.sleep(self.settings.timers.lease_ms / 1000)
 
-    async def listen(self, host: str) -> None:
-        """Accept connections of members at one more address of this host. Raises OSError if it cannot listen there."""
-        await self._network.listen(host, split_address(self.settings.self_address)[1])
+    def listen_at(self, addresses: Collection[str]) -> Mapping[str, OSError]:
+        """Accept connections of members at these IP addresses. Returns the error of each that is not available."""
+        return self._network.listen_at(addresses, split_address(self.settings.self_address)[1])
 
     async def stop(
         self, *, leave: bool = False, restart: bool = False, has_successor: Callable[[], Awaitable[bool]] | None = None

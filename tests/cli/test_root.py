@@ -184,7 +184,7 @@ def test_a_node_reports_all_invalid_settings_at_once() -> None:
 def test_a_node_gets_its_settings_from_flags_and_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[Any] = []
 
-    async def run_node(settings: object) -> int:
+    async def run_node(settings: object, _: object) -> int:
         await asyncio.sleep(0)
         seen.append(settings)
         return 3

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import socket
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -11,8 +12,7 @@ import pytest
 
 from peercron.daemon import run
 from peercron.daemon.run import _failure
-from peercron.daemon.systemd import SystemdReporter
-from peercron.errors import Expelled, NoLeader, OutcomeUnknown, Refused
+from peercron.errors import DataDirInUse, Expelled, NoLeader, OutcomeUnknown, Refused
 from peercron.execution.guardian_client.restart import GuardianNotStarted
 
 
@@ -61,11 +61,15 @@ def test_without_rejoin_another_start_does_not_help_a_removed_node() -> None:
     ("error", "code", "text"),
     [
         (GuardianNotStarted("no answer in time"), 1, "no answer in time"),
-        (OSError(errno.EADDRINUSE, "address in use"), 2, "cannot listen on a:1: address in use"),
+        (OSError(errno.EADDRINUSE, "address in use"), 1, "cannot listen on a:1: address in use"),
+        (OSError(errno.EADDRNOTAVAIL, "no such address"), 1, "cannot listen on a:1: no such address"),
+        (socket.gaierror(socket.EAI_AGAIN, "no name server"), 1, "cannot listen on a:1: no name server"),
+        (OSError(errno.EACCES, "not allowed"), 2, "cannot listen on a:1: not allowed"),
+        (DataDirInUse("is in use"), 1, "is in use"),
         (OSError(errno.ENOSPC, "no space left"), 1, "no room left"),
     ],
 )
-async def test_another_start_may_help_if_only_the_guardian_has_not_started(
+async def test_the_exit_code_says_whether_another_start_may_help(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], error: OSError, code: int, text: str
 ) -> None:
     settings: Any = SimpleNamespace(self_address="a:1", data_dir=Path("/"))
@@ -77,8 +81,8 @@ async def test_another_start_may_help_if_only_the_guardian_has_not_started(
         await run._start_node(cast("Any", SimpleNamespace(settings=settings, start=fail)))
 
     monkeypatch.setattr(run, "_start", start)
-    received: Any = SimpleNamespace(stopping=None)
-    assert await run._start_and_run(settings, None, received, SystemdReporter()) == code
+    process: Any = SimpleNamespace(received=SimpleNamespace(stopping=None), host=None)
+    assert await run._start_and_run(settings, None, process) == code
     assert text in capsys.readouterr().err
 
 

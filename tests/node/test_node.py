@@ -283,15 +283,15 @@ async def test_the_lease_of_the_session_limits_attempts_and_starts() -> None:
     assert killed == ["unextended", "all"]
 
 
-async def test_a_node_listens_at_a_further_address_on_the_same_port() -> None:
+def test_a_node_listens_at_a_further_address_on_the_same_port() -> None:
     heard: list[tuple[str, int]] = []
 
-    async def listen(host: str, port: int) -> None:
-        heard.append((host, port))
+    def listen_at(hosts: list[str], port: int) -> None:
+        heard.extend((host, port) for host in hosts)
 
     settings = SimpleNamespace(self_address="127.0.0.1:7400")
-    node: Any = SimpleNamespace(settings=settings, _network=SimpleNamespace(listen=listen))
-    await Node.listen(node, "127.0.0.2")
+    node: Any = SimpleNamespace(settings=settings, _network=SimpleNamespace(listen_at=listen_at))
+    Node.listen_at(node, ["127.0.0.2"])
     assert heard == [("127.0.0.2", 7400)]
 
 

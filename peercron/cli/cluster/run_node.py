@@ -72,13 +72,17 @@ def node(**flags: Any) -> int:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     # Other commands must never load the node's modules. So the import contract `cli` in pyproject.toml forbids an
     # `import` statement here, and this command uses `import_module` instead.
-    settings = import_module("peercron.system.config.settings").load(flags, os.environ)
-    settings = replace(settings, has_parent=has_parent)
+    source = import_module("peercron.system.config.settings").settings_source(flags, os.environ)
+
+    def read() -> Any:
+        return replace(source(), has_parent=has_parent)
+
+    settings = read()
     with import_module("peercron.daemon.python_gc").few_collections():
         if settings.seed is not None:
             import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)
         import_module("peercron.system.telemetry.logging_setup").configure(settings)
         run_node = import_module("peercron.daemon.run").run_node
     wait_for_parent(os.environ)
-    code: int = import_module("asyncio").run(run_node(settings))
+    code: int = import_module("asyncio").run(run_node(settings, read))
     return code

@@ -62,6 +62,7 @@ def installed_node() -> InstalledNode | None:
         environ = environment(host, MEMBER)
         values = {key: each.value for key, each in gather({}, environ)[0].items()}
         flags = {key: values[key] for key in _ADDRESS_KEYS if values[key]}
+        flags |= {"data_dir": str(values["data_dir"])} if values["data_dir"] else {}  # has the last address
         address = load(flags | {"insecure": True}, {}, local=host.is_local).http_advertised
     except (OSError, PeercronError):
         return None

@@ -76,8 +76,9 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "cluster_founded": Explanation("{reason}", "nothing to do at the first start; {advice}"),
     "cluster_recovered": Explanation("{reason}", "check for lost calls, and for slots that ran twice"),
     "majority_lost": Explanation("{reason}", "{advice}"),
-    "loopback_only": Explanation(
-        "{reason}", "correct the name in DNS or /etc/hosts, or give the node's IP with --self"
+    "cannot_listen": Explanation(
+        "the node could not listen on {address}: {reason}",
+        "it keeps trying; if this lasts, free the port, correct the name in DNS, or correct --self or --http",
     ),
 }
 #: These events get no finding here, because another check reports them, or because they are normal when the leader
@@ -87,6 +88,7 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "certificate_not_loaded",
         "certificate_refused",
         "settings",
+        "waiting_for_address",
         "open_access",
         "no_leader",
         "cannot_plan",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection, Mapping
 
 from aiohttp import web
 
@@ -41,7 +41,6 @@ from peercron.daemon.http.routes.openapi import OPENAPI, OpenApiContent
 from peercron.daemon.http.subrequests import InnerRequest, check_inner_request
 from peercron.daemon.http.worker_runs import ENDPOINT
 from peercron.daemon.overview.reused_results import ReusedResults
-from peercron.errors import ConfigError, Problem
 from peercron.node.lock_waiters import LockWaiters
 from peercron.node.port import NodePort
 from peercron.node.queue_waiters import WaitersByQueue
@@ -50,6 +49,7 @@ from peercron.system.config.fields import nearest
 from peercron.system.config.settings import Settings
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import is_unspecified, split_address
+from peercron.system.net.host_addresses import cannot_listen, is_missing_address
 from peercron.system.net.tls.certificates import NodeCertificates
 
 BODY_BYTES_MAX = 1024 * 1024
@@ -178,10 +178,14 @@ class Server:
         self.url = settings.http_url
 
     async def listen(self, host: str) -> None:
-        """Start listening on `host`, in addition to any earlier hosts. Raises OSError if the address is unavailable."""
+        """Start listening on `host`. Raises OSError if the address is unavailable."""
         await self._acceptor.listen(host, self._port)
         if self._certificates is not None:
             self._certificates.add_hosts(each for each in self._acceptor.hosts() if not is_unspecified(each))
+
+    def listen_at(self, addresses: Collection[str]) -> Mapping[str, OSError]:
+        """Listen at these IP addresses from now on. Returns the error of each that is not available."""
+        return self._acceptor.listen_at(addresses, self._port)
 
     async def close(self) -> None:
         """Stop listening. Open responses get SHUTDOWN_S to finish."""
@@ -198,6 +202,8 @@ async def serve(
 ) -> Server:
     """Start the server on `settings.http`, without TLS if there are no certificates.
 
+    If the host does not have that address now, the server listens nowhere; see `daemon.listening`.
+
     Raises:
         ConfigError: the address cannot be used.
 
@@ -211,7 +217,7 @@ async def serve(
     try:
         await server.listen(split_address(settings.http)[0])
     except OSError as error:
-        await server.close()
-        message = f"cannot listen on {settings.http}: {error.strerror or error}"
-        raise ConfigError([Problem("--http", message)]) from None
+        if not is_missing_address(error):
+            await server.close()
+            raise cannot_listen("--http", settings.http, error) from None
     return server

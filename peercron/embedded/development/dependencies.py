@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -106,10 +106,13 @@ class NoNetwork:
     """Implements `Network` for the only member of a cluster."""
 
     async def start(self, host: str, port: int) -> None: ...
-    async def listen(self, host: str, port: int) -> None: ...
     def set_peers(self, peers: Mapping[str, tuple[str, int]], hints: tuple[tuple[str, int], ...] = ()) -> None: ...
     def set_session(self, session: int) -> None: ...
     def review(self) -> None: ...
+
+    def listen_at(self, addresses: Collection[str], port: int) -> Mapping[str, OSError]:
+        return {}
+
     def send(self, peer: str, message: Mapping[str, Any]) -> None: ...
     async def close(self) -> None: ...
 

@@ -9,7 +9,7 @@ import os
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from peercron.errors import DataDirError, DiskFull
+from peercron.errors import DataDirError, DataDirInUse, DiskFull
 from peercron.execution import reasons
 from peercron.execution.constants import (
     LEFTOVER_KILL_S,
@@ -166,7 +166,7 @@ class GuardianRestarter:
         if not take_lock(lock, NODE_LOCK_WAIT_S):
             holder = os.pread(lock, 32, 0).decode(errors="replace").strip()
             os.close(lock)
-            raise DataDirError(f"{self._data_dir}: another node, process {holder}, uses this directory")
+            raise DataDirInUse(f"{self._data_dir}: another node, process {holder}, uses this directory")
         with contextlib.suppress(OSError):  # the disk may be full or read-only
             os.ftruncate(lock, os.pwrite(lock, f"{os.getpid()}\n".encode(), 0))
         return lock

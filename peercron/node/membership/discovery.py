@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from peercron.consensus.transport import DIAL_TIMEOUT_S, UNPROVEN_MAX
 from peercron.core.limits import MEMBERS_MAX
-from peercron.errors import ConfigError, PeerRejected, Problem
+from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, credentials_of
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.injected_dependencies import NodeDependencies
@@ -25,6 +25,7 @@ from peercron.node.open_data_dir import never_took_part
 from peercron.system.config.settings import Settings
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
+from peercron.system.net.host_addresses import cannot_listen
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import reason_of
 
@@ -183,8 +184,7 @@ class _Inquiry:
         try:
             await self._acceptor.listen(*split_address(self._me))
         except OSError as error:
-            message = f"cannot listen on {self._me}: {error.strerror or error}"
-            raise ConfigError([Problem("--self", message)]) from error
+            raise cannot_listen("--self", self._me, error) from error
 
     async def close(self) -> None:
         await self._acceptor.close()

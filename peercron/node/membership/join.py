@@ -14,7 +14,9 @@ from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.node.membership.non_member_requests import ask_member
 from peercron.system.config.settings import Settings
+from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import split_address
+from peercron.system.net.host_addresses import cannot_listen
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import reason_of
 
@@ -145,16 +147,12 @@ class _Joiner:
 
 async def _check_own_address(settings: Settings) -> None:
     """Raise ConfigError if this node cannot listen on its address. The members would see such a node as dead."""
-    loop = asyncio.get_running_loop()
-    host, port = split_address(settings.self_address)
+    trial = Acceptor(asyncio.Protocol, admit=lambda: False)
     try:
-        # With `start_serving=True`, cancelling this call would leave the socket open and the address in use.
-        server = await loop.create_server(asyncio.Protocol, host, port, start_serving=False)
+        await trial.listen(*split_address(settings.self_address))
     except OSError as error:
-        message = f"cannot listen on {settings.self_address}: {error.strerror or error}"
-        raise ConfigError([Problem("--self", message)]) from error
-    server.close()
-    await server.wait_closed()
+        raise cannot_listen("--self", settings.self_address, error) from error
+    await trial.close()
 
 
 def _merged(addresses: Iterable[str], more: Iterable[Any]) -> tuple[str, ...]:

@@ -9,11 +9,13 @@ import os
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.errors import ConfigError, Problem
+from peercron.system.config.address_finder import AddressFinder, NoAddress
 from peercron.system.config.fields import FIELDS, Value, gather, misspelt_variables
 from peercron.system.config.mail_server import parse_mail_server, read_password
 from peercron.system.config.proxies import ProxySignIn, read_sign_in
@@ -170,6 +172,10 @@ class Settings:
     #: Warnings that the node logs when it starts. OPEN_HTTP is an exception: the node warns about that later, and only
     #: if the cluster has no access token.
     warnings: tuple[SettingsWarning, ...] = ()
+    #: True: `self_address` is whichever address the host has towards the members, so it may change.
+    finds_address: bool = False
+    #: Why `self_address` is still empty, and all that depends on it is provisional. None after `load`.
+    missing_address: Problem | None = None
     #: Key of node.toml -> where its value comes from, for `peercron config`.
     origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
@@ -226,8 +232,19 @@ def load(
     >>> load({"peers": "127.0.0.1:7400"}, {}).http
     '127.0.0.1:8400'
     """
+    settings = settings_source(flags, environ, AddressFinder(local, towards, own))()
+    if settings.missing_address is not None:
+        raise ConfigError([settings.missing_address])
+    return settings
+
+
+def settings_source(
+    flags: Mapping[str, object], environ: Mapping[str, str], finder: AddressFinder | None = None
+) -> Callable[[], Settings]:
+    """Return a function like `load` that may be called again and again. A missing address is no error for it."""
     values, problems = gather(flags, environ)
-    return _SettingsReader(values, problems, local, towards, own).settings(environ)
+    read_once = cache(Path.read_bytes)  # a secret may come from a pipe
+    return lambda: _SettingsReader(values, [*problems], finder or AddressFinder(), read_once).settings(environ)
 
 
 class ValueReader:
@@ -339,14 +356,12 @@ class _SettingsReader(ValueReader):
         self,
         values: Mapping[str, Value],
         problems: list[Problem],
-        local: Callable[[str], bool],
-        towards: Callable[[str], str],
-        own: Callable[[str], str],
+        finder: AddressFinder,
+        read_secret: Callable[[Path], bytes],
     ) -> None:
         super().__init__(values, problems)
-        self.local = local
-        self.towards = towards
-        self.own = own
+        self.finder, self.read_secret = finder, read_secret
+        self.missing_address: Problem | None = None
 
     def settings(self, environ: Mapping[str, str]) -> Settings:
         peers, join = self.peers(), self.join()
@@ -370,8 +385,10 @@ class _SettingsReader(ValueReader):
         smtp, beat, dashboard_url = self.smtp(), self.beat(), self.dashboard_url()
         proxy, sign_in = self.proxy(environ), self.sign_in(secret)
         if self.problems:
-            raise ConfigError(self.problems)
+            raise ConfigError([*filter(None, [self.missing_address]), *self.problems])
         return Settings(
+            finds_address=not self.get("self") and bool(join or expect),
+            missing_address=self.missing_address,
             peers=peers,
             join=join,
             self_address=self_address,
@@ -461,26 +478,16 @@ class _SettingsReader(ValueReader):
                 # The peers are found as IP addresses. If `self` were a name, this node would count itself twice.
                 self.wrong("self", f"must be an IP address with --expect, not {given}")
             return address
-        if not peers:
-            addresses = {self.towards(member) for member in join}
-            if len(addresses) == 1 and "" not in addresses:
-                return addresses.pop()
-            self.wrong("self", "cannot be derived from --join; give the HOST:PORT at which other nodes reach this one")
+        try:
+            if not peers:
+                return self.finder.towards_members(join, self.get("data_dir"))
+            return self.finder.among_replicas(peers) if self.get("expect") else self.finder.among_peers(peers)
+        except NoAddress as error:
+            if error.can_pass:
+                self.missing_address = Problem(self.values["self"].label, str(error))
+            else:
+                self.wrong("self", str(error))
             return ""
-        if self.get("expect"):
-            found = next(filter(None, map(self.own, peers)), "")
-            if not found:
-                self.wrong(
-                    "self",
-                    f"required because {', '.join(peers)} does not resolve to an address of this host yet",
-                )
-            return found
-        here = [peer for peer in peers if self.local(split_address(peer)[0])]
-        if len(here) == 1:
-            return here[0]
-        found = f"several of --peers are this host ({', '.join(here)})" if here else "none of --peers is this host"
-        self.wrong("self", f"{found}: give the address of this node with --self HOST:PORT")
-        return ""
 
     def name(self, peers: tuple[str, ...], join: tuple[str, ...], self_address: str) -> str:
         defaults = peer_names(tuple(dict.fromkeys((*peers, *join, self_address)))) if self_address else {}
@@ -555,7 +562,7 @@ class _SettingsReader(ValueReader):
         if path is None:
             return None
         try:
-            secret = path.read_bytes().strip()
+            secret = self.read_secret(path).strip()
         except OSError as error:
             self.wrong(key, f"cannot read {path}: {error.strerror}")
             return None

@@ -10,7 +10,7 @@ import threading
 from pathlib import Path
 from typing import Final
 
-from peercron.errors import DataDirError
+from peercron.errors import DataDirError, DataDirInUse
 from peercron.system.host.atomic_files import write_atomically
 from peercron.system.host.file_status import exists
 from peercron.system.host.full_disk_errors import disk_full
@@ -44,7 +44,7 @@ class LockedDirectory:
             _take_lock(self._lock)
         except BlockingIOError:
             os.close(self._lock)
-            raise DataDirError(
+            raise DataDirInUse(
                 f"{path} is in use by another peercron node; each node needs its own --data-dir"
             ) from None
         except OSError as error:

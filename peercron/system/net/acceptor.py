@@ -16,11 +16,13 @@ import select
 import socket
 import ssl
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
+from peercron.system.net.host_addresses import is_missing_address, look_up
 from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
 
 log: logging.Logger = logging.getLogger(__name__)
@@ -110,43 +112,52 @@ class Acceptor:
     ) -> None:
         self._protocol, self._tls, self._admit, self._failed = protocol, tls, admit, failed or _log_failure
         self._plain_response = plain_response
-        #: Listening socket -> the task that accepts its connections.
-        self._accepting: dict[socket.socket, asyncio.Task[None]] = {}
+        #: IP address -> the socket that listens there, and the task that accepts its connections.
+        self._accepting: dict[str, tuple[socket.socket, asyncio.Task[None]]] = {}
         #: The connections that are being set up, by their tasks.
         self._opening: dict[asyncio.Task[None], _Opening] = {}
         self._one_ended = asyncio.Event()
         self._turns = _Turns()
 
     async def listen(self, host: str, port: int) -> None:
-        """Start listening at this address, in addition to earlier ones. Raises OSError if it is not available."""
-        loop = asyncio.get_running_loop()
-        server = await loop.create_server(asyncio.Protocol, host, port, reuse_address=True, start_serving=False)
-        listening = [bound.dup() for bound in server.sockets]
-        server.close()
-        try:
-            for each in listening:
-                each.setblocking(False)
-                each.listen(BACKLOG)
-        except OSError:
-            for each in listening:
-                each.close()
-            raise
-        self._accepting |= {each: loop.create_task(self._accept(each)) for each in listening}
+        """Listen at those addresses of `host` that this machine has. Raises OSError if none, or if one is in use."""
+        addresses = await look_up(host)
+        errors = [*self.listen_at(addresses, port).values()]
+        if fatal := [error for error in errors if not is_missing_address(error) or len(errors) == len(addresses)]:
+            await self.close()
+            raise fatal[0]
+
+    def listen_at(self, addresses: Collection[str], port: int) -> dict[str, OSError]:
+        """Listen at these IP addresses, and no others. Returns the error of each that failed. Connections stay open."""
+        loop, failed = asyncio.get_running_loop(), {}
+        for address in [each for each in self._accepting if each not in addresses]:
+            listening, task = self._accepting.pop(address)
+            task.cancel()
+            task.add_done_callback(partial(_close, listening))  # until then, the task waits for the descriptor
+        for address in [each for each in addresses if each not in self._accepting]:
+            try:
+                listening = _listening_socket(address, port)
+            except OSError as error:
+                failed[address] = error
+            else:
+                self._accepting[address] = listening, loop.create_task(self._accept(listening))
+        return failed
 
     def hosts(self) -> list[str]:
         """Return the IP addresses at which it listens."""
-        return [each.getsockname()[0] for each in self._accepting]
+        return list(self._accepting)
 
     async def close(self) -> None:
         """Stop listening, and cancel unfinished handshakes. Open connections stay open."""
-        tasks = [*self._accepting.values(), *self._opening]
+        tasks = [*(task for _, task in self._accepting.values()), *self._opening]
         for task in tasks:
             task.cancel()
         try:
             await asyncio.gather(*tasks, return_exceptions=True)
         finally:  # also if the caller is cancelled; otherwise the address would stay in use
-            for listening in self._accepting:
+            for listening, _ in self._accepting.values():
                 listening.close()
+            self._accepting.clear()
 
     async def _accept(self, listening: socket.socket) -> None:
         refused, in_turn = False, 0
@@ -246,6 +257,26 @@ class Acceptor:
             opening.accepted.close()
         if not task.cancelled() and (error := task.exception()) is not None:
             log.error("connection_failed", exc_info=error)
+
+
+def _listening_socket(address: str, port: int) -> socket.socket:
+    family, *_, target = socket.getaddrinfo(address, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)[0]
+    listening = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only with this
+    try:
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        listening.bind(target)
+        listening.listen(BACKLOG)
+    except OSError:
+        listening.close()
+        raise
+    listening.setblocking(False)
+    return listening
+
+
+def _close(listening: socket.socket, _: object) -> None:
+    listening.close()
 
 
 async def _wait_until_readable(waited_for: socket.socket) -> None:

@@ -58,5 +58,5 @@ def test_each_event_with_an_explanation_is_logged_by_the_code() -> None:
     texts = set()
     for path in Path(peercron.__file__).parent.rglob("*.py"):
         texts.update(re.findall(r'(?m)^ +log\.\w+\(\s*"(\w+)"', path.read_text(encoding="utf-8")))
-    assert set(EXPLANATIONS) - {"loopback_only"} <= texts
+    assert set(EXPLANATIONS) <= texts
     assert texts >= REPORTED_ELSEWHERE

@@ -14,6 +14,7 @@ import trustme
 
 from peercron.system.net import acceptor
 from peercron.system.net.acceptor import Acceptor
+from tests.polling import until
 from tests.reserved_ports import free_port
 
 pytestmark = pytest.mark.usefixtures("idle_time")
@@ -196,3 +197,29 @@ async def test_a_client_that_waits_for_its_turn_keeps_its_place(monkeypatch) -> 
             each.setblocking(False)
         assert await loop.sock_recv(clients[0], 1)
         await accepting.close()
+
+
+async def test_it_listens_at_exactly_the_given_addresses() -> None:
+    accepting, port = Acceptor(asyncio.Protocol), free_port()
+
+    def is_open(host: str) -> bool:
+        with socket.socket() as client:
+            return client.connect_ex((host, port)) == 0
+
+    assert list(accepting.listen_at([HOST, "127.0.0.2", "192.0.2.77"], port)) == ["192.0.2.77"]
+    assert is_open(HOST)
+    assert accepting.listen_at(["127.0.0.2"], port) == {}
+    await until(lambda: not is_open(HOST))
+    assert is_open("127.0.0.2")
+    await accepting.close()
+
+
+async def test_a_name_needs_only_one_address_of_this_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def look_up(_: str) -> list[str]:
+        return ["192.0.2.77", HOST]
+
+    monkeypatch.setattr("peercron.system.net.acceptor.look_up", look_up)
+    accepting = Acceptor(asyncio.Protocol)
+    await accepting.listen("both", free_port())
+    assert accepting.hosts() == [HOST]
+    await accepting.close()

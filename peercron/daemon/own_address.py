@@ -1,0 +1,79 @@
+"""Waits until the host has the node's address, and notices when the node should take another one.
+
+At a boot, DHCP and DNS may come after the node. So a missing address is never taken for a wrong setting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from peercron.errors import ConfigError
+from peercron.system.config.settings import Settings
+from peercron.system.net.address import is_local, split_address
+from peercron.system.net.host_addresses import host_addresses
+
+log = logging.getLogger(__name__)
+
+#: Reads the settings again, with the addresses that the host has now. May block in the resolver.
+ReadSettings = Callable[[], Settings]
+
+#: Pause between two checks whether the host has the address.
+CHECK_S: Final = 0.5
+#: The warning is repeated after this many checks.
+WARN_EVERY: Final = 120
+#: A node moves if two checks, this far apart, find the same new address.
+MOVE_CHECK_S: Final = 5.0
+
+
+async def wait_for_address(settings: Settings, read: ReadSettings, on_wait: Callable[[str], None]) -> Settings:
+    """Return the settings once this host has the node's address. `on_wait` gets the reason for the wait.
+
+    Raises:
+        ConfigError: the settings are wrong, for example because two of the peers have turned out to be this host.
+    """
+    checks, logged = 0, ""
+    while reason := await asyncio.to_thread(_missing, settings):
+        on_wait(reason)
+        if reason != logged or checks % WARN_EVERY == 0:
+            log.warning("waiting_for_address", extra={"reason": reason})
+        checks, logged = checks + 1, reason
+        await asyncio.sleep(CHECK_S)
+        settings = await asyncio.to_thread(read)
+    if checks:
+        log.info("address_found", extra={"address": settings.self_address})
+    return settings
+
+
+def _missing(settings: Settings) -> str:
+    """Return why the node cannot take its address yet, or ""."""
+    if settings.missing_address is not None:
+        return str(settings.missing_address)
+    if is_local(split_address(settings.self_address)[0]):
+        return ""
+    return f"--self: {settings.self_address} is no address of this host: if it has a new one, give that with --self"
+
+
+async def next_address(settings: Settings, read: ReadSettings, has_leader: Callable[[], bool]) -> Settings:
+    """Wait until this host reaches the members from a new address, and return the settings for that.
+
+    Without a leader, the node stays: its tunnel may be down, and the route to the members then leads somewhere else.
+    """
+    settled: frozenset[str] | None = None
+    candidate = ""
+    while True:
+        await asyncio.sleep(MOVE_CHECK_S)
+        own, before, candidate = await asyncio.to_thread(host_addresses), candidate, ""
+        if own == settled or not has_leader():
+            continue
+        with suppress(ConfigError):
+            found = await asyncio.to_thread(read)
+            if found.self_address == settings.self_address:
+                settled = own
+            elif (candidate := found.self_address) and candidate == before:
+                # The defaults of both depend on the address.
+                return replace(found, data_dir=settings.data_dir, name=settings.name)

@@ -1,0 +1,69 @@
+"""Finds the address of a node that was given no --self."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from peercron.system.net.address import address_towards, is_local, is_loopback, own_address, split_address
+
+
+class NoAddress(ValueError):
+    """The address is unknown. `can_pass`: DHCP or DNS may yet bring it."""
+
+    def __init__(self, message: str, *, can_pass: bool) -> None:
+        super().__init__(message)
+        self.can_pass = can_pass
+
+
+@dataclass(frozen=True, slots=True)
+class AddressFinder:
+    """`settings.load` describes the fields. Each method may block in the resolver, and raises NoAddress."""
+
+    local: Callable[[str], bool] = is_local
+    towards: Callable[[str], str] = address_towards
+    own: Callable[[str], str] = own_address
+
+    def among_peers(self, peers: Sequence[str]) -> str:
+        """Return the one of the founders that is this host."""
+        here = [peer for peer in peers if self.local(split_address(peer)[0])]
+        if len(here) == 1:
+            return here[0]
+        found = f"several of --peers are this host ({', '.join(here)})" if here else "none of --peers is this host"
+        raise NoAddress(f"{found}: give the address of this node with --self HOST:PORT", can_pass=not here)
+
+    def among_replicas(self, names: Sequence[str]) -> str:
+        """Return the address of this host, for names in DNS that resolve to all replicas."""
+        if found := next(filter(None, map(self.own, names)), ""):
+            return found
+        reason = f"{', '.join(names)} does not resolve to an address of this host yet"
+        raise NoAddress(f"required because {reason}", can_pass=True)
+
+    def towards_members(self, members: Sequence[str], data_dir: Path | None) -> str:
+        """Return the address from which this host reaches the members of --join.
+
+        These may be long gone. A node that has joined then keeps its address, or takes the one towards those left.
+        """
+        found = {self.towards(member) for member in members}
+        if len(found) == 1 and "" not in found:
+            return found.pop()
+        if last := _last_address(data_dir):
+            if self.local(split_address(last)[0]):
+                return last
+            if len(found - {""}) == 1:
+                return max(found)
+        is_one_machine = any(is_loopback(split_address(member)[0]) for member in members)
+        message = "cannot be derived from --join; give the HOST:PORT at which other nodes reach this one"
+        raise NoAddress(message, can_pass=len(found - {""}) <= 1 and not is_one_machine)
+
+
+def _last_address(data_dir: Path | None) -> str:
+    """Return the address that the member with this directory had last; "" if there is no such member."""
+    try:
+        identity = json.loads((data_dir / "identity.json").read_bytes()) if data_dir is not None else {}
+        split_address(identity["address"])
+        return str(identity["address"]) if identity["cluster"] else ""
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        return ""

@@ -1,0 +1,148 @@
+"""Nodes start before their hosts have addresses or DNS, and go on when an address changes."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.netns import Host, Network, namespace_command, unavailable_reason
+from tests.e2e.processes import wait_for
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason()),
+    pytest.mark.timeout(150),
+]
+
+NEW_ADDRESS = "10.99.0.77"
+
+
+class Site:
+    """Three hosts without addresses. `ip netns exec` shows /etc/netns/NAMESPACE/hosts as /etc/hosts."""
+
+    def __init__(self, stack: ExitStack, folder: Path) -> None:
+        self._stack, self.folder = stack, folder
+        self.hosts = stack.enter_context(Network(3)).hosts
+        self.nodes: list[subprocess.Popen[bytes]] = []
+        (folder / "secret").write_text("s" * 32)
+        for host in self.hosts:
+            settings = Path("/etc/netns", host.namespace)
+            settings.mkdir(parents=True)
+            stack.callback(shutil.rmtree, settings)
+            (settings / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+            self.name(host)
+            self.set_address(host, "")
+
+    def name(self, host: Host, **addresses: str) -> None:
+        lines = (f"{address} {name}\n" for name, address in {"localhost": "127.0.0.1", **addresses}.items())
+        Path("/etc/netns", host.namespace, "hosts").write_text("".join(lines))
+
+    def set_address(self, host: Host, address: str) -> None:
+        self.run(host, "ip", "address", "flush", "dev", "eth0")
+        if address:
+            self.run(host, "ip", "address", "add", f"{address}/24", "dev", "eth0")
+
+    def start(self, host: Host, *flags: str, event: str) -> None:
+        """Start a node, and wait until it has logged the event."""
+        command = [*namespace_command(host.namespace), sys.executable, "-m", "peercron", "node", *flags]
+        command += ["--secret-file", "secret", "--data-dir", f"data-{host.number}"]
+        with (self.folder / f"{host.number}.log").open("w") as log:
+            node = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
+        self._stack.callback(node.wait, 30)
+        self._stack.callback(node.terminate)
+        self.nodes.append(node)
+        wait_for(lambda: event in self.log(host) or node.poll() is not None, event)
+        assert node.poll() is None, self.log(host)
+
+    def log(self, host: Host) -> str:
+        return (self.folder / f"{host.number}.log").read_text()
+
+    def run(self, host: Host, *command: str) -> str:
+        environment = os.environ | {"PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"}
+        entered = [*namespace_command(host.namespace), *command]
+        return subprocess.run(
+            entered, cwd=self.folder, env=environment, capture_output=True, text=True, check=False
+        ).stdout
+
+    def peercron(self, host: Host, address: str, *words: str) -> str:
+        return self.run(host, sys.executable, "-m", "peercron", "--addr", f"{address}:8400", *words)
+
+    def wait_until_healthy(self, host: Host, address: str, *flags: str) -> None:
+        wait_for(lambda: " healthy " in self.peercron(host, address, *flags, "status"), f"a healthy {address}", 60)
+
+    def listening(self, host: Host) -> set[str]:
+        return {line.split()[3] for line in self.run(host, "ss", "-Hltn").splitlines()}
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    with ExitStack() as stack:
+        yield Site(stack, tmp_path)
+
+
+def test_hosts_with_debians_own_name_meet_when_their_addresses_come_late(site: Site) -> None:
+    named = dict(zip("abc", site.hosts, strict=True))
+    for own, host in named.items():
+        site.name(host, **{name: each.address for name, each in named.items()} | {own: "127.0.1.1"})
+        site.start(host, "--peers", "a:7400,b:7400,c:7400", event="node_started")
+    for host in site.hosts:
+        site.set_address(host, host.address)
+    site.wait_until_healthy(named["a"], "b")
+
+
+def test_nodes_wait_for_their_ip_address_and_for_dns(site: Site) -> None:
+    one, two, three = site.hosts
+    peers = ("--peers", f"{one.address}:7400,{two.address}:7400,c:7400")
+    site.set_address(three, three.address)
+    site.start(one, *peers, event="waiting_for_address")
+    site.start(two, *peers, "--self", f"{two.address}:7400", event="waiting_for_address")
+    site.start(three, *peers, event="waiting_for_address")
+    for host in site.hosts:
+        site.set_address(host, host.address)
+        site.name(host, c=three.address)
+    site.wait_until_healthy(one, "c")
+
+    site.set_address(three, NEW_ADDRESS)
+    for host in site.hosts:
+        site.name(host, c=NEW_ADDRESS)
+    site.wait_until_healthy(one, "c")
+
+
+def test_a_lone_voter_opens_its_http_port_to_other_hosts_only_with_a_token(site: Site) -> None:
+    own, other, _ = site.hosts
+    site.name(own, a="127.0.1.1")
+    site.start(own, "--peers", "a:7400", event="node_started")
+    for host in (own, other):
+        site.set_address(host, host.address)
+    wait_for(lambda: f"{own.address}:7400" in site.listening(own), "the port with the secret")
+    assert f"{own.address}:8400" not in site.listening(own)
+    site.peercron(own, "a", "token", "create", "ops", "--scope", "admin", "--out", "token")
+    site.wait_until_healthy(other, own.address, "--token-file", "token")
+
+
+def test_a_joined_node_takes_the_new_address_of_its_host_and_keeps_its_run(site: Site) -> None:
+    first, joined, _ = site.hosts
+    for host in (first, joined):
+        site.set_address(host, host.address)
+    site.start(first, "--peers", f"{first.address}:7400", event="node_started")
+    site.start(joined, "--join", f"{first.address}:7400", "--role", "learner", event="node_started")
+    script = f"cd {site.folder}; echo >> starts; until [ -e go ]; do sleep .2; done; touch ended"
+    site.wait_until_healthy(first, joined.address)
+    site.peercron(first, first.address, "job", "add", "long", "--node", joined.address, "--shell", script)
+    site.peercron(first, first.address, "job", "run", "long")
+    wait_for((site.folder / "starts").exists, "the start of the run")
+
+    site.set_address(joined, NEW_ADDRESS)
+    site.wait_until_healthy(first, NEW_ADDRESS)
+    wait_for(lambda: f"{NEW_ADDRESS}:7400" in site.peercron(first, first.address, "status"), "the new seat")
+    (site.folder / "go").touch()
+    wait_for(lambda: "succeeded" in site.peercron(first, first.address, "run", "list"), "the end of the run")
+    assert (site.folder / "starts").read_text() == "\n"
+    assert site.nodes[1].poll() is None
