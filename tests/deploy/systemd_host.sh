@@ -6,12 +6,13 @@ export PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive LC_ALL=
 unset PYTHONPYCACHEPREFIX PYTHONDONTWRITEBYTECODE
 
 # Mounts the host's files at $root. Arguments: the folder with a Debian system, an empty folder, and the host's name.
+# If the second folder has a folder `upper`, the host's changes stay there for its next boot.
 mount_host() {
   ((BASHPID == 1))
   hostname "$3"
   ip link set lo up
-  mount -t tmpfs tmpfs "$2"
-  mkdir "$2"/{upper,work,root}
+  [[ -d $2/upper ]] || mount -t tmpfs tmpfs "$2"
+  mkdir -p "$2"/{upper,work,root}
   root=$2/root
   mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$root"
 
@@ -27,7 +28,7 @@ mount_host() {
 }
 
 enter_host() {
-  mkdir "$root/.old"
+  mkdir -p "$root/.old"
   cd "$root"
   pivot_root . .old
   cd /
@@ -45,6 +46,6 @@ boot_host() {
   find /lib/systemd/system-generators -name "systemd-*" ! -name "*-sysv-*" -delete
   printf '[Unit]\nWants=systemd-journald.service\n' >/etc/systemd/system/test.target
   printf '[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n' >/etc/systemd/journald.conf
-  ln -s /dev/null /etc/systemd/system/systemd-journald-audit.socket
+  ln -sf /dev/null /etc/systemd/system/systemd-journald-audit.socket
   exec env -i container=test /lib/systemd/systemd --unit=test.target
 }
