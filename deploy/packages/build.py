@@ -9,6 +9,8 @@ docs/packages.md describes the packages.
 from __future__ import annotations
 
 import argparse
+import gzip
+import hashlib
 import json
 import os
 import platform
@@ -70,6 +72,12 @@ TRUST_STORES = {
     "deb": {"cert.pem": "/etc/ssl/certs/ca-certificates.crt", "certs": "/etc/ssl/certs"},
     "rpm": {"cert.pem": "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "certs": "/etc/pki/tls/certs"},
 }
+#: The files in which each shell looks for completions. Only for zsh do the systems differ.
+COMPLETIONS = {
+    "bash": "usr/share/bash-completion/completions/peercron",
+    "fish": "usr/share/fish/vendor_completions.d/peercron.fish",
+}
+ZSH_COMPLETIONS = {"deb": "usr/share/zsh/vendor-completions/_peercron", "rpm": "usr/share/zsh/site-functions/_peercron"}
 
 
 class BuildError(Exception):
@@ -128,6 +136,11 @@ def write(path: Path, text: str) -> None:
     path.unlink(missing_ok=True)
     path.write_text(text)
     path.chmod(0o755 if text.startswith("#!") else 0o644)
+
+
+def write_compressed(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(gzip.compress(text.encode(), mtime=0))
 
 
 def link(path: Path, target: str | Path) -> None:
@@ -242,6 +255,12 @@ def compile_bytecode(build: Build) -> None:
     run(build.python, "-I", "-B", "-m", "compileall", *options, build.files / LIBRARY)
 
 
+def add_man_page(build: Build) -> None:
+    write_compressed(
+        build.root / "usr/share/man/man1/peercron.1.gz", run(build.python, "-I", "-B", HERE / "man_page.py")
+    )
+
+
 def check(build: Build) -> None:
     """Raise BuildError if a file names a folder of this machine, needs a newer glibc, or cannot be loaded."""
     for path in regular_files(build.root):
@@ -259,13 +278,19 @@ def check(build: Build) -> None:
 def prepare_format(build: Build, name: str) -> None:
     for path, target in TRUST_STORES[name].items():
         link(build.files / "ssl" / path, target)
+    remove(build.root / "usr/share/zsh")
+    for shell, path in (COMPLETIONS | {"zsh": ZSH_COMPLETIONS[name]}).items():
+        write(build.root / path, run(build.python, "-I", "-B", "-m", "peercron", "completion", shell))
     run("chmod", "-R", "u+w,go-w,a-s,a+rX", build.root)
 
 
 def pack_deb(build: Build, out: Path) -> Path:
     prepare_format(build, "deb")
     architecture, control = DEBIAN_ARCHITECTURES[platform.machine()], build.root / "DEBIAN"
-    size_kib = sum(path.stat().st_size for path in regular_files(build.root)) // 1024
+    files = {path.relative_to(build.root): path.read_bytes() for path in sorted(regular_files(build.root))}
+    size_kib = sum(map(len, files.values())) // 1024
+    sums = (f"{hashlib.md5(data, usedforsecurity=False).hexdigest()}  {path}\n" for path, data in files.items())
+    write(control / "md5sums", "".join(sums))
     write(control / "control", build.render("deb/control", architecture=architecture, size_kib=size_kib))
     for script in ("postinst", "prerm"):
         write(control / script, build.render(f"deb/{script}"))
@@ -328,7 +353,7 @@ def main() -> None:
         arguments.out.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix="peercron-build-") as scratch:
             build = Build(version, arguments.revision, arguments.maintainer, Path(scratch))
-            for step in (*steps, check):
+            for step in (*steps, add_man_page, check):
                 print(step.__name__.replace("_", " "), file=sys.stderr)
                 step(build)
             for name, pack in (("deb", pack_deb), ("rpm", pack_rpm)):

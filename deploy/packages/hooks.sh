@@ -12,6 +12,13 @@ has_systemd() {
   [ -d /run/systemd/system ]
 }
 
+# Succeeds unless the policy of a Debian host forbids `systemctl $2 $1`. `peercron service` asks for its own units.
+permits() {
+  answer=0
+  [ ! -x /usr/sbin/policy-rc.d ] || /usr/sbin/policy-rc.d "$1" "$2" || answer=$?
+  [ $answer != 101 ]
+}
+
 # Succeeds if a unit names a path in the folder $1. Units for another installation of peercron are left alone.
 is_in_units() {
   grep -rqsF "$1/" /etc/systemd/system --include='peercron*.service' --include='peercron*.socket'
@@ -39,6 +46,7 @@ prune() {
   return $status
 }
 
+# That unit only goes on with the last call of this script, so the policy does not protect it.
 stop_pruning() {
   if has_systemd && systemctl is-active --quiet peercron-prune.service; then
     systemctl daemon-reload
@@ -60,7 +68,7 @@ activate() {
   if is_in_units "$home"; then
     "$build/bin/peercron" service upgrade
   fi
-  if ! prune && has_systemd; then
+  if ! prune && has_systemd && permits peercron-prune.service start; then
     systemctl daemon-reload
     systemctl start peercron-prune.service
   fi
@@ -71,7 +79,14 @@ deactivate() {
     "$home/package/bin/python3" -I -m peercron service uninstall
   fi
   stop_pruning
-  rm -rf "$home"/[0-9]* "$home/current" "$home/new" "$home/next"
+  rm -rf "$home/current" "$home/new" "$home/next"
+  # A service that the policy has kept running needs its files. The next installation deletes them.
+  if has_systemd && systemctl is-active --quiet peercron.service peercron-worker.service; then
+    build=
+    prune || echo "$home keeps the files of the running service; delete it when you have stopped that"
+  else
+    rm -rf "$home"/[0-9]*
+  fi
 }
 
 case ${1-} in

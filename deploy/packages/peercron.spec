@@ -36,4 +36,8 @@ if [ "$1" = 0 ]; then /usr/lib/peercron/hooks deactivate; fi
 /usr/lib/peercron
 /usr/lib/systemd/system/peercron-prune.service
 /usr/lib/systemd/system/multi-user.target.wants/peercron-prune.service
+/usr/share/bash-completion/completions/peercron
+/usr/share/fish/vendor_completions.d/peercron.fish
+/usr/share/zsh/site-functions/_peercron
+%doc /usr/share/man/man1/peercron.1.gz
 %license /usr/share/doc/peercron

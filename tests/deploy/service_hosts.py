@@ -14,8 +14,7 @@ import hashlib
 import os
 import shutil
 import sys
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -37,19 +36,20 @@ SYSTEMS = [pytest.param(None, id="own"), *DEBIANS]
 @dataclass(frozen=True)
 class System:
     root: Path
-    #: Has the dependencies of peercron, and runs on that system.
-    python: Path
     scratch: Path
+
+    @property
+    def is_own(self) -> bool:
+        return self.root == Path("/")
 
     def download(self, *packages: str) -> Path:
         """Return a folder with these packages, and with all that they need on this system. Hosts reach no mirror."""
-        is_own = self.root == Path("/")
         cache = self.scratch / f"apt-{self.root.parent.name}"
         folder = cache / "+".join(packages)
         if folder.exists():
             return folder
         folders = {"Dir::Cache": cache, "Dir::Cache::Archives": cache / "new"}
-        if not is_own:
+        if not self.is_own:
             folders |= {
                 "Dir::State::Lists": cache / "lists",
                 "Dir::State::Status": self.root / "var/lib/dpkg/status",
@@ -60,11 +60,11 @@ class System:
         for name in ("new", "lists"):
             (cache / name / "partial").mkdir(parents=True, exist_ok=True)
         apt = ("apt-get", "-oDebug::NoLocking=1", *(f"-o{name}={path}" for name, path in folders.items()))
-        if not is_own:
+        if not self.is_own:
             check(*apt, "update")
         options = ("--yes", "--download-only", "--reinstall", "--no-install-recommends", "--no-remove")
         done = execute([*apt, "install", *options, *packages])
-        if is_own and done.returncode:  # as when this machine has another mail program
+        if self.is_own and done.returncode:  # as when this machine has another mail program
             pytest.skip(f"apt-get cannot download {', '.join(packages)} for this machine: {done.stderr}")
         assert done.returncode == 0, done.stdout + done.stderr
         return (cache / "new").rename(folder)
@@ -74,18 +74,20 @@ def system_of(release: int | None, scratch: Path) -> System:
     """Return a fresh system of a release of Debian, or for None that of this machine."""
     if release is not None:
         require_hosts("mmdebstrap", "micromamba", "strip")
-        return System(fresh_debian(scratch, release), _portable_python(scratch), scratch)
+        return System(fresh_debian(scratch, release), scratch)
     require_hosts("/lib/systemd/systemd", "apt-get")
     if {path.stat().st_dev for path in (REPOSITORY, Path(sys.prefix))} != {Path("/").stat().st_dev}:
         pytest.skip("the repository and Python must be on the root file system")
-    return System(Path("/"), Path(sys.executable), scratch)
+    return System(Path("/"), scratch)
 
 
 def _portable_python(scratch: Path) -> Path:
     """Return the Python of the deb. That of Debian 11 is too old, and this machine's needs a newer glibc."""
-    wanted = b"".join((REPOSITORY / name).read_bytes() for name in ("pyproject.toml", ".ci/constraints.txt"))
+    wanted = (REPOSITORY / ".ci/constraints.txt").read_bytes()
     folder = Path(os.environ.get(KEPT_IN, scratch), f"python-{hashlib.sha256(wanted).hexdigest()[:8]}")
-    with _locked(folder):
+    folder.mkdir(parents=True, exist_ok=True)
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
         if not (folder / "root").exists():
             check(sys.executable, REPOSITORY / "deploy/packages/build.py", "--format", "deb", folder)
             check("dpkg-deb", "--extract", max(folder.glob("*.deb")), folder / "new")
@@ -93,19 +95,12 @@ def _portable_python(scratch: Path) -> Path:
     return folder / "root/usr/lib/peercron/package/bin/python"
 
 
-@contextmanager
-def _locked(folder: Path) -> Iterator[None]:
-    folder.mkdir(parents=True, exist_ok=True)
-    with (folder / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
-
-
 def service_host(
     system: System, folder: Path, environment: str = "/opt/peercron", **variables: str
 ) -> AbstractContextManager[Host]:
     """Boot a host on which `ENVIRONMENT/bin/peercron service install` works. Its name is cronhost."""
-    arguments = (REPOSITORY, system.python, environment, system.root)
+    python = sys.executable if system.is_own else _portable_python(system.scratch)
+    arguments = (REPOSITORY, python, environment, system.root)
     variables = {"PATH": f"/usr/local/bin:{VARIABLES['PATH']}", **variables}
     return boot("service_host.sh", folder, *arguments, variables=variables)
 

@@ -12,6 +12,7 @@ import pytest
 from packaging.version import Version
 
 from deploy.packages.build import HERE, package_version
+from deploy.packages.man_page import escaped, man_page
 
 pytestmark = pytest.mark.processes
 
@@ -112,3 +113,10 @@ def test_the_deb_needs_no_rpmbuild(tmp_path: Path) -> None:
     command = [sys.executable, HERE / "build.py", tmp_path / "out"]
     done = subprocess.run(command, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
     assert "cannot build the packages: micromamba create" in done.stderr
+
+
+def test_the_man_page_has_each_command_with_its_options_and_examples() -> None:
+    section = man_page().partition(f".SS {escaped('peercron service install')}\n")[2].partition(".SS")[0]
+    assert f".TP\n\\fB{escaped('--dry-run')}\\fR\n" in section
+    assert f"\n{escaped('  sudo peercron service install --worker --addr a,b,c --token-file -')}\n" in section
+    assert escaped(".a \\n --b '…'") == r"\&.a \en \-\-b \(aq\[u2026]\(aq"

@@ -21,6 +21,7 @@ import pytest
 import trustme
 
 from tests.deploy.lan import Lan, check, running
+from tests.deploy.service_hosts import install
 from tests.deploy.systemd_host import Host, boot, require_hosts
 
 pytestmark = [pytest.mark.root, pytest.mark.exhaustive, pytest.mark.timeout(1800)]
@@ -33,21 +34,9 @@ BUILDS = "ls -d /usr/lib/peercron/[0-9]*"
 
 
 @pytest.fixture(scope="module")
-def debian(tmp_path_factory) -> Iterator[Path]:
-    """Return a folder with a fresh system, from the mirror that this machine uses."""
-    require_hosts("debootstrap", "apt-get", "tcpdump", "micromamba", "rpmbuild", "strip")
-    release = re.search(r"(?m)^VERSION_CODENAME=(\w+)", Path("/etc/os-release").read_text())[1]
-    mirror = check("apt-get", "indextargets", "--format", "$(REPO_URI)", f"Codename: {release}").split()[0]
-    folder = tmp_path_factory.mktemp("debian") / "root"
-    programs = "--include=systemd,dbus,sudo,ca-certificates,iproute2,rpm"
-    check("unshare", "--mount", "debootstrap", "--variant=minbase", programs, release, folder, mirror)
-    yield folder
-    shutil.rmtree(folder)
-
-
-@pytest.fixture(scope="module")
-def builds(debian, tmp_path_factory) -> list[Path]:
+def builds(tmp_path_factory) -> list[Path]:
     """Return the folders with the packages of two builds, the older one first."""
+    require_hosts("tcpdump", "micromamba", "rpmbuild", "strip")
     folders = [tmp_path_factory.mktemp("build") for _ in range(2)]
     for folder in folders:
         check(sys.executable, REPOSITORY / "deploy/packages/build.py", folder)
@@ -88,7 +77,7 @@ class Network:
 @pytest.fixture
 def network(debian, tmp_path) -> Iterator[Network]:
     with ExitStack() as stack:
-        yield Network(stack, debian, tmp_path)
+        yield Network(stack, debian.root, tmp_path)
 
 
 def enter(host: Host, line: str, text: str = "") -> str:
@@ -226,14 +215,16 @@ def test_the_same_search_finds_the_token_the_command_and_the_output_without_tls(
     assert network.search(8400, token=token, command=COMMAND, output=OUTPUT) == {"token", "command", "output"}
 
 
-def test_the_rpm_is_installed_upgraded_under_a_run_and_erased(network: Network, builds: list[Path]) -> None:
+def test_the_rpm_is_installed_upgraded_under_a_run_and_erased(debian, network: Network, builds: list[Path]) -> None:
     a = network.add_host("a")
+    install(a, debian.download("rpm"))
     # The database of rpm does not know the packages of Debian.
     hand_over(a, builds[0], ".rpm")
     enter(a, "sudo rpm --install --nodeps --force-debian peercron-*.rpm")
     assert own_processes(a) == []
     enter(a, "sudo peercron service install --peers a")
     a.wait_for("peercron status")
+    a.run("cd /usr/share && ls man/man1/peercron.1.gz zsh/site-functions/_peercron bash-*/*/peercron fish/*/peercron.*")
     old = a.run(BUILDS).strip()
     start_long_run(a, a, "long", "--node a")
 
@@ -274,3 +265,40 @@ def test_the_python_trusts_the_authorities_of_the_host_and_keeps_added_packages(
     # Even root, who could write bytecode, has nothing to compile.
     a.run("touch /tmp/before && peercron node --help")
     assert a.run("find /usr/lib/peercron -newer /tmp/before") == ""
+
+
+def test_the_deb_obeys_the_policy_of_the_host(network, builds) -> None:
+    a = network.add_host("a")
+    install_deb(a, builds[0])
+    enter(a, "sudo peercron service install --peers a")
+    a.run("install /dev/stdin /usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n")
+    main_pid = "systemctl show -P MainPID peercron"
+    before = a.run(main_pid)
+    install_deb(a, builds[1])
+    assert a.run(main_pid) == before
+    a.run("! systemctl is-active peercron-prune")
+    assert OUTPUT in a.run(f"peercron job add old --shell '{COMMAND}' && peercron job run old --follow")
+    a.run("systemctl restart peercron")
+    before, new = a.run(main_pid), a.run("readlink /usr/lib/peercron/current").strip()
+    assert a.run(f"readlink /proc/{before.strip()}/exe").startswith(f"{new}/")
+
+    enter(a, "sudo apt remove --yes peercron")
+    assert a.run(main_pid) == before
+    assert OUTPUT in a.run(f"{new}/bin/peercron job run old --follow --token-file /var/lib/peercron/first.token")
+    a.run("systemctl stop peercron")
+    wait_until_idle(a)
+
+
+def test_the_deb_has_a_man_page_and_completes_commands_in_three_shells(debian, network, builds) -> None:
+    a = network.add_host("a")
+    install(a, debian.download("man-db", "bash-completion", "zsh", "fish"))
+    install_deb(a, builds[0])
+    page = a.run("man --warnings peercron")
+    assert page.startswith("PEERCRON(1)")
+    assert "sudo peercron service install --peers a,b,c" in page
+    bash = """. /usr/share/bash-completion/bash_completion; _completion_loader peercron
+        COMP_WORDS=(peercron cront) COMP_CWORD=1; _peercron_completion peercron; echo $COMPREPLY"""
+    assert a.run("bash", bash) == "crontab\n"
+    assert a.run("fish -c 'complete -C \"peercron cront\"'").startswith("crontab\t")
+    assert a.run("zsh", "autoload compinit; compinit -D; echo $_comps[peercron]") == "_peercron\n"
+    assert a.run("dpkg --verify peercron") == ""

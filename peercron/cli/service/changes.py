@@ -11,6 +11,7 @@ from typing import Final
 from peercron.cli.output import print_line
 from peercron.cli.service.given_settings import OPTIONS, Given
 from peercron.cli.service.host import Host
+from peercron.cli.service.package_policy import permits
 from peercron.cli.service.plans import PUBLIC, File, example_files, files_for_other_programs, lost_keys
 from peercron.cli.service.unit_files import EXAMPLES, FOR_OTHER_PROGRAMS, SHARED_UNITS, UNITS, USER, Service
 from peercron.errors import ConfigError, PeercronError, Problem
@@ -134,14 +135,17 @@ def remove(host: Host, services: list[Service]) -> None:
     """Stop the services, and remove the units. Drop-ins, settings, secrets, data and the user stay."""
     names = [service.unit for service in services]
     if host.has_systemd():
-        host.run("systemctl", "disable", "--now", *names)
-        host.attempt("systemctl", "stop", *(name for name in SHARED_UNITS if name.endswith(".socket")))
+        stopped = [name for name in names if permits(host, name, "stop")]
+        for name in names:
+            host.run("systemctl", "disable", *["--now"] * (name in stopped), name)
+        if stopped == names:
+            host.attempt("systemctl", "stop", *(name for name in SHARED_UNITS if name.endswith(".socket")))
         host.attempt("systemctl", "reset-failed", *names)
     for name in names:
         host.path(f"{UNITS}/multi-user.target.wants/{name}").unlink(missing_ok=True)
     paths = [f"{UNITS}/{name}" for name in (*SHARED_UNITS, *names)] + [file.path for file in example_files()]
     write_files(host, [File(path, None) for path in (*paths, *FOR_OTHER_PROGRAMS)])
-    for folder in (EXAMPLES, "/etc/needrestart/conf.d", "/etc/needrestart"):
+    for folder in (EXAMPLES, *map(os.path.dirname, FOR_OTHER_PROGRAMS), "/etc/needrestart"):
         with suppress(OSError):  # it has other files
             host.path(folder).rmdir()
     if host.has_systemd():

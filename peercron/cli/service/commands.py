@@ -11,7 +11,7 @@ import click
 from peercron.cli.cluster.run_node import Command
 from peercron.cli.options import PATH
 from peercron.cli.output import print_line
-from peercron.cli.service import changes, plans, reports
+from peercron.cli.service import changes, package_policy, plans, reports
 from peercron.cli.service import host as hosts
 from peercron.cli.service.given_settings import OPTIONS, read_given
 from peercron.cli.service.host import Host
@@ -144,6 +144,9 @@ def upgrade() -> None:
             return
         host.run("systemctl", "daemon-reload")
         for each in services:
+            if not package_policy.permits(host, each.unit, "restart"):
+                changes.mark_for_restart(host, each)
+                continue
             changes.start(host, each, "try-restart")
             print_line(f"{each.unit} now uses {host.python}")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import subprocess
 
 import pytest
 
@@ -249,6 +250,30 @@ def test_an_upgrade_names_the_new_programs_and_starts_nothing(host):
     assert host.changes() == ["systemctl daemon-reload", "systemctl try-restart peercron.service"]
     assert not any(b"venv" in content for _, content in host.files().values())
     assert os.readlink(host.path("/run/peercron-sendmail")) == "/new/peercron-sendmail"
+
+
+@pytest.mark.parametrize(("is_package", "status"), [(True, 101), (True, 0), (True, 104), (True, 127), (False, 101)])
+def test_a_package_neither_restarts_nor_stops_what_the_policy_forbids(host, monkeypatch, is_package, status):
+    host.install("--peers", "a")
+    attempt = host.attempt
+
+    def with_policy(*command, **more):
+        is_policy = command[:2] == ("/usr/sbin/policy-rc.d", "peercron.service")
+        return subprocess.CompletedProcess(command, status) if is_policy else attempt(*command, **more)
+
+    monkeypatch.setattr(host, "attempt", with_policy)
+    if is_package:
+        monkeypatch.setenv("DPKG_MAINTSCRIPT_PACKAGE", "peercron")
+    is_forbidden = is_package and status == 101
+    host.python = "/new/python"
+    assert ("sudo systemctl restart peercron.service" in host.attempt_service("upgrade").output) == is_forbidden
+    assert ("systemctl try-restart peercron.service" not in host.calls) == is_forbidden
+    assert "/new/python" in host.read_text(UNIT)
+    host.install()
+    assert host.changes() == (RESTART if is_forbidden else NO_RESTART)
+    assert host.attempt_service("uninstall").exit_code == 0
+    assert any("--now" in call or "stop" in call for call in host.calls) != is_forbidden
+    assert UNIT not in host.files()
 
 
 def test_uninstall_leaves_what_brings_the_node_back(host):
