@@ -33,6 +33,9 @@ class _WorkerReporter(SystemdReporter):
     def _is_ready(self) -> bool:
         return self.worker is not None
 
+    def _restart_ends_runs(self) -> bool:
+        return self.worker is not None and self.worker.supervisor.ends_with_node()
+
     def _status(self) -> str:
         if self.worker is None:
             return "is starting"

@@ -10,6 +10,7 @@ import os
 import socket
 from typing import TYPE_CHECKING, Final
 
+from peercron.daemon.idle_restart import IdleRestart
 from peercron.system.background_tasks import start_task
 
 if TYPE_CHECKING:  # a worker must not load the node's modules
@@ -68,15 +69,20 @@ class SystemdReporter:
         #: Why the node waits for its address. Empty: it does not.
         self.address_problem = ""
         self._reporting: asyncio.Task[None] | None = None
+        self._idle_restart: IdleRestart | None = None
 
     def start(self) -> None:
         self._reporting = start_task(self._report())
+        if "NOTIFY_SOCKET" in os.environ:
+            self._idle_restart = IdleRestart(self._restart_ends_runs)
 
     def stop(self, wait_s: float = 0.0) -> None:
         """Report that the node is stopping, which also turns the watchdog off. Further calls have no effect.
 
         `wait_s`: how long the node may wait for its runs. It may be longer than the unit's TimeoutStopSec.
         """
+        if self._idle_restart is not None:
+            self._idle_restart.close()
         if self._reporting is not None:
             self._reporting.cancel()
             self._reporting = None
@@ -97,6 +103,9 @@ class SystemdReporter:
             sign_of_life = "WATCHDOG=1\n" if self.api is None or self.api.alive() else ""
             notify(f"{sign_of_life}STATUS={self._status()}")
             await asyncio.sleep(every_s or STATUS_S)
+
+    def _restart_ends_runs(self) -> bool:
+        return self.api is not None and self.api.restart_ends_runs()
 
     def _is_ready(self) -> bool:
         return self.api is not None and all(passed for _, passed, _ in self.api.ready())

@@ -260,6 +260,9 @@ class NodeApi:
     def alive(self) -> bool:
         return self._node.driver.halt_reason is None
 
+    def restart_ends_runs(self) -> bool:
+        return self._node.supervisor.ends_with_node()
+
     def ready(self) -> list[tuple[str, bool, str]]:
         driver, sessions = self._node.driver, self._node.sessions
         kernel, clocks = driver.replica.kernel, driver.replica.clocks

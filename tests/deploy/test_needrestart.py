@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 
 import pytest
 
@@ -24,9 +23,10 @@ def host(system, tmp_path):
         yield up
 
 
-def start(host: Host, name: str, script: str) -> None:
+def start(host: Host, name: str, script: str, **keys: str) -> None:
     script = f"echo >> /tmp/starts; {script}; until [ -e /tmp/go ]; do sleep .2; done"
-    host.run(f"peercron job add {name} --shell {shlex.quote(script)} && peercron job run {name}")
+    lines = (f"{key} = {json.dumps(value)}" for key, value in {"name": name, "shell": script, **keys}.items())
+    host.run(f"peercron apply -f - && peercron job run {name}", "\n".join(["[[jobs]]", *lines]))
     host.wait_for("test -e /tmp/starts")
 
 
@@ -64,3 +64,17 @@ def test_a_job_that_updates_libc_survives(system, host: Host) -> None:
     start(host, "update", f"{UPDATE} || exit")
     wait_for_restart(host, old)
     assert (attempts_until_success(host, "update"), host.run("cat /tmp/starts")) == (1, "\n")
+
+
+def test_the_restart_waits_for_a_run_that_it_would_end(system, host: Host) -> None:
+    install(host, system.download("needrestart", "libc6"))
+    host.run(INSTALL)
+    start(host, "fragile", "true", lost_after="0s")
+    old = host.run(MAIN_PID)
+    host.run(UPDATE)
+    host.wait_for(f"journalctl -u peercron | grep restart_requested || [ $({MAIN_PID}) != {old.strip()} ]")
+    host.run("peercron job add other --shell 'sleep 2' && peercron job run other --follow")
+    assert host.run(MAIN_PID) == old
+    host.run("touch /tmp/go")
+    wait_for_restart(host, old)
+    assert (attempts_until_success(host, "fragile"), host.run("cat /tmp/starts")) == (1, "\n")

@@ -33,6 +33,15 @@ def host(system, tmp_path):
         yield up
 
 
+@pytest.fixture(scope="module")
+def node(system, tmp_path_factory):
+    """Return a host with a running node, which the short tests share."""
+    with service_host(system, tmp_path_factory.mktemp("shared") / "node", ENVIRONMENT) as up:
+        up.run("useradd --system --groups tape peercron")
+        up.run(f"{PEERCRON} service install --peers cronhost --log-job-output")
+        yield up
+
+
 def start_long_run(host):
     host.run(f"peercron job add long --shell '{LONG_JOB}' && peercron job run long")
     host.wait_for("test -s /tmp/starts")
@@ -102,54 +111,51 @@ def test_a_worker_says_whether_it_has_joined(host):
 
 
 @pytest.mark.exhaustive
-def test_systemd_knows_each_line_of_the_units(host):
-    host.run(f"{PEERCRON} service install --peers cronhost")
-    host.run("cp /opt/source/deploy/systemd/peercron-worker.service /etc/systemd/system/")
-    host.run(f"ln -s {shlex.quote(ENVIRONMENT)} /opt/peercron")
-    assert host.run("systemd-analyze verify --man=no /etc/systemd/system/peercron*.s* | grep peercron; true") == ""
-    assert host.run("journalctl --quiet -p warning _PID=1 | grep peercron; true") == ""
+def test_systemd_knows_each_line_of_the_units(node):
+    node.run("cp /opt/source/deploy/systemd/peercron-worker.service /etc/systemd/system/")
+    node.run(f"ln -s {shlex.quote(ENVIRONMENT)} /opt/peercron")
+    assert node.run("systemd-analyze verify --man=no /etc/systemd/system/peercron*.s* | grep peercron; true") == ""
+    assert node.run("journalctl --quiet -p warning _PID=1 | grep peercron; true") == ""
 
 
 @pytest.mark.exhaustive
-def test_a_job_opens_the_devices_that_its_user_may_open(host):
-    host.run(f"{DEVICE} && useradd --system --groups tape peercron && {PEERCRON} service install --peers cronhost")
-    assert "No such device" in host.attempt("runuser -u peercron cat /dev/tape").stdout
-    assert "No such device" in run_job(host, "tape", "cat /dev/tape")
-    host.run("chmod 0600 /dev/tape")
-    assert "Permission denied" in run_job(host, "closed", "cat /dev/tape")
+def test_a_job_opens_the_devices_that_its_user_may_open(node):
+    node.run(DEVICE)
+    assert "No such device" in node.attempt("runuser -u peercron cat /dev/tape").stdout
+    assert "No such device" in run_job(node, "tape", "cat /dev/tape")
+    node.run("chmod 0600 /dev/tape")
+    assert "Permission denied" in run_job(node, "closed", "cat /dev/tape")
 
 
 @pytest.mark.exhaustive
-def test_the_guardian_knows_that_its_control_group_is_its_own(host):
+def test_the_guardian_knows_that_its_control_group_is_its_own(node):
     """That is the condition for `memory_max` in the kernel, beside a memory controller, which not all machines have."""
-    host.run(f"{PEERCRON} service install --peers cronhost")
     program = (
         "import os; from peercron.execution import cgroups as c; "
         "f = c._MOUNT + c._own_group().removesuffix('/' + c._NODE); "
         "os.mkdir(f + '/new'); print('delegated:', c._is_delegated(f))"
     )
-    assert "delegated: True" in run_job(host, "group", shlex.join([f"{ENVIRONMENT}/bin/python", "-c", program]))
+    assert "delegated: True" in run_job(node, "group", shlex.join([f"{ENVIRONMENT}/bin/python", "-c", program]))
 
 
 @pytest.mark.exhaustive
-def test_the_journal_knows_warnings_and_why_the_node_has_ended(host):
-    host.run(f"{PEERCRON} service install --peers cronhost --log-job-output")
-    run_job(host, "talks", "echo '<3>no error'")
-    host.run("kill -KILL $(grep -lx peercron-guard /proc/[0-9]*/comm | cut -d/ -f3)")
+def test_the_journal_knows_warnings_and_why_the_node_has_ended(node):
+    run_job(node, "talks", "echo '<3>no error'")
+    node.run("kill -KILL $(grep -lx peercron-guard /proc/[0-9]*/comm | cut -d/ -f3)")
     journal = "journalctl --quiet -o cat _SYSTEMD_UNIT=peercron.service"
-    host.wait_for(f"""{journal} | grep -E '"level":"(warning|error)"' && {journal} | grep '<3>no error'""")
-    host.run("systemctl stop peercron && journalctl --sync")
-    lines = [json.loads(line) for line in host.run(journal).splitlines()]
-    warnings = [json.loads(line) for line in host.run(f"{journal} -p warning").splitlines()]
+    node.wait_for(f"""{journal} | grep -E '"level":"(warning|error)"' && {journal} | grep '<3>no error'""")
+    node.run("systemctl stop peercron && journalctl --sync")
+    lines = [json.loads(line) for line in node.run(journal).splitlines()]
+    warnings = [json.loads(line) for line in node.run(f"{journal} -p warning").splitlines()]
     assert warnings == [line for line in lines if line["level"] != "info"]
 
-    host.run("echo PEERCRON_PROFILE=wrong >> /etc/peercron/peercron.env; ! systemctl start peercron")
-    host.wait_for(f"{journal} -p err | grep PEERCRON_PROFILE")
+    node.run("echo PEERCRON_PROFILE=wrong >> /etc/peercron/peercron.env; ! systemctl start peercron")
+    node.wait_for(f"{journal} -p err | grep PEERCRON_PROFILE")
+    node.run("sed -i '$d' /etc/peercron/peercron.env && systemctl start peercron")
 
 
 @pytest.mark.exhaustive
-def test_the_journal_gets_each_line_of_a_talkative_job(host):
-    host.run(f"{PEERCRON} service install --peers cronhost --log-job-output")
-    run_job(host, "backup", f"seq {MANY_LINES}")
-    host.wait_for(f"""journalctl -u peercron -o cat -n 20 | grep '"line":"{MANY_LINES}"'""")
-    assert host.run("journalctl -u peercron -o cat | grep -c job_output") == f"{MANY_LINES}\n"
+def test_the_journal_gets_each_line_of_a_talkative_job(node):
+    run_job(node, "backup", f"seq {MANY_LINES}")
+    node.wait_for(f"""journalctl -u peercron -o cat -n 20 | grep '"line":"{MANY_LINES}"'""")
+    assert node.run(f"{JOURNAL} | wc -l") == f"{MANY_LINES}\n"

@@ -181,7 +181,8 @@ def example_files() -> list[File]:
 
 
 def files_for_other_programs() -> list[File]:
-    return [File(path, shipped(name).encode()) for path, name in FOR_OTHER_PROGRAMS.items()]
+    texts = {path: shipped(name) for path, name in FOR_OTHER_PROGRAMS.items()}
+    return [File(path, text.encode(), 0o755 if text.startswith("#!") else PUBLIC) for path, text in texts.items()]
 
 
 def lost_keys(host: Host, file: File) -> list[str]:

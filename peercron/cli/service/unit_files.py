@@ -41,7 +41,11 @@ LoadCredential=second-secret:{CREDENTIALS["second_secret_file"]}
 Environment=PEERCRON_SECOND_SECRET_FILE=%t/credentials/%n/second-secret
 """
 #: File of another program -> the shipped file with its content. That program may be installed later.
-FOR_OTHER_PROGRAMS: Final = {"/etc/needrestart/conf.d/peercron.conf": "needrestart.pl"}
+FOR_OTHER_PROGRAMS: Final = {
+    "/etc/needrestart/conf.d/peercron.conf": "needrestart.pl",
+    "/etc/needrestart/restart.d/peercron.service": "needrestart.sh",
+    "/etc/needrestart/restart.d/peercron-worker.service": "needrestart.sh",
+}
 
 
 @dataclass(frozen=True, slots=True)
