@@ -262,7 +262,7 @@ def _listeners(node: Node, api: NodeApi, server: Server, certificates: NodeCerti
     for_members = Port(settings.self_address, lambda: settings.secret is not None, node.listen_at)
     for_clients = Port(settings.http, lambda: not api.open_access_warning, server.listen_at)
     if certificates is not None:
-        for_clients = replace(for_clients, known_at=certificates.add_hosts)
+        for_clients = replace(for_clients, known_at=certificates.set_addresses)
 
     def members() -> tuple[str, ...]:
         return (*settings.peers, *settings.join, *(seat.address for seat in node.status.seats))

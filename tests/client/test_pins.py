@@ -151,7 +151,7 @@ async def test_cacert_wins_and_is_the_remedy_for_own_certificates(ask, tmp_path)
 async def test_a_wrong_name_a_wrong_clock_and_a_missing_pin_have_their_remedies(ask):
     async with serving(issued("a"), "127.0.0.2") as server:
         assert "--tls-name" in await refusal(ask, server)
-    for days_ahead in (3, -100):
+    for days_ahead in (32, -100):
         async with serving(issued("a", days_ahead=days_ahead)) as server:
             assert "correct its clock" in await refusal(ask, server)
     async with serving(issued("a")) as server:

@@ -181,7 +181,7 @@ class Server:
         """Start listening on `host`. Raises OSError if the address is unavailable."""
         await self._acceptor.listen(host, self._port)
         if self._certificates is not None:
-            self._certificates.add_hosts(each for each in self._acceptor.hosts() if not is_unspecified(each))
+            self._certificates.set_addresses(each for each in self._acceptor.hosts() if not is_unspecified(each))
 
     def listen_at(self, addresses: Collection[str]) -> Mapping[str, OSError]:
         """Listen at these IP addresses from now on. Returns the error of each that is not available."""

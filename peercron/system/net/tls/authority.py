@@ -1,12 +1,18 @@
-"""The certificate authority of `--tls auto`. All nodes derive it from their secret, so it needs no file."""
+"""The certificate authority of `--tls auto`. All nodes derive it from their secret, so it needs no file.
+
+Keys, serial numbers and signatures are derived too. So a certificate has the same bytes whenever it is issued again,
+and browsers keep the exception that their user has made for it.
+"""
 
 from __future__ import annotations
 
 import base64
 import hashlib
+import hmac
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Sequence
 from datetime import UTC, datetime
+from functools import cache
 from typing import Final
 
 from cryptography import x509
@@ -32,8 +38,8 @@ class Authority:
 
     def __init__(self, secret: bytes, cluster: str) -> None:
         # Anyone can fetch the public key, and test guesses of the secret against it. scrypt makes each guess slow.
-        seed = Scrypt(b"peercron authority " + cluster.encode(), length=48, n=2**14, r=8, p=1).derive(secret)
-        self._key = ec.derive_private_key(int.from_bytes(seed) % (_ORDER - 1) + 1, ec.SECP256R1())
+        self._seed = Scrypt(b"peercron authority " + cluster.encode(), length=48, n=2**14, r=8, p=1).derive(secret)
+        self._key = _key_of(self._seed)
         self.public_key = self._key.public_key()
         self.pin = _pin(self.public_key)
         self.name = _named(f"peercron authority {self.pin[:16]}")
@@ -56,9 +62,10 @@ class Authority:
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         return self._sign(builder.add_extension(signs_certificates, critical=True))
 
-    def issue(self, hosts: Iterable[str], from_ms: int, until_ms: int) -> tuple[str, str]:
-        """Return a node's certificate for these names and IP addresses, and its new key, both as PEM."""
-        key = ec.generate_private_key(ec.SECP256R1())
+    def issue(self, hosts: Sequence[str], from_ms: int, until_ms: int) -> tuple[str, str]:
+        """Return a node's certificate for these names and IP addresses, and its key, both as PEM."""
+        purpose = "\n".join(["peercron node", str(from_ms), str(until_ms), *hosts])
+        key = _key_of(hmac.digest(self._seed, purpose.encode(), "sha384"))
         period = (datetime.fromtimestamp(each // 1_000, UTC) for each in (from_ms, until_ms))
         builder = self._builder(_named("peercron node"), key.public_key(), *period)
         for extension in (
@@ -71,13 +78,14 @@ class Authority:
     def _builder(
         self, subject: x509.Name, key: ec.EllipticCurvePublicKey, begin: datetime, end: datetime
     ) -> x509.CertificateBuilder:
-        builder = x509.CertificateBuilder(self.name, subject, key, x509.random_serial_number(), begin, end)
+        builder = x509.CertificateBuilder(self.name, subject, key, _serial_number(key), begin, end)
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self.public_key)
         builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
         return builder.add_extension(issuer, critical=False)
 
     def _sign(self, builder: x509.CertificateBuilder) -> str:
-        return builder.sign(self._key, SHA256()).public_bytes(Encoding.PEM).decode()
+        certificate = builder.sign(self._key, SHA256(), ecdsa_deterministic=_signs_deterministically())
+        return certificate.public_bytes(Encoding.PEM).decode()
 
 
 def pin_of(pem: str) -> str:
@@ -87,6 +95,31 @@ def pin_of(pem: str) -> str:
     except (x509.InvalidVersion, UnsupportedAlgorithm) as error:
         raise ValueError(str(error)) from None
     return _pin(key)
+
+
+def _key_of(seed: bytes) -> ec.EllipticCurvePrivateKey:
+    return ec.derive_private_key(int.from_bytes(seed) % (_ORDER - 1) + 1, ec.SECP256R1())
+
+
+@cache
+def _signs_deterministically() -> bool:
+    """Return whether OpenSSL has the signatures of RFC 6979. It lacks them before version 3.2, and in FIPS mode."""
+    try:
+        ec.ECDSA(SHA256(), deterministic_signing=True)
+    except UnsupportedAlgorithm:
+        return False
+    return True
+
+
+def _serial_number(key: ec.EllipticCurvePublicKey) -> int:
+    """Return the serial number of the certificate for a key.
+
+    Firefox refuses two different certificates with one issuer and one number. So a release that changes the fields of
+    a certificate must change this number too.
+    """
+    if not _signs_deterministically():
+        return x509.random_serial_number()
+    return int.from_bytes(hashlib.sha256(_pin(key).encode()).digest()[:19])
 
 
 def _pin(key: PublicKeyTypes) -> str:

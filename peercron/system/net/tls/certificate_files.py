@@ -26,7 +26,7 @@ class CertificateFiles:
     def version(self) -> object:
         return [_version(path) for path in (self._cert, self._key, self._ca) if path is not None]
 
-    def add_hosts(self, hosts: Iterable[str]) -> None:
+    def set_addresses(self, addresses: Iterable[str]) -> None:
         pass
 
     def is_due(self) -> bool:

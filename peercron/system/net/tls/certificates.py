@@ -55,8 +55,8 @@ class Source(Protocol):
     def version(self) -> object:
         """Return a value that changes when somebody replaces the certificate, or None if nobody can. May block."""
 
-    def add_hosts(self, hosts: Iterable[str]) -> None:
-        """Name these hosts in the certificate too, if this node issues it."""
+    def set_addresses(self, addresses: Iterable[str]) -> None:
+        """Name these IP addresses in the certificate too, instead of those of the last call, if this node issues it."""
 
     def is_due(self) -> bool:
         """Return whether `load` must renew the certificate now."""
@@ -110,9 +110,9 @@ class NodeCertificates:
                 log.debug("certificate_issued")
         return self._current
 
-    def add_hosts(self, hosts: Iterable[str]) -> None:
-        """Note IP addresses at which the node listens. Commands on its host find it there."""
-        self._source.add_hosts(hosts)
+    def set_addresses(self, addresses: Iterable[str]) -> None:
+        """Note all IP addresses at which the node listens. Commands on its host find it there."""
+        self._source.set_addresses(addresses)
 
     def days_left(self, now_ms: int) -> float:
         """Return the days until the certificate or one of its issuers expires. Negative: one of them has expired."""

@@ -1,4 +1,8 @@
-"""The certificate that a node issues for itself under `--tls auto`. Its key is never written to a disk."""
+"""The certificate that a node issues for itself under `--tls auto`. Its key is never written to a disk.
+
+The certificate follows from the secret, the node's names and the period in which the clock is. So a restart gives the
+same one, without a file that could be damaged or lost.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +15,12 @@ from peercron.system.net.tls.authority import Authority
 from peercron.system.net.tls.contexts import MS_PER_DAY, Loaded, build_contexts
 from peercron.system.net.tls.x509 import read_certificates
 
-#: A certificate begins this long before it is issued, because the clocks of other hosts may be behind.
+#: The certificate is renewed whenever the time since 1970 is a multiple of this.
+PERIOD_MS: Final = 30 * MS_PER_DAY
+#: A certificate begins this long before its period, because the clocks of other hosts may be behind.
 EARLY_MS: Final = MS_PER_DAY
+#: It ends this long after the beginning of its period.
 LIFETIME_MS: Final = 90 * MS_PER_DAY
-RENEW_AFTER_MS: Final = 30 * MS_PER_DAY
-#: If the clock is set back by more than this, the certificate is issued again: its beginning may be in the future.
-SET_BACK_MS: Final = 60_000
 LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 
@@ -38,37 +42,56 @@ class IssuedCertificate:
     ) -> None:
         self._issuer, *others = (Authority(secret, cluster) for secret in secrets)
         self._chain = "".join(other.vouch_for(self._issuer) for other in others)
-        self._hosts: dict[str, None] = {}
+        # Some clients drop the final dot of a name before they compare it.
+        self._hosts = frozenset(form for host in (*hosts, *LOOPBACK) for form in (host, host.rstrip(".")))
+        #: The addresses at which the node listens, unless they are among the hosts.
+        self._addresses: frozenset[str] = frozenset()
         self._wall_ms = wall_ms
-        #: When the certificate was issued. None: there is none for these hosts yet.
-        self._issued_ms: int | None = None
-        self.add_hosts((*hosts, *LOOPBACK))
+        #: The period and the addresses of the last certificate.
+        self._issued: tuple[int, frozenset[str]] | None = None
         self.pin = self._issuer.pin
         self.authorities = "".join(each.pem for each in (self._issuer, *others))
 
     def version(self) -> object:
         return None
 
-    def add_hosts(self, hosts: Iterable[str]) -> None:
-        # Some clients drop the final dot of a name before they compare it.
-        more = dict.fromkeys(form for host in hosts for form in (host, host.rstrip(".")))
-        if more.keys() - self._hosts.keys():
-            self._hosts, self._issued_ms = self._hosts | more, None
+    def set_addresses(self, addresses: Iterable[str]) -> None:
+        self._addresses = frozenset(addresses) - self._hosts
 
     def is_due(self) -> bool:
-        return self._issued_ms is None or not -SET_BACK_MS <= self._wall_ms() - self._issued_ms < RENEW_AFTER_MS
+        return self._issued != (self._period_ms(), self._addresses)
 
     def load(self, *, is_first: bool) -> Loaded:
-        now_ms = self._wall_ms()
-        certificate, key = self._issuer.issue(self._hosts, now_ms - EARLY_MS, now_ms + LIFETIME_MS)
+        period_ms = self._period_ms()
+        loaded = self._load_for(self._hosts | self._addresses, period_ms)
+        if self._addresses:
+            # DHCP changes addresses. A browser that asks for a name gets a certificate without them, which stays.
+            _use_for_names(loaded.http_server, self._load_for(self._hosts, period_ms).http_server, self._addresses)
+        self._issued = period_ms, self._addresses
+        return loaded
+
+    def _period_ms(self) -> int:
+        """Return the beginning of the present period."""
+        return self._wall_ms() // PERIOD_MS * PERIOD_MS
+
+    def _load_for(self, hosts: Iterable[str], period_ms: int) -> Loaded:
+        certificate, key = self._issuer.issue(sorted(hosts), period_ms - EARLY_MS, period_ms + LIFETIME_MS)
         # `ssl` reads keys only from files.
         with open(linux.file_in_memory((key + certificate + self._chain).encode()), "rb") as file:
-            loaded = build_contexts(
+            return build_contexts(
                 lambda purpose: ssl.create_default_context(purpose, cadata=self.authorities),
                 lambda context: context.load_cert_chain(f"/proc/self/fd/{file.fileno()}"),
                 read_certificates(certificate),
                 trusted=(),
                 hosts=(),
             )
-        self._issued_ms = now_ms
-        return loaded
+
+
+def _use_for_names(server: ssl.SSLContext, other: ssl.SSLContext, addresses: frozenset[str]) -> None:
+    """Let a server show the certificate of `other` to each client that names a host (SNI) besides these addresses."""
+
+    def choose(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> None:
+        if name is not None and name not in addresses:
+            connection.context = other
+
+    server.sni_callback = choose
