@@ -239,9 +239,9 @@ class Page:
 
 
 @asynccontextmanager
-async def browser() -> AsyncIterator[Page]:
+async def browser(*flags: str) -> AsyncIterator[Page]:
     """Yield a page in a new browser context, which shares no storage, cache or connection with earlier ones."""
-    url = devtools_url()
+    url = devtools_url(*flags)
     async with _connected(url) as whole:
         context = await whole.tell("Target.createBrowserContext", disposeOnDetach=True)
         target = await whole.tell("Target.createTarget", url="about:blank", **context)

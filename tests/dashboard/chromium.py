@@ -34,20 +34,20 @@ FLAGS = (
 )
 
 
-def devtools_url() -> str:
-    """Return the address of the browser's WebSocket. Starts the browser unless it runs."""
-    if _started()[0].poll() is not None:
+def devtools_url(*flags: str) -> str:
+    """Return the address of the browser's WebSocket. Starts the browser unless one runs with these further flags."""
+    if _started(*flags)[0].poll() is not None:
         _started.cache_clear()
-    return _started()[1]
+    return _started(*flags)[1]
 
 
 @cache
-def _started() -> tuple[subprocess.Popen[bytes], str]:
+def _started(*flags: str) -> tuple[subprocess.Popen[bytes], str]:
     assert CHROMIUM is not None
     profile = Path(tempfile.mkdtemp(prefix="chromium-"))
     as_root = ["--no-sandbox"] if os.geteuid() == 0 else []  # else Chromium refuses to start
     process = subprocess.Popen(
-        [CHROMIUM, *FLAGS, *as_root, f"--user-data-dir={profile}", "about:blank"],
+        [CHROMIUM, *FLAGS, *flags, *as_root, f"--user-data-dir={profile}", "about:blank"],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,

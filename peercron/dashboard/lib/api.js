@@ -43,6 +43,8 @@ export class Problem extends Error {
 
 /** The code of a Problem that comes from a proxy which asks for a sign-in. The request has not reached the node. */
 export const PROXY_SIGN_IN = "proxy_sign_in";
+/** The code of a Problem whose cause may be a certificate that the user has not accepted yet. */
+export const NO_CONNECTION = "no_connection";
 
 /** Encode the name of a job or a run for a path. Its slash becomes %2F. */
 export const part = encodeURIComponent;
@@ -74,6 +76,9 @@ export async function send(path, options = {}, timeout = TIMEOUT_MS) {
     response = await fetch(`.${path}`, { ...options, headers, signal, cache: "no-store", redirect: "manual" });
   } catch (error) {
     if (options.signal?.aborted) throw error;
+    // The browser does not tell a script whether the node has refused the connection, or it has refused the certificate.
+    if (location.protocol === "https:" && !late.signal.aborted)
+      throw new Problem(0, NO_CONNECTION, "the browser cannot connect: the node is down, or has a new certificate");
     throw new Problem(0, "unreachable", "the node does not answer");
   } finally {
     clearTimeout(timer);

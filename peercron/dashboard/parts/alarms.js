@@ -1,10 +1,12 @@
 // Notices above every view: no connection, no leader, a pause of all schedules, and a refresh that has failed.
 
+import { NO_CONNECTION } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { capitalized, counted, numberText } from "../lib/text.js";
-import { button } from "./buttons.js";
+import { button, linkButton } from "./buttons.js";
 import { notice } from "./layout.js";
+import { reloadButton } from "./sign_in.js";
 import { time, withCode } from "./status.js";
 
 /** States of members that need no attention. */
@@ -43,7 +45,7 @@ export function health() {
     const [state, word, sentence] = VERDICTS[name] ?? VERDICTS.unknown;
     return { state, word, sentence, details, isUp: name === "healthy" || name === "attention" };
   }
-  if (!status || problem) return described("unknown", "The node of this page does not answer");
+  if (!status || problem) return described("unknown", "This page has no connection to its node");
   if (!status.leader) return described("no_leader", "No majority of the members is connected");
   if (status.time_ahead_ms) return described("not_planning", "Its time is ahead of the clocks");
   if (status.planning === false) return described("not_planning", `The leader ${status.leader} cannot plan`);
@@ -63,11 +65,13 @@ export function alarms() {
   const { status, problem, viewProblem } = live;
   const tryNow = button({ label: "Try now", scope: "read", onclick: () => live.refresh(), class: "small" });
   if (problem) {
+    const age = live.answeredAt > 0 && [" This is the state of ", time(live.answeredAt), "."];
+    const effect = [age, " Changes are switched off.", otherNodes()];
+    if (problem.code === NO_CONNECTION) return noConnection(effect);
     const cause = problem.status
       ? `${capitalized(problem.message)}.`
       : `${status?.node ?? "The node"} does not answer.`;
-    const age = live.answeredAt > 0 && [" This is the state of ", time(live.answeredAt), "."];
-    return notice("warn", [h("b", {}, cause), age, " Changes are switched off.", otherNodes()], tryNow);
+    return notice("warn", [h("b", {}, cause), effect], tryNow);
   }
   if (!status) return null;
   const isOld = viewProblem && viewProblem.status !== 404 && live.data !== undefined;
@@ -84,6 +88,23 @@ export function alarms() {
     }),
     isOld && notice("warn", [h("b", {}, "This page is not up to date. "), capitalized(viewProblem.message)], tryNow),
   ];
+}
+
+/**
+ * Only a page that loads anew lets the user accept a certificate. A new tab does that too, and keeps what the user has typed.
+ * @param {import("../lib/dom.js").Child} effect
+ */
+function noConnection(effect) {
+  const hasInput = live.view?.hasDraft?.();
+  const cause = h("b", {}, `The browser cannot connect to ${live.status?.node ?? "the node"}.`);
+  const advice = hasInput
+    ? "accept the certificate in a new tab, so that your changes stay."
+    : "reload the page, and accept the certificate.";
+  return notice(
+    "warn",
+    [cause, " The node is down, or has a new certificate. If it runs, ", advice, effect],
+    hasInput ? linkButton("New tab", "./", { class: "small", props: { target: "_blank" } }) : reloadButton("small"),
+  );
 }
 
 /** @param {Api.Status} status */
