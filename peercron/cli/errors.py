@@ -87,6 +87,9 @@ def exit_code(error: PeercronError) -> int:
 def _advice(error: PeercronError, options: Options) -> str | None:
     if isinstance(error, Conflict):
         return error.advice
+    lacks_token = error.code == "unauthenticated" or (error.code == "bad_request" and "uses TLS" in error.message)
+    if lacks_token and options.token_file is not None and _is_empty_file(options.token_file):
+        return f"the token file {options.token_file} is empty; write an access token to it"
     if error.code == "unreachable" and not options.given_addresses and os.path.exists("peercron-data/node.json"):
         return "start the application: its node runs only with it; or name another node with --addr or PEERCRON_ADDR"
     if error.code in ("unreachable", "unauthenticated") and not options.given_addresses:
@@ -94,6 +97,13 @@ def _advice(error: PeercronError, options: Options) -> str | None:
 
         return advice_on_this_host(error.code) or _ADVICE[error.code]
     return _ADVICE.get(error.code)
+
+
+def _is_empty_file(path: str) -> bool:
+    try:
+        return os.path.isfile(path) and os.path.getsize(path) == 0
+    except OSError:
+        return False
 
 
 def print_error(error: PeercronError, options: Options) -> None:

@@ -20,6 +20,7 @@ from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import root_credential
+from peercron.system.host.private_files import cannot_read
 from peercron.system.host.systems import is_linux
 from peercron.system.net.address import is_loopback
 from peercron.system.text.decoding import TextError, decode_text
@@ -172,8 +173,7 @@ def token_of_environment() -> str:
         with open(path, "rb") as file:
             return decode_text(file.read()).strip()
     except (OSError, TextError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError([Problem("PEERCRON_TOKEN_FILE", f"cannot read {path}: {reason}")]) from None
+        raise ConfigError([Problem("PEERCRON_TOKEN_FILE", cannot_read(path, error))]) from None
 
 
 def _location(record: NodeRecord) -> Location:

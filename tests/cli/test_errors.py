@@ -12,6 +12,7 @@ import pytest
 
 from peercron.cli.errors import print_error
 from peercron.cli.options import Options
+from peercron.daemon.http.errors import tls_required_response
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING, REFUSING_TOO
@@ -26,6 +27,17 @@ def test_an_unreachable_node_is_reported_with_advice(shell: Shell) -> None:
     ]
     error = json.loads(shell("status", "--addr", REFUSING, "-o", "json").stderr)
     assert (error["code"], error["retryable"]) == ("unreachable", True)
+
+
+def test_an_empty_token_file_is_named_when_the_node_asks_for_a_token_or_for_tls(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file, needs_tls = tmp_path / "token", json.loads(tls_required_response("https://a:8400").partition(b"\r\n\r\n")[2])
+    for content in ("", "pcr_1"):
+        file.write_text(content)
+        for error in (Refused("unauthenticated", "token required"), Refused(needs_tls["code"], needs_tls["detail"])):
+            print_error(error, Options(("a:8400",), str(file)))
+            assert ("is empty" in " ".join(capsys.readouterr().err.split())) == (not content)
 
 
 def test_a_stopped_application_does_not_use_the_node_of_another_one(

@@ -21,6 +21,7 @@ from peercron.system.config.mail_server import parse_mail_server, read_password
 from peercron.system.config.proxies import ProxySignIn, read_sign_in
 from peercron.system.config.timeouts import PROFILES, Timers
 from peercron.system.host.file_status import is_file
+from peercron.system.host.private_files import cannot_read, readable_by_all
 from peercron.system.net.address import (
     NAME_PATTERN,
     address_towards,
@@ -562,15 +563,15 @@ class _SettingsReader(ValueReader):
         if path is None:
             return None
         try:
-            secret = self.read_secret(path).strip()
+            secret, warning = self.read_secret(path).strip(), readable_by_all(path)
         except OSError as error:
-            self.wrong(key, f"cannot read {path}: {error.strerror}")
+            self.wrong(key, cannot_read(path, error))
             return None
         if not secret:
             self.wrong(key, f"{path} is empty")
             return None
-        if path.stat().st_mode & 0o007:
-            self.warn("readable_secret", f"every user of this host can read {path}; run: chmod o= {path}")
+        if warning:
+            self.warn("readable_secret", warning)
         return secret
 
     def tls(self, secret: bytes | None, peers: tuple[str, ...]) -> dict[str, Any]:

@@ -24,6 +24,7 @@ from peercron.system.config.settings import (
     SettingsWarning,
     ValueReader,
 )
+from peercron.system.host.private_files import cannot_read
 from peercron.system.net.address import is_loopback
 from peercron.system.net.forward_proxy import ForwardProxy
 from peercron.system.redaction.credentials import has_ending
@@ -82,8 +83,7 @@ class WorkerSettings:
         try:
             token = (self.token if self.token_file is None else decode_text(self.token_file.read_bytes())).strip()
         except (OSError, TextError) as error:
-            reason = error.strerror if isinstance(error, OSError) else error
-            raise ConfigError([Problem(source, f"cannot read {self.token_file}: {reason}")]) from None
+            raise ConfigError([Problem(source, cannot_read(str(self.token_file), error))]) from None
         if not (token.isascii() and token.isprintable()):
             raise ConfigError([Problem(source, "the token must be one line of ASCII characters, like pcr_…")])
         return token
@@ -122,7 +122,7 @@ def load_worker(flags: Mapping[str, object], environ: Mapping[str, str]) -> Work
         **{key: read.get(key) for key in ("guardian_socket", "log_format", "log_level", "log_job_output")},
         warnings=tuple(read.warnings),
     )
-    settings = replace(settings, addresses=_addresses(read, "https" if _has_pin(settings) else "http"))
+    settings = replace(settings, addresses=_addresses(read, settings))
     if read.problems:
         raise ConfigError(read.problems)
     return settings
@@ -150,17 +150,28 @@ def url_problem(url: str, *, insecure: bool) -> str:
     return ""
 
 
-def _has_pin(settings: WorkerSettings) -> bool:
-    """Return whether the worker's cluster has `--tls auto`, by its token or by an earlier start."""
+def _scheme(read: ValueReader, settings: WorkerSettings) -> str:
+    """Return the scheme of addresses without one: https if the token or an earlier start tells of `--tls auto`."""
     if not settings.ephemeral and os.path.exists(settings.data_dir / AUTHORITIES_FILE):
-        return True
+        return "https"
     try:
-        return has_ending(settings.read_token())
-    except ConfigError:
-        return False  # the worker reports it, if it needs its token
+        token = settings.read_token()
+    except ConfigError as error:
+        problems = list(error.problems)
+    else:
+        if token or settings.token_file is None:
+            return "https" if has_ending(token) else "http"
+        problems = [Problem("--token-file", f"{settings.token_file} is empty")]
+    # A worker that has joined needs no token, so the file matters here only if the worker cannot start without its pin.
+    plain = (f"http://{text}" for text in read.get("addr") if "://" not in text)
+    if not any(url_problem(url, insecure=settings.insecure) for url in plain):
+        return "http"
+    read.problems.extend(problems)
+    return "https"
 
 
-def _addresses(read: ValueReader, scheme: str) -> tuple[str, ...]:
+def _addresses(read: ValueReader, settings: WorkerSettings) -> tuple[str, ...]:
+    scheme = _scheme(read, settings)
     given = (text if "://" in text else f"{scheme}://{text}" for text in read.get("addr"))
     urls = tuple(dict.fromkeys(url.rstrip("/") for url in given))
     if not urls and not read.problems_with("addr"):
