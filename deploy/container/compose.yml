@@ -1,6 +1,6 @@
 # Three peercron nodes on one machine, for a trial. In production, run one of the three services on each machine.
 #
-#   head -c 32 /dev/urandom | base64 > deploy/container/secret
+#   (umask 077; head -c 32 /dev/urandom | base64 > deploy/container/secret)
 #   docker compose -f deploy/container/compose.yml up --build --wait
 #   docker compose -f deploy/container/compose.yml exec a python -m peercron status
 #
@@ -15,17 +15,16 @@ name: peercron
 
 x-node: &node
   image: peercron
-  build:
-    context: ../..
-    dockerfile: deploy/container/Containerfile
+  pull_policy: never
+  depends_on:
+    setup: {condition: service_completed_successfully}
   environment: &environment
     PEERCRON_PEERS: a:7400,b:7400,c:7400
-    PEERCRON_SECRET_FILE: /run/secrets/peercron
+    PEERCRON_SECRET_FILE: /secret/peercron
     PEERCRON_TLS: ${PEERCRON_TLS:-off}
     PEERCRON_LOG_JOB_OUTPUT: ${PEERCRON_LOG_JOB_OUTPUT:-false}
     PEERCRON_FIRST_TOKEN: /data/first.token
     PEERCRON_TOKEN_FILE: /data/first.token
-  secrets: [peercron]
   # An init process collects zombie processes of jobs.
   init: true
   restart: unless-stopped
@@ -42,30 +41,50 @@ x-node: &node
     retries: 5
     start_period: 30s
 
+# The volumes have the long form, because Compose takes `a:/data` for a path on the drive A: of Windows.
 services:
+  # Builds the image, and gives the nodes a private copy of the secret. Compose mounts the file with the owner and the
+  # mode that it has on the host, so the nodes' user could read it only if all users of the host could.
+  setup:
+    image: peercron
+    build:
+      context: ../..
+      dockerfile: deploy/container/Containerfile
+    entrypoint: [install, --mode=0400, --owner=10001, /run/secrets/peercron, /secret/peercron]
+    user: "0"
+    secrets: [peercron]
+    volumes: ["secret:/secret"]
+    tmpfs: [/data]
+    network_mode: none
+    read_only: true
+    cap_drop: [ALL]
+    cap_add: [CHOWN, DAC_OVERRIDE, FOWNER]
+    security_opt: ["no-new-privileges:true"]
+    healthcheck: {disable: true}
   a:
     <<: *node
     hostname: a
     environment: {<<: *environment, PEERCRON_SELF: "a:7400"}
     ports: ["127.0.0.1:8401:8400"]
-    volumes: ["a:/data"]
+    volumes: [{type: volume, source: a, target: /data}, "secret:/secret:ro"]
   b:
     <<: *node
     hostname: b
     environment: {<<: *environment, PEERCRON_SELF: "b:7400"}
     ports: ["127.0.0.1:8402:8400"]
-    volumes: ["b:/data"]
+    volumes: [{type: volume, source: b, target: /data}, "secret:/secret:ro"]
   c:
     <<: *node
     hostname: c
     environment: {<<: *environment, PEERCRON_SELF: "c:7400"}
     ports: ["127.0.0.1:8403:8400"]
-    volumes: ["c:/data"]
+    volumes: [{type: volume, source: c, target: /data}, "secret:/secret:ro"]
 
 volumes:
   a:
   b:
   c:
+  secret:
 
 secrets:
   peercron:

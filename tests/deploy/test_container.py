@@ -20,6 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / "deploy" / "container"
 COMPOSE = FOLDER / "compose.yml"
 IMAGE = (FOLDER / "Containerfile").read_text(encoding="utf-8")
+NODES = ("a", "b", "c")
 INSTRUCTIONS = {
     "FROM", "WORKDIR", "COPY", "RUN", "ENV", "USER", "VOLUME", "EXPOSE", "STOPSIGNAL", "HEALTHCHECK", "ENTRYPOINT",
     "CMD",
@@ -47,7 +48,7 @@ def test_the_compose_file_fits_the_specification() -> None:
 
 @pytest.mark.root
 @pytest.mark.parametrize(("given", "expected"), [("", "off"), ("auto", "auto")])
-def test_docker_compose_accepts_the_file_and_passes_tls_on(given: str, expected: str) -> None:
+def test_docker_compose_gives_each_node_its_volume_and_passes_tls_on(given: str, expected: str) -> None:
     """Check the file with docker compose itself, if it is installed. The Docker engine need not run."""
     program = ["docker-compose"] if shutil.which("docker-compose") else ["docker", "compose"]
     if (
@@ -59,38 +60,45 @@ def test_docker_compose_accepts_the_file_and_passes_tls_on(given: str, expected:
     environ = os.environ | {"PEERCRON_TLS": given}
     result = subprocess.run(command, env=environ, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
-    services = json.loads(result.stdout)["services"].values()
-    assert [service["environment"]["PEERCRON_TLS"] for service in services] == [expected] * 3
+    for name in NODES:
+        service = json.loads(result.stdout)["services"][name]
+        assert service["environment"]["PEERCRON_TLS"] == expected
+        mounts = {each["target"]: (each["type"], each.get("source")) for each in service["volumes"]}
+        assert mounts.get("/data") == ("volume", name), mounts
 
 
-def test_three_nodes_name_each_other(compose: dict[str, Any]) -> None:
-    services = compose["services"]
-    assert set(services) == {"a", "b", "c"}
-    for name, service in services.items():
+@pytest.fixture(scope="module")
+def nodes(compose: dict[str, Any]) -> list[dict[str, Any]]:
+    assert set(compose["services"]) == {*NODES, "setup"}
+    return [compose["services"][name] for name in NODES]
+
+
+def test_three_nodes_name_each_other(nodes: list[dict[str, Any]]) -> None:
+    for name, service in zip(NODES, nodes, strict=True):
         environment = service["environment"]
-        assert environment["PEERCRON_PEERS"].split(",") == [f"{peer}:7400" for peer in services]
+        assert environment["PEERCRON_PEERS"].split(",") == [f"{peer}:7400" for peer in NODES]
         assert environment["PEERCRON_SELF"] == f"{name}:7400"
         assert service["hostname"] == name
-        assert service["volumes"] == [f"{name}:/data"]
-        assert name in compose["volumes"]
 
 
-def test_the_nodes_have_a_secret_and_a_health_check(compose: dict[str, Any]) -> None:
-    for service in compose["services"].values():
-        (secret,) = service["secrets"]
-        assert service["environment"]["PEERCRON_SECRET_FILE"] == f"/run/secrets/{secret}"
+def test_the_nodes_wait_for_their_copy_of_the_secret_and_have_a_health_check(
+    compose: dict[str, Any], nodes: list[dict[str, Any]]
+) -> None:
+    for service in nodes:
+        assert service["environment"]["PEERCRON_SECRET_FILE"] == compose["services"]["setup"]["entrypoint"][-1]
+        assert service["depends_on"] == {"setup": {"condition": "service_completed_successfully"}}
         assert "/readyz" in service["healthcheck"]["test"][-1]
     assert compose["secrets"] == {"peercron": {"file": "./secret"}}
 
 
-def test_a_new_cluster_starts_closed_and_commands_in_the_containers_have_the_token(compose: dict[str, Any]) -> None:
-    for service in compose["services"].values():
+def test_a_new_cluster_starts_closed_and_commands_in_the_containers_have_the_token(nodes: list[dict[str, Any]]) -> None:
+    for service in nodes:
         environment = service["environment"]
         assert environment["PEERCRON_FIRST_TOKEN"] == environment["PEERCRON_TOKEN_FILE"] == "/data/first.token"
 
 
-def test_http_is_published_to_this_machine_only(compose: dict[str, Any]) -> None:
-    ports = [port for service in compose["services"].values() for port in service["ports"]]
+def test_http_is_published_to_this_machine_only(nodes: list[dict[str, Any]]) -> None:
+    ports = [port for service in nodes for port in service["ports"]]
     assert len(set(ports)) == 3
     assert all(re.fullmatch(r"127\.0\.0\.1:\d+:8400", port) for port in ports)
 
@@ -101,10 +109,9 @@ def test_the_image_is_built_from_existing_files(compose: dict[str, Any]) -> None
     copied = [source for word in words if word[0] == "COPY" and "--from" not in word[1] for source in word[1:-1]]
     assert copied
     assert all((ROOT / source).exists() for source in copied)
-    for service in compose["services"].values():
-        build = service["build"]
-        assert (COMPOSE.parent / build["context"]).resolve() == ROOT
-        assert (ROOT / build["dockerfile"]) == FOLDER / "Containerfile"
+    build = compose["services"]["setup"]["build"]
+    assert (COMPOSE.parent / build["context"]).resolve() == ROOT
+    assert (ROOT / build["dockerfile"]) == FOLDER / "Containerfile"
 
 
 def test_copied_files_are_not_ignored() -> None:
