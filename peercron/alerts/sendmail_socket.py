@@ -98,7 +98,9 @@ def serve(connection: socket.socket) -> None:
             arguments = submission_arguments(json.loads(lines.readline(REQUEST_BYTES_MAX)))
         process = subprocess.Popen([PROGRAM, *arguments], stdin=streams[0], stdout=streams[1], stderr=streams[2])
     except ValueError as error:
-        advice = "in the sandbox of peercron, sendmail only submits mail; jobs-unconfined.conf removes the sandbox"
+        advice = (
+            "in the sandbox of peercron, sendmail only submits mail; jobs of the users in --job-users run outside it"
+        )
         os.write(streams[2], f"sendmail: {error}: {advice}\n".encode(errors="replace"))
         code = os.EX_USAGE
     except OSError as error:

@@ -12,6 +12,8 @@ later than the lease's, and it outlives the node's process. The next node starts
 attempts from the old one (`guardian_client/old_guardians.py`). Under systemd, each guardian has its own unit
 (`guardian_client/unit.py`).
 
+Commands of the users that the service names run in units of their own, each under a *keeper* (`job_users/`).
+
 If one of these processes hangs or dies, the others still end the attempts:
 
 | failure                     | what ends the attempts                                                                 |

@@ -20,6 +20,7 @@ LEASE_ENDED: Final = "the node's lease ended"
 NODE_DIED: Final = "the node died"
 NODE_STOPPED: Final = "the node was stopped"
 NODE_STOPPING: Final = "the node is stopping"
+SUPERVISOR_KILLED: Final = "the peercron process that supervised the attempt was killed"
 RUNNER_DIED: Final = "the peercron process that ran the container died"
 #: Do not reword this text. The node looks for it in the reports of its guardian, which may be of a newer release.
 NO_LEASE: Final = "the node has no lease"
@@ -27,6 +28,10 @@ NO_LEASE: Final = "the node has no lease"
 
 def too_much_memory(limit: int) -> str:
     return f"needed more than {limit / (1 << 20):,.0f} MiB of memory (memory_max)"
+
+
+def too_many_processes(count: int, limit: int) -> str:
+    return f"{count} processes at a time; at most {limit} are allowed (processes_max)"
 
 
 def not_started(reason: str) -> str:

@@ -29,6 +29,7 @@ from peercron.formats.api.members import MemberState, MemberView
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
 from peercron.node.planning import Cause, Obstacle
+from peercron.system.host.job_users import named_users, socket_of_service
 from peercron.system.host.systems import is_linux
 from peercron.units import counted, format_duration
 from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
@@ -158,6 +159,8 @@ class ClusterStatus:
             "note_codes": [note.code for note in notes],
             "members": [*members, *self._removed(), *map(_invited, self._state().invitations.values())],
         }
+        if socket_of_service(os.environ):
+            status["job_users"] = named_users()
         if ahead_ms:
             status["time_ahead_ms"] = ahead_ms
         if end_ms := self._state().pause_end_ms:

@@ -13,7 +13,8 @@ from peercron.cli.service.given_settings import OPTIONS, Given
 from peercron.cli.service.host import Host
 from peercron.cli.service.package_policy import permits
 from peercron.cli.service.plans import PUBLIC, File, example_files, files_for_other_programs, lost_keys
-from peercron.cli.service.unit_files import EXAMPLES, FOR_OTHER_PROGRAMS, SHARED_UNITS, UNITS, USER, Service
+from peercron.cli.service.unit_files import EXAMPLES, FOR_OTHER_PROGRAMS, SHARED_UNITS, UNITS, Service
+from peercron.cli.service.users import PAM_FILE, has_user
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.system.config.fields import Kind
 from peercron.system.host.file_status import exists
@@ -35,22 +36,10 @@ def require_access(host: Host, given: Given, user: str) -> None:
             problems.append(Problem(spec.flag, f"the sandbox makes {path} read-only; choose a folder in /var or /srv"))
         elif os.path.exists(path) and host.attempt("test", "-w" if is_folder else "-r", path, user=user).returncode:
             remedy = "give it to that user" if is_folder else "put it into /etc/peercron, readable for that user"
-            create = "" if _has_user(host, user) else f", after: useradd --system --shell /usr/sbin/nologin {user}"
+            create = "" if has_user(host, user) else f", after: useradd --system --shell /usr/sbin/nologin {user}"
             problems.append(Problem(spec.flag, f"the user {user} cannot use {path}; {remedy}{create}"))
     if problems:
         raise ConfigError(problems)
-
-
-def _has_user(host: Host, user: str) -> bool:
-    return host.attempt("getent", "passwd", user).returncode == 0
-
-
-def create_user(host: Host) -> None:
-    if not _has_user(host, USER):
-        has_group = host.attempt("getent", "group", USER).returncode == 0
-        group = ("--gid", USER) if has_group else ("--user-group",)
-        host.run("useradd", "--system", *group, "--shell", "/usr/sbin/nologin", USER)
-        print_line(f"created the user {USER}")
 
 
 def create_folders(host: Host, given: Given, user: str) -> None:
@@ -144,7 +133,7 @@ def remove(host: Host, services: list[Service]) -> None:
     for name in names:
         host.path(f"{UNITS}/multi-user.target.wants/{name}").unlink(missing_ok=True)
     paths = [f"{UNITS}/{name}" for name in (*SHARED_UNITS, *names)] + [file.path for file in example_files()]
-    write_files(host, [File(path, None) for path in (*paths, *FOR_OTHER_PROGRAMS)])
+    write_files(host, [File(path, None) for path in (*paths, *FOR_OTHER_PROGRAMS, PAM_FILE)])
     for folder in (EXAMPLES, *map(os.path.dirname, FOR_OTHER_PROGRAMS), "/etc/needrestart"):
         with suppress(OSError):  # it has other files
             host.path(folder).rmdir()

@@ -11,7 +11,7 @@ import click
 from peercron.cli.cluster.run_node import Command
 from peercron.cli.options import PATH
 from peercron.cli.output import print_line
-from peercron.cli.service import changes, package_policy, plans, reports
+from peercron.cli.service import changes, package_policy, plans, reports, users
 from peercron.cli.service import host as hosts
 from peercron.cli.service.given_settings import OPTIONS, read_given
 from peercron.cli.service.host import Host
@@ -74,13 +74,21 @@ Examples:
   sudo peercron service install --join a --secret-file -        # later, on d
   sudo peercron service install --worker --addr a,b,c --token-file -
   sudo peercron service install --dc fra --tag ''
+  sudo peercron service install --job-users postgres,root
 
 The secret is in {CREDENTIALS["secret_file"]} of each member.""",
 )
 @click.option("--worker", "is_worker", is_flag=True, help="Install a worker instead of a node.")
 @click.option("--dry-run", is_flag=True, help="Print the files that would change, without secrets. Change nothing.")
+@click.option(
+    users.OPTION,
+    multiple=True,
+    metavar="USER,…",
+    help="Users that jobs may take with `user`, outside the sandbox. Name peercron to let jobs without `user` call "
+    "sudo. Everybody who may add jobs can act as these users.",
+)
 @_setting_options
-def install(is_worker: bool, dry_run: bool, **flags: Any) -> None:
+def install(is_worker: bool, dry_run: bool, job_users: tuple[str, ...], **flags: Any) -> None:
     """Write the settings and the units, and start the service.
 
     Takes the settings of `peercron node` or `peercron worker`. A later call changes only the settings that it is given,
@@ -96,14 +104,19 @@ def install(is_worker: bool, dry_run: bool, **flags: Any) -> None:
             host.require_python(user)
         given = read_given(chosen, flags)
         plan = plans.plan_install(host, chosen, given)
+        names = users.read_job_users(host, job_users)
+        plan.files += users.job_user_files(host, names)
+        plan.warnings += users.warnings_on_job_users(host, names)
         if host.is_root():
             changes.require_access(host, given, user)
+        if host.is_root() and names:
+            users.require_code_of_root(host, user)
         for warning in plan.warnings:
             print_line(f"warning: {warning}", err=True)
         if dry_run:
             reports.print_files(host, plan)
             return
-        changes.create_user(host)
+        users.create_user(host)
         changes.create_folders(host, given, user)
         _carry_out(host, plan)
         reports.print_state(host, plan)
@@ -138,6 +151,9 @@ def upgrade() -> None:
         host.require_root()
         for each in services:
             host.require_python(user_of(host, each))
+            if users.read_job_users(host, ()):
+                users.require_code_of_root(host, user_of(host, each))
+        users.create_home(host)
         changes.write_files(host, plans.unit_files(host, services))
         changes.offer_programs(host)
         if not host.has_systemd():

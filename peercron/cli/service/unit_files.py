@@ -14,15 +14,18 @@ from peercron.cli.service.host import Host
 from peercron.errors import PeercronError
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field
 from peercron.system.host.file_status import is_file
+from peercron.system.host.job_users import SERVICE_USER
 
 SHIPPED: Final = Path(__file__).with_name("units")
 UNITS: Final = "/etc/systemd/system"
 #: Has the drop-ins that people may choose.
 EXAMPLES: Final = "/usr/local/share/peercron"
-USER: Final = "peercron"
+USER: Final = SERVICE_USER
 SHARED_UNITS: Final = (
     "peercron-guardian.socket",
     "peercron-guardian@.service",
+    "peercron-job-user.socket",
+    "peercron-job-user@.service",
     "peercron-sendmail.socket",
     "peercron-sendmail@.service",
 )

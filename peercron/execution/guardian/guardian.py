@@ -429,13 +429,11 @@ class Guardian:
             self._report_for_shepherd(attempt, reason)
         if self._orphans.expected and self._orphans.kill_at <= instant:
             for attempt in self._orphans.kill(instant, self._last_attempts.keys() | self._removals.pids):
-                reason = "the peercron process that supervised the attempt was killed"
-                self._report_for_shepherd(attempt, reason)
+                self._report_for_shepherd(attempt, reasons.SUPERVISOR_KILLED)
 
     def _enforce_process_limit(self, instant: float) -> None:
         for attempt, count in self._process_limit.exceeded(self._attempts.values(), instant):
-            limit = attempt.launch["processes"]
-            reason = f"{count} processes at a time; at most {limit} are allowed (processes_max)"
+            reason = reasons.too_many_processes(count, attempt.launch["processes"])
             # Backdate the decision with `since`, so that the attempt fails even if the command has already succeeded.
             self._end(attempt, FAILED, reason, kill_at=instant, since=-math.inf)
 

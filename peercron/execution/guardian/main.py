@@ -20,6 +20,7 @@ from peercron.execution.guardian.guardian import Guardian
 from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.system import linux
+from peercron.system.host.job_users import socket_of_service
 from peercron.system.host.references import NODE_CREDENTIALS
 
 
@@ -54,6 +55,7 @@ def main(data_dir: str, node: int, lock: int, open_files: int, options: str = "{
         cgroups=cgroups.prepare_parent(),
         open_files=open_files,
         death_signals=death_signal.is_supported(),
+        keepers=socket_of_service(os.environ),
     )
     with contextlib.suppress(OSError):
         remove_left_files(context.records)

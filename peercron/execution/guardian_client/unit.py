@@ -68,7 +68,16 @@ def checked(config: ExecutionConfig) -> ExecutionConfig:
     name, guardian = f"{config.guardian_socket.stem}@.service", Unit({}, has_drop_ins=True)
     try:
         guardian = read_unit(name)
-        problem = _difference(read_unit(_own_unit()), guardian, name)
+        own = _own_unit()
+        node = read_unit(own)
+        problem = _difference(node, guardian, name)
+        if not problem and (file := _file_with_other_user(node, guardian)):
+            problem = f"{name} has User= in {file}, and {own} does not; copy it to /etc/systemd/system/{own}.d/"
+            others = {
+                path for line, path in guardian.lines.items() if line not in node.lines and path.suffix == ".conf"
+            }
+            # Without jobs-unconfined.conf, jobs are only more confined.
+            guardian = guardian._replace(has_drop_ins=others != {file} or "User=root" not in guardian.lines)
     except OSError as error:
         problem = f"cannot compare the node's unit with {name}: {error}; make the files of both units readable"
     if not guardian.lines and not guardian.has_drop_ins:
@@ -96,6 +105,12 @@ def _difference(node: Unit, guardian: Unit, name: str) -> str:
     keys = ", ".join(dict.fromkeys(f"{line.partition('=')[0]}=" for line in missing))
     files = ", ".join(dict.fromkeys(str(node.lines[line]) for line in missing))
     return f"{name} lacks {keys} of {files}; copy these lines to a file in /etc/systemd/system/{name}.d/"
+
+
+def _file_with_other_user(node: Unit, guardian: Unit) -> Path | None:
+    """Return the file that gives another user to the guardian's unit alone. Such a guardian would refuse the node."""
+    files = (path for line, path in guardian.lines.items() if line.startswith("User=") and line not in node.lines)
+    return next(files, None)
 
 
 def read_unit(name: str) -> Unit:

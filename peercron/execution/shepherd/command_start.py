@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import json
 import os
-import pwd
 import signal
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from functools import cache
 from typing import NamedTuple, NoReturn
 
@@ -18,26 +19,18 @@ from peercron.execution.constants import REASON_CHARS_MAX
 from peercron.execution.containers.watch import ContainerWatch
 from peercron.execution.cpu_time_slice import DEFAULT_NS, set_time_slice
 from peercron.execution.guardian.protocol import Launch
+from peercron.execution.job_users.stand_in import KeeperLink
 from peercron.execution.shepherd.environment import base_environment, inherited_variables, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
+from peercron.execution.shepherd.launch_errors import NOT_FOUND, NOT_STARTED, LaunchError
 from peercron.execution.shepherd.script_file import program_for_script_in_memory
+from peercron.execution.shepherd.users import find_user, switch_user
 from peercron.system import linux
 from peercron.system.host.exec_errors import explain_exec_error, explain_shell_failure
 from peercron.system.host.references import Unresolved
 
-#: Exit codes that mean that the command did not start. A shell uses the same ones.
-NOT_FOUND = 127
-NOT_STARTED = 126
 #: The command starts with the default handling of these signals, even if this process ignores them.
 IGNORED_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGPIPE, signal.SIGXFSZ)
-
-
-class LaunchError(Exception):
-    """The command cannot be started. `code` is the exit code that a shell would give."""
-
-    def __init__(self, message: str, code: int = NOT_STARTED) -> None:
-        self.code = code
-        super().__init__(message)
 
 
 class ChildPipes(NamedTuple):
@@ -61,30 +54,46 @@ def run_command(
     shepherd: int,
     context: GuardianContext,
     container: ContainerWatch | None = None,
+    keeper: KeeperLink | None = None,
 ) -> NoReturn:
     """Wait for a byte from the pipe `go`, then replace this process with the command.
 
     `mark` is the value of MARK_VARIABLE, by which `leftover_processes` recognizes the process. `shepherd` is the pid of
-    the parent. With `container`, this process becomes the runner of the container instead.
+    the parent. With `container`, this process becomes the runner of the container instead; with `keeper`, a stand-in.
     """
+    with as_child(pipes):
+        if context.oom_score is not None:
+            linux.set_oom_score(context.oom_score)
+        set_time_slice(DEFAULT_NS)
+        if container is not None:
+            _run_container(launch, mark, container, pipes.error)
+        if keeper is not None:
+            _die_with(shepherd)
+            launch["variables"] |= {MARK_VARIABLE: mark}
+            keeper.become_stand_in(launch, _inherited_by(launch), pipes.error)
+        environment = command_environment(launch, mark)
+        if launch["user"]:
+            switch_user(launch["user"])
+        execute(launch, environment, shepherd)
+
+
+@contextmanager
+def as_child(pipes: ChildPipes) -> Iterator[None]:
+    """Wait for the pipe `go`, and take the streams. If the body does not replace this process, report why, and exit."""
     try:
         os.setsid()
         if not os.read(pipes.go, 1):
             os._exit(NOT_STARTED)  # the attempt was ended before its start, or the shepherd has exited
-        if context.oom_score is not None:
-            linux.set_oom_score(context.oom_score)
-        set_time_slice(DEFAULT_NS)
         _replace_streams(pipes)
-        if container is not None:
-            _run_container(launch, mark, container, pipes.error)
-        _execute(launch, mark, shepherd)
+        yield
     except LaunchError as error:
         _report_error(pipes.error, str(error), error.code)
     except Unresolved as error:
         _report_error(pipes.error, str(error), NOT_STARTED)
     except BaseException as error:  # noqa: BLE001 - a forked child must not return into its parent's code
         _report_error(pipes.error, f"cannot start: {error}", NOT_STARTED)
-    os._exit(NOT_STARTED)
+    finally:
+        os._exit(NOT_STARTED)
 
 
 def _report_error(pipe: int, message: str, code: int) -> None:
@@ -97,14 +106,15 @@ def _replace_streams(pipes: ChildPipes) -> None:
     os.dup2(pipes.output, 2)
 
 
-def _execute(launch: Launch, mark: str, shepherd: int) -> NoReturn:
-    user = _find_user(launch["user"])
-    environment = command_environment(launch, mark)
-    if launch["user"]:
-        _switch_user(launch["user"], user)
+def _die_with(parent: int) -> None:
     linux.die_with_parent()
-    if os.getppid() != shepherd:
-        os._exit(NOT_STARTED)  # the shepherd died before `die_with_parent` was called
+    if os.getppid() != parent:
+        os._exit(NOT_STARTED)  # the parent died before `die_with_parent` was called
+
+
+def execute(launch: Launch, environment: dict[str, str], parent: int) -> NoReturn:
+    """Replace this process with the command. It must have the command's user already. Raises LaunchError."""
+    _die_with(parent)
     change_directory("" if launch["worker"] else launch["cwd"], environment["HOME"])
     _restore_signals()
     argv = program_of(launch)
@@ -117,7 +127,7 @@ def _execute(launch: Launch, mark: str, shepherd: int) -> NoReturn:
 
 
 def _run_container(launch: Launch, mark: str, container: ContainerWatch, error_pipe: int) -> NoReturn:
-    base = {**base_environment(_inherited(), _find_user("")), MARK_VARIABLE: mark}
+    base = {**base_environment(_inherited(), find_user("")), MARK_VARIABLE: mark}
     variables = {**resolve(launch["env"], os.environ), **launch["variables"]}
     os._exit(container.become_runner(base, variables, error_pipe))
 
@@ -133,9 +143,12 @@ def command_environment(launch: Launch, mark: str) -> dict[str, str]:
     # A class process can start before it has an attempt. So it gets the variables in the job's `env` later, with the
     # attempt.
     entries = {} if launch["worker"] else resolve(launch["env"], os.environ)
-    inherited = inherited_variables(launch["environ"]) if "environ" in launch else _inherited()
-    base = base_environment(inherited, _find_user(launch["user"]))
+    base = base_environment(_inherited_by(launch), find_user(launch["user"]))
     return {**base, **entries, **launch["variables"], MARK_VARIABLE: mark}
+
+
+def _inherited_by(launch: Launch) -> dict[str, str]:
+    return inherited_variables(launch["environ"]) if "environ" in launch else _inherited()
 
 
 @cache
@@ -144,17 +157,18 @@ def _inherited() -> dict[str, str]:
     return inherited_variables(os.environ)
 
 
-def explain_exit(launch: Launch, status: int | None) -> str:
+def explain_exit(launch: Launch, status: int | None, base: Mapping[str, str] | None = None) -> str:
     """Return why the shell could not start the command's program (exit code 126 or 127).
 
     Returns "" if the command ended in another way or the cause is unknown. `status` is the wait status from waitpid.
+    `base` has the variables that the job's own ones override, if they are not those of this process.
     """
     if not launch["shell"] or status is None or not os.WIFEXITED(status):
         return ""
     if os.WEXITSTATUS(status) not in {NOT_STARTED, NOT_FOUND}:
         return ""
     try:
-        environment = base_environment(_inherited(), _find_user(launch["user"]))
+        environment = dict(base or base_environment(_inherited(), find_user(launch["user"])))
     except LaunchError:
         return ""
     environment |= {name: value for name, source, value in launch["env"] if source == "literal"}
@@ -162,28 +176,12 @@ def explain_exit(launch: Launch, status: int | None) -> str:
     return explain_shell_failure(launch["shell"], os.WEXITSTATUS(status), folder, environment["PATH"])
 
 
-def _find_user(name: str) -> pwd.struct_passwd | None:
-    try:
-        if not name:
-            return pwd.getpwuid(os.getuid())
-        return pwd.getpwuid(int(name)) if name.isdigit() else pwd.getpwnam(name)
-    except KeyError:
-        if name:
-            raise LaunchError(f"there is no user {name} on this host") from None
+def exit_failure(status: int | None, cause: str) -> tuple[str, int] | None:
+    """Return the reason and the exit code of a command that has exited for this cause. None: the cause is empty."""
+    if not cause:
         return None
-
-
-def _switch_user(name: str, user: pwd.struct_passwd | None) -> None:
-    assert user is not None
-    if user.pw_uid == os.getuid():
-        return
-    try:
-        os.setgroups(os.getgrouplist(user.pw_name, user.pw_gid))
-        os.setgid(user.pw_gid)
-        os.setuid(user.pw_uid)
-    except PermissionError:
-        needed = "it must run as root, with CAP_SETUID and CAP_SETGID"
-        raise LaunchError(f"cannot become user {name}: the node runs as uid {os.getuid()}; {needed}") from None
+    code = os.waitstatus_to_exitcode(status or 0)
+    return f"exit code {code}: {cause}", code
 
 
 def change_directory(cwd: str, home: str) -> None:

@@ -25,3 +25,5 @@ class GuardianContext(NamedTuple):
     open_files: int = 0
     #: Whether the kernel can send a `DeathSignal`. If not, shepherds fork to start a command, which takes longer.
     death_signals: bool = False
+    #: The socket at which systemd starts keepers; see `execution.job_users`. Empty: the node is not the service.
+    keepers: str = ""

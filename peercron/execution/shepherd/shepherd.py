@@ -35,16 +35,19 @@ from peercron.execution.death_signal import DeathSignal
 from peercron.execution.flow_result_files import StepResult
 from peercron.execution.guardian.protocol import Launch, decode
 from peercron.execution.ipc_socket import LineSocket
+from peercron.execution.job_users.stand_in import KeeperLink, user_for_keeper
 from peercron.execution.lease import attempt_deadlines, now
 from peercron.execution.outputs.output import Output
-from peercron.execution.shepherd.command_start import NOT_STARTED, ChildPipes, explain_exit, run_command
+from peercron.execution.shepherd.command_start import ChildPipes, exit_failure, explain_exit, run_command
 from peercron.execution.shepherd.environment import read_references, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
+from peercron.execution.shepherd.launch_errors import NOT_STARTED
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.process_groups import ProcessGroups
 from peercron.execution.shepherd.resource_usage import Usage, cpu_ms_of
 from peercron.execution.shepherd.script_file import ScriptFile
 from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_command
+from peercron.execution.shepherd.users import explain_sudo
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
 from peercron.system import linux
@@ -57,6 +60,8 @@ from peercron.system.serialization.exception_json import exception_json
 PIPE_BYTES_MAX = 1024 * 1024
 #: `select` refuses a timeout of more than 24 days, and a `lost_after` may be longer.
 SLEEP_S_MAX = 24 * 3_600.0
+#: Lets a command of another user open /dev/stdout and /dev/stderr. Only processes that have the pipe can name it.
+OUTPUT_PIPE_MODE = 0o622
 #: The errors of a disk that is full, read-only or broken.
 UNWRITABLE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO})
 
@@ -125,6 +130,8 @@ class Shepherd:
         self._output_open = False
 
         self._container: ContainerWatch | None = None
+        #: With a keeper, `_command` is the stand-in, and the keeper reports how the command ends.
+        self._keeper: KeeperLink | None = None
         self._termination: Termination | ContainerWatch | None = None
         self._kill_at = math.inf
         #: Text for users about the processes that were alive when the command exited.
@@ -178,7 +185,7 @@ class Shepherd:
             self._start_pipe.close()
             self._end_reason = reasons.not_started(error.strerror or str(error))
         self._reap()
-        while not (self._childless or self._released):
+        while not (self._childless or self._released) or self._awaits_keeper():
             for key, events in self._selector.select(self._wait_s()):
                 key.data(events)
             self._reap()
@@ -196,6 +203,9 @@ class Shepherd:
         self._close()
         return self._is_reusable()
 
+    def _awaits_keeper(self) -> bool:
+        return self._keeper is not None and self._keeper.is_open and self._command != 0
+
     def _is_reusable(self) -> bool:
         """Return whether this process can serve another attempt.
 
@@ -207,7 +217,7 @@ class Shepherd:
     def _close(self) -> None:
         self._selector.close()
         self._start_pipe.close()
-        for pipe in (self._output_pipe, self._error_pipe):
+        for pipe in (self._output_pipe, self._error_pipe, self._keeper.reports if self._keeper else -1):
             if pipe >= 0:
                 os.close(pipe)
 
@@ -238,12 +248,34 @@ class Shepherd:
             return
         if not self._launch["worker"] and not self._read_references():
             return
+        if self._context.keepers and (user := user_for_keeper(self._launch)):
+            self._start_with_keeper(KeeperLink(self._context.keepers, user, self._context.lock))
+            return
         self._result_files = StepResult(self._launch, self._context.records)
         self._launch["variables"] |= self._result_files.variables
         if "script" in self._launch:
             self._script = ScriptFile(self._launch, self._context.records)
         if self._death_signal is None or not can_spawn(self._launch) or not self._spawn_command(self._death_signal):
             self._fork_command()
+
+    def _start_with_keeper(self, keeper: KeeperLink) -> None:
+        """Fork a stand-in. The keeper writes the command's files, and limits its memory."""
+        self._keeper, self._memory = keeper, MemoryLimit(0, "")
+        self._on_readable(keeper.reports, lambda: self._read_keeper(keeper))
+        try:
+            self._fork_command()
+        finally:
+            keeper.close_write_end()
+
+    def _read_keeper(self, keeper: KeeperLink) -> None:
+        keeper.read()
+        report = keeper.report
+        self._status, self._ended_at = report.get("status"), report.get("ended_at", math.inf)
+        if keeper.is_open:
+            return
+        self._selector.unregister(keeper.reports)
+        self._released, self._left_behind = report.get("is_released", False), report.get("left_behind", "")
+        self._usage.add_run(report.get("cpu_ms", 0), report.get("peak_bytes", 0))
 
     def _read_references(self) -> bool:
         """Read the job's secrets, and mask them from now on. Returns False if the attempt fails for lack of one."""
@@ -297,6 +329,8 @@ class Shepherd:
         self._output_pipe, output = os.pipe2(os.O_CLOEXEC)
         self._error_pipe, error = os.pipe2(os.O_CLOEXEC)
         shepherd, stdin = os.getpid(), -1
+        if self._launch["user"] or self._keeper:
+            os.fchmod(output, OUTPUT_PIPE_MODE)
         if self._launch["worker"]:
             stdin = self._open_class_process_socket()
         elif "input" in self._launch:
@@ -314,6 +348,7 @@ class Shepherd:
                 shepherd=shepherd,
                 context=self._context,
                 container=self._container,
+                keeper=self._keeper,
             )
         if self._container is not None:
             self._container.runner = self._command
@@ -531,6 +566,8 @@ class Shepherd:
         """Reap all children that have exited, and keep the exit status of the command."""
         try:
             while (child := os.wait4(-1, os.WNOHANG))[0]:
+                if self._keeper is not None:  # the stand-in says nothing about the command
+                    continue
                 self._usage.add(child[2])
                 if child[0] == self._command and self._status is None:  # a later child may reuse the pid
                     self._status, self._ended_at = child[1], now()
@@ -574,7 +611,7 @@ class Shepherd:
     def _left_behind_at(self) -> float:
         """Return when to look for processes that the exited command has left behind. inf: never."""
         is_open = self._status is not None and not self._childless and self._kill_at == math.inf
-        return self._ended_at + LEFT_BEHIND_S if is_open and self._container is None else math.inf
+        return self._ended_at + LEFT_BEHIND_S if is_open and not (self._container or self._keeper) else math.inf
 
     def _settle_left_behind(self, instant: float) -> None:
         """End the processes that the command has left behind, unless the job has `background = "keep"`."""
@@ -621,16 +658,35 @@ class Shepherd:
         result = self._container.complete(self._result()) if self._container else self._result()
         return result | {key: self._mask.text(result[key]) for key in ("failure", "why", "left_behind")}
 
+    def _take_result_of_keeper(self, keeper: KeeperLink) -> tuple[str, str]:
+        """Note how the keeper's command has ended. Returns its result, and why that was dropped."""
+        report = keeper.report
+        self._failure = self._failure or report.get("failure")
+        if not self._failure:
+            died = reasons.SUPERVISOR_KILLED if self._status is None else ""
+            self._end_reason = self._end_reason or report.get("why", died)
+        return report.get("result", ""), report.get("result_dropped", "")
+
+    def _explain_exit(self, output_tail: str) -> str:
+        if not self._status or not os.WIFEXITED(self._status):
+            return ""
+        has_failed = os.WEXITSTATUS(self._status) not in self._launch.get("success_codes", ())
+        may_be_sandbox = has_failed and self._context.keepers and self._container is None
+        return explain_exit(self._launch, self._status) or (explain_sudo(output_tail) if may_be_sandbox else "")
+
     def _result(self) -> dict[str, Any]:
         if self._memory.end() and self._status is not None and os.WIFSIGNALED(self._status):
             self._failure = self._failure or (reasons.too_much_memory(self._launch["memory"]), None)
-        if self._failure is None and (cause := explain_exit(self._launch, self._status)):
-            exit_code = os.waitstatus_to_exitcode(self._status or 0)
-            self._failure = (f"exit code {exit_code}: {cause}", exit_code)
+        if self._keeper is not None:
+            result, dropped = self._take_result_of_keeper(self._keeper)
+        elif self._result_files and not self._class_process:
+            result, dropped = self._result_files.take()
+        else:
+            result, dropped = self._class_process_result
+        output_tail = self._output.tail(has_failed=bool(self._failure or self._status or self._end_reason))
+        if self._failure is None and self._keeper is None:
+            self._failure = exit_failure(self._status, self._explain_exit(output_tail))
         reason, code = self._failure or ("", None)
-        result, dropped = (
-            self._result_files.take() if self._result_files and not self._class_process else self._class_process_result
-        )
         return {
             "result": result,
             **({"raised": self._raised} if self._raised else {}),
@@ -643,7 +699,7 @@ class Shepherd:
             "ended_at": self._ended_at,
             "failure": reason,
             "code": code,
-            "output_tail": self._output.tail(has_failed=bool(self._failure or self._status or self._end_reason)),
+            "output_tail": output_tail,
             "output_lost": self._output.error,
             "left_behind": self._left_behind,
             "started_ms": self._started_ms if self._report_start_at < math.inf else None,

@@ -16,7 +16,8 @@ class Status(TypedDict):
     """The cluster as the answering node sees it.
 
     node: the answering node
-    runs_as: the user that the answering node runs as; only root can run jobs as other users
+    runs_as: the user that the answering node runs as; root can run jobs as any user
+    job_users: the users that `peercron service install --job-users` names on its host; missing if it is not the service
     healthy: true if slots are being planned and all members are healthy; it says nothing about workers
     planning: true if there is a leader and it plans slots; missing before release 0.5.0
     leader: null if the node knows no leader
@@ -38,6 +39,7 @@ class Status(TypedDict):
     cluster: str
     node: str
     runs_as: str
+    job_users: NotRequired[list[str]]
     healthy: bool
     planning: NotRequired[bool]
     leader: str | None

@@ -517,7 +517,7 @@ class JobTable(Table):
             tasks=(*_COMMANDS, "class", "container"),
         ),
     ] = None
-    user: Annotated[str | None, Key("run as this user; the node must run as root", tasks=_COMMANDS)] = None
+    user: Annotated[str | None, Key("run as this user; needs `--job-users`, or root", tasks=_COMMANDS)] = None
     cwd: Annotated[str | None, Key("an absolute path", limits={"pattern": "^/"}, tasks=(*_COMMANDS, "class"))] = None
     kill_grace: Annotated[str, Key("time between SIGTERM and SIGKILL", duration=True, stored_as="kill_grace_ms")] = (
         "10s"

@@ -44,7 +44,8 @@ def test_the_first_host_makes_a_secret_and_starts_with_tls(host):
     assert host.path("/etc/peercron").stat().st_mode & 0o777 == 0o755
     assert host.read_text(SECRET).strip() not in output
     assert f"\nExecStart={host.python} -m peercron node\n" in host.read_text(UNIT)
-    assert host.changes() == ["useradd --system --user-group --shell /usr/sbin/nologin peercron", *RESTART]
+    useradd = "useradd --system --user-group --home-dir /var/lib/peercron-home --shell /usr/sbin/nologin peercron"
+    assert host.changes() == [useradd, *RESTART]
     assert os.readlink(host.path("/usr/local/bin/peercron")) == f"{host.scripts}/peercron"
 
 

@@ -159,3 +159,13 @@ async def test_the_main_process_of_the_unit_outlives_its_guardian_until_the_jobs
             assert await asyncio.to_thread(unit.wait, 20) == 1
         finally:
             await node.close()
+
+
+def test_a_worker_runs_jobs_itself_if_only_the_guardian_s_unit_is_unconfined(units, caplog, monkeypatch) -> None:
+    monkeypatch.setattr(guardian_unit, "_own_unit", lambda: "peercron-worker.service")
+    drop_in(units, GUARDIAN, (ROOT / "deploy/systemd/jobs-unconfined.conf").read_text())
+    assert guardian_unit.checked(CONFIG).guardian_socket is None
+    assert "copy it to /etc/systemd/system/peercron-worker.service.d/" in caplog.records[0].reason
+    (units / f"{GUARDIAN}.d" / "limit.conf").write_text("[Service]\nMemoryMax=1G\n")
+    with pytest.raises(ConfigError, match="has User="):  # its jobs would lose the limit
+        guardian_unit.checked(CONFIG)

@@ -438,9 +438,9 @@ def test_a_forked_child_undoes_what_the_guardian_has_set_for_itself(oom_score: s
     )
     assert child.log == [
         ("setsid",),
+        *STREAMS,
         *([("set_oom_score", oom_score)] if oom_score else []),
         ("set_time_slice", DEFAULT_NS),
-        *STREAMS,
         ("die_with_parent",),
         ("chdir", "/srv"),
         *SIGNALS,
@@ -492,7 +492,8 @@ def test_a_forked_child_exits_if_its_attempt_was_ended_or_its_shepherd_has_died(
         (
             {"uid": 5, "cannot_become": PermissionError()},
             {"user": "www"},
-            "cannot become user www: the node runs as uid 5; it must run as root, with CAP_SETUID and CAP_SETGID",
+            "cannot become user www: the node runs as uid 5; it must run as root, with CAP_SETUID and CAP_SETGID, "
+            "or as a service: sudo peercron service install --job-users www",
         ),
     ],
 )

@@ -45,6 +45,7 @@ from peercron.daemon.http.response import encoded_list, revision_etag
 from peercron.daemon.http.routes.jobs.runs import started_run
 from peercron.daemon.http.routes.monitoring.status import end_of_pause
 from peercron.daemon.overview.job_preview import notes_on_edit, preview
+from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.formats.api import jobs as api
@@ -263,8 +264,8 @@ def _saved_job(request: web.Request, key: str, *, new: bool, status: int, locate
     view, about = job_view(state, job), preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
     if "in_words" in about:
         view["in_words"] = about["in_words"]
-    if "notes" in about:
-        view["notes"] = about["notes"]
+    if notes := [*about.get("notes", ()), *notes_on_user(job.definition, node_of(request).status())]:
+        view["notes"] = notes
     location = {"Location": f"/v1/jobs/{quote(key, safe='')}"} if located else {}
     return Reply(view, status=status, headers=revision_etag(job.revision) | location)
 

@@ -47,6 +47,7 @@ from peercron.daemon.http.response import encoded_list, json_response
 from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job
 from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_details
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
+from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.rename_preview import probable_renames
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
@@ -277,7 +278,10 @@ async def _changes(
         previewed.update(
             preview(resources.added_to(state), planned[change["job"]], now_ms, uid, new=new, planned=planned)
         )
+    node = node_of(request).status()
     async for change in iterate_cooperatively(changed):
+        if notes := list(notes_on_user(planned[change["job"]], node)):
+            change["notes"] = [*change.get("notes", ()), *notes]
         _note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
     async for change in iterate_cooperatively(changes):
         if (spec := specs.get(change["job"])) is not None and spec.notes:
