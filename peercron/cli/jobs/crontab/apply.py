@@ -1,15 +1,16 @@
-"""Applies the jobs of a crontab: shows the changes, makes them, and says how to disable the lines in cron."""
+"""Applies the jobs of crontabs: shows the changes, makes them, and says how to disable the lines in cron."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any
 
 from peercron.cli.jobs.commands import all_jobs
 from peercron.cli.jobs.crontab.read import CrontabFile
+from peercron.cli.jobs.crontab.user_notes import notes_on_users
 from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes
 from peercron.cli.options import Options, confirm
 from peercron.cli.output import Row, print_line, print_message, print_rows, short_name
@@ -29,13 +30,13 @@ _SIGNS = {"create": "+", "update": "~", "delete": "-"}
 
 @dataclass(frozen=True, slots=True)
 class Import:
-    """One import of a crontab into the cluster."""
+    """One import of crontabs into the cluster, which applies them as one change."""
 
     options: Options
-    crontab: CrontabFile
-    #: The argument FILE, as the user typed it.
-    file: str
-    owner: str
+    #: By the `owner` of their jobs.
+    crontabs: dict[str, CrontabFile]
+    #: Stands for the arguments in a message.
+    title: str
     host_is_given: bool
     #: Whether the jobs that this import creates start out paused.
     paused: bool
@@ -45,81 +46,96 @@ class Import:
 
         Asks the user before it deletes jobs or takes over jobs of another owner.
         """
-        from peercron.cli.jobs.crontab.reimport import adopt, key_of
+        from peercron.cli.jobs.crontab.reimport import key_of
 
         existing = all_jobs(self.options)
-        if not self.host_is_given:
-            self._check_nodes(existing)
-        adoption = adopt(self.crontab.report.jobs, existing, self.crontab.source, self.owner)
         present = {row["key"] for row in existing}
-        created = [key_of(job) for job in adoption.jobs if key_of(job) not in present]
-        jobs = [job | {"paused": True} if self.paused and key_of(job) in created else job for job in adoption.jobs]
-        self._say_what_stays(adoption, prune=prune)
-        if not jobs and not (prune and adoption.gone):
+        adoptions = self._adopt(existing, prune=prune)
+        if not adoptions:
             print_message(self.options, "Nothing to do.")
             self._print_for_programs([])
             return
-        if created and adoption.other_hosts and not self.host_is_given:
-            self._warn_of_other_hosts(adoption.other_hosts)
+        created = {
+            owner: [key for key in map(key_of, each.jobs) if key not in present] for owner, each in adoptions.items()
+        }
         node = self.options.connection().request("GET", "/v1/status").json
-        if node.get("level", 1) not in rules.KEEP_BACKGROUND:
-            _warn_of_background(jobs)
-            jobs = [{key: value for key, value in job.items() if key != "background"} for job in jobs]
-        document = {"version": 1, "owner": self.owner, "jobs": jobs}
-        # If a line was removed from the crontab, the import deletes its job. But a crontab without any job may have
-        # been emptied by mistake. In that case the jobs of earlier imports are deleted only with --prune.
-        prune = prune or bool(jobs)
-        changes = plan_changes(self.options, document, prune=prune)
-        self._print_changes(changes, adoption)
+        document = self._document(adoptions, present, level=node.get("level", 1))
+        jobs = document["jobs"]
+        changes = plan_changes(self.options, document, prune=True)
+        taken_over = {key: owner for each in adoptions.values() for key, owner in each.taken_over.items()}
+        self._warn_of_users(jobs, node)
+        self._print_changes(changes, jobs, taken_over)
         _warn_of_missing_hosts(changes)
         if dry_run:
             print_message(self.options, f"would change: {_count(changes)}")
             self._print_for_programs(changes)
             return
-        if adoption.taken_over or adoption.gone:
-            deleted = f"delete {counted(len(adoption.gone), 'job')}" if adoption.gone else ""
-            taken = f"take over {counted(len(adoption.taken_over), 'job')}" if adoption.taken_over else ""
+        if (gone := sum(len(each.gone) for each in adoptions.values())) or taken_over:
+            deleted = f"delete {counted(gone, 'job')}" if gone else ""
+            taken = f"take over {counted(len(taken_over), 'job')}" if taken_over else ""
             confirm(f"{' and '.join(filter(None, (deleted, taken)))}?", yes=yes)
-        answer = apply_changes(self.options, document, prune=prune)
+        answer = apply_changes(self.options, document, prune=True)
         self._print_for_programs(answer["changes"])
-        print_message(self.options, f"{counted(len(jobs), 'job')} of {self.file}, {answer['changed']} changed")
+        print_message(self.options, f"{counted(len(jobs), 'job')} of {self.title}, {answer['changed']} changed")
         self._say_who_runs_them(jobs, node)
-        self._say_how_to_stop_cron(created)
+        self._say_how_to_stop_cron([self.crontabs[owner] for owner, keys in created.items() if keys])
+        self._say_how_to_resume([key for keys in created.values() for key in keys])
 
-    def _warn_of_other_hosts(self, hosts: Sequence[str]) -> None:
+    def _adopt(self, existing: Sequence[JobView], *, prune: bool) -> dict[str, Adoption]:
+        """Return the jobs of each owner whose jobs this import may change, and say which jobs stay."""
+        from peercron.cli.jobs.crontab.reimport import adopt, without_clashes
+
+        for owner, crontab in self.crontabs.items() if not self.host_is_given else ():
+            _check_nodes(crontab, owner, existing)
+        matched = [adopt(each.report.jobs, existing, each.source, owner) for owner, each in self.crontabs.items()]
+        adoptions = dict(zip(self.crontabs, without_clashes(matched, existing), strict=True))
+        for owner, adoption in adoptions.items():
+            self._say_what_stays(self.crontabs[owner], adoption, prune=prune)
+            if len(adoption.kept) < len(adoption.jobs) and adoption.other_hosts and not self.host_is_given:
+                self._warn_of_other_hosts(self.crontabs[owner], adoption.other_hosts)
+        # If a line was removed from a crontab, the import deletes its job. But a crontab without any job may have
+        # been emptied by mistake. In that case the jobs of earlier imports are deleted only with --prune.
+        return {owner: each for owner, each in adoptions.items() if each.jobs or (prune and each.gone)}
+
+    def _document(self, adoptions: dict[str, Adoption], present: Collection[str], *, level: int) -> dict[str, Any]:
+        """Return the document to apply. With `prune`, it deletes the other jobs of these owners."""
+        from peercron.cli.jobs.crontab.reimport import key_of
+
+        first, *more = adoptions
+        jobs = [
+            job
+            | ({"owner": owner} if more else {})
+            | ({"paused": True} if self.paused and key_of(job) not in present else {})
+            for owner, adoption in adoptions.items()
+            for job in adoption.jobs
+        ]
+        if level not in rules.KEEP_BACKGROUND:
+            _warn_of_background(jobs)
+            jobs = [{key: value for key, value in job.items() if key != "background"} for job in jobs]
+        return {"version": 1, "owner": first, "jobs": jobs} | ({"more_owners": more} if more else {})
+
+    def _warn_of_other_hosts(self, crontab: CrontabFile, hosts: Sequence[str]) -> None:
         from peercron.cli.jobs.crontab.reimport import hosts_in_words
 
         named = [hosts_in_words(host) for host in hosts]
         more = f" and {len(named) - HOSTS_NAMED} more" if len(named) > HOSTS_NAMED else ""
         where = f"{'host ' * (named[0] == hosts[0])}{', '.join(named[:HOSTS_NAMED])}{more}"
-        if self.crontab.source.is_of_all or named != list(hosts):
+        if crontab.source.is_of_all or named != list(hosts):
             advice = "They stay, so a line may run twice on a host. Delete those that you no longer need."
         else:
             advice = "If this host was renamed, use --host OLD_NAME, so that its jobs do not run twice."
-        print_message(self.options, f"The cluster has jobs from the same file on {where}. {advice}")
+        file = "the same file" if len(self.crontabs) == 1 else crontab.file
+        print_message(self.options, f"The cluster has jobs from {file} on {where}. {advice}")
 
     def _print_for_programs(self, changes: Sequence[Change]) -> None:
         """Print the changes as `peercron apply` does, if the output format is one for programs."""
         if self.options.output not in ("table", "wide"):
             print_rows(self.options, changes, (), name="job")
 
-    def _check_nodes(self, existing: Sequence[JobView]) -> None:
-        """Raise ConfigError if this import and the previous one both use --node, but have no node in common.
-
-        The file may then come from another host, and its import would replace the jobs of the previous host.
-        """
-        nodes = {node for job in self.crontab.report.jobs for node in job.get("nodes", ())}
-        rows = [row for row in existing if row.get("owner") == self.owner and row.get("nodes")]
-        others = {node for row in rows for node in row["nodes"]}
-        if nodes and others and not nodes & others:
-            last = f"the last import had --node {', '.join(sorted(others))}, not {', '.join(sorted(nodes))}"
-            reason = f"{last}, so this file may be from another host"
-            raise ConfigError([Problem("--host", f"{reason}; name the host that it comes from")])
-
-    def _say_what_stays(self, adoption: Adoption, *, prune: bool) -> None:
+    def _say_what_stays(self, crontab: CrontabFile, adoption: Adoption, *, prune: bool) -> None:
         if adoption.gone and not adoption.jobs and not prune:
             names = ", ".join(map(short_name, adoption.gone))
-            print_message(self.options, f"{self.file} has no jobs. These jobs of earlier imports stay: {names}")
+            print_message(self.options, f"{crontab.file} has no jobs. These jobs of earlier imports stay: {names}")
             print_message(self.options, "To delete these jobs, add --prune.")
         if adoption.left_alone:
             command = shlex.join(["peercron", "job", "rm", *map(short_name, adoption.left_alone)])
@@ -129,71 +145,84 @@ class Import:
             print_message(self.options, f"{message}. They stay, because they may belong to another host or user.")
             print_message(self.options, f"If you no longer need these jobs, delete them: {command}")
 
-    def _print_changes(self, changes: Sequence[Change], adoption: Adoption) -> None:
+    def _print_changes(self, changes: Sequence[Change], tables: Sequence[Row], taken_over: dict[str, str]) -> None:
         if not self.options.for_people:
             return
-        jobs = {job["name"]: job for job in adoption.jobs}
+        jobs = {job["name"]: job for job in tables}
         for change in changes:
             key, action = change["job"], change["action"]
             if action not in _SIGNS:
                 continue
-            old_owner = adoption.taken_over.get(key)
+            old_owner = taken_over.get(key)
             fields = ", ".join(name for name in change.get("fields", ()) if name != "owner")
             what = "take over" + f" from {old_owner}" * bool(old_owner) if old_owner is not None else action
             job = jobs.get(key.partition("/")[2], {})
             detail = f": {fields}" if fields else f": {_summary(job)}" if action == "create" else ""
             print_line(f"{_SIGNS[action]} {short_name(key)}  {what}{detail}")
 
-    def _say_who_runs_them(self, jobs: Sequence[dict[str, Any]], node: Row) -> None:
-        """Warn if the user of the jobs is unknown, or if jobs have a user that the node cannot switch to.
+    def _warn_of_users(self, jobs: Sequence[dict[str, Any]], node: Row) -> None:
+        """Warn on stderr of what the jobs lack. `node` is the status of one node, which knows only its own host."""
+        is_known = not any(job.get("workers") or node["node"] not in job.get("nodes", [node["node"]]) for job in jobs)
+        named, runs_as = (node.get("job_users", ()), node.get("runs_as", "")) if is_known else ((), "")
+        of_this_host = all(each.is_of_this_host for each in self.crontabs.values())
+        for note in notes_on_users(jobs, named, of_this_host=of_this_host, runs_as=runs_as):
+            print_line(f"warning: {note}", err=True)
 
-        `node` is the status of one node. The other nodes are not checked.
-        """
-        if any(job.get("workers") for job in jobs):
-            if users := sorted({job["user"] for job in jobs if job.get("user")}):
-                print_message(
-                    self.options,
-                    f"Jobs with the user {' or '.join(users)} need workers that run as that user, or as root.",
-                )
-            return
-        runs_as = node.get("runs_as")
-        if not runs_as:  # a node of an older release
-            return
-        if self.crontab.user_is_unknown and jobs:
+    def _say_who_runs_them(self, jobs: Sequence[dict[str, Any]], node: Row) -> None:
+        runs_as = node.get("runs_as")  # a node of an older release does not say
+        if runs_as and any("user" not in job and "workers" not in job for job in jobs):
             message = f"The jobs run as {runs_as}, the user of node {node['node']}. To choose another user: --user NAME"
             print_message(self.options, message)
-        others = sorted({job["user"] for job in jobs if job.get("user", runs_as) != runs_as})
-        if others and runs_as != "root":
-            reason = f"Node {node['node']} runs as {runs_as}, so jobs with the user {' or '.join(others)} fail there"
-            print_message(
-                self.options,
-                f"{reason}. Start the nodes as root, or remove `user` from the jobs.",
-            )
 
-    def _say_how_to_stop_cron(self, created: Sequence[str]) -> None:
-        from peercron.cli.jobs.crontab.disabling_command import disabling_command
+    def _say_how_to_stop_cron(self, crontabs: Sequence[CrontabFile]) -> None:
         from peercron.cli.jobs.crontab.reimport import hosts_in_words
 
-        report, source = self.crontab.report, self.crontab.source
-        if not created:
+        if not crontabs:
             return
-        lines = [line.number for line in report.lines if line.job]
-        path = PurePath(source.path)
-        command = disabling_command(
-            path,
-            self.crontab.kind,
-            user=source.user,
-            lines=lines,
-            all_lines=not report.cannot,
-            header_lines=report.header_lines,
-        )
-        end = f"there with: {command}" if command else "in the crontab that this file was copied from"
-        hosts = hosts_in_words(source.host)
-        print_message(self.options, f"cron on {hosts} may still run the same lines. If so, disable them {end}")
-        if self.paused:
+        start = f"cron on {hosts_in_words(crontabs[0].source.host)} may still run the same lines. If so, disable them"
+        commands = {each.file: _disabling_command(each) for each in crontabs}
+        if len(commands) == 1:
+            command = commands[crontabs[0].file]
+            end = f"there with: {command}" if command else "in the crontab that this file was copied from"
+            print_message(self.options, f"{start} {end}")
+        elif self.options.for_people:
+            print_message(self.options, f"{start} there:")
+            for file, command in commands.items():
+                print_line(f"    {command or f'# in the crontab that {file} was copied from'}")
+
+    def _say_how_to_resume(self, created: Sequence[str]) -> None:
+        if self.paused and created:
             resume = shlex.join(["peercron", "job", "resume", *map(short_name, created)])
             message = "The new jobs are paused. When cron no longer runs their lines, resume them"
             print_message(self.options, f"{message}: {resume}")
+
+
+def _check_nodes(crontab: CrontabFile, owner: str, existing: Sequence[JobView]) -> None:
+    """Raise ConfigError if this import and the previous one both use --node, but have no node in common.
+
+    The file may then come from another host, and its import would replace the jobs of the previous host.
+    """
+    nodes = {node for job in crontab.report.jobs for node in job.get("nodes", ())}
+    rows = [row for row in existing if row.get("owner") == owner and row.get("nodes")]
+    others = {node for row in rows for node in row["nodes"]}
+    if nodes and others and not nodes & others:
+        last = f"the last import had --node {', '.join(sorted(others))}, not {', '.join(sorted(nodes))}"
+        reason = f"{last}, so this file may be from another host"
+        raise ConfigError([Problem("--host", f"{reason}; name the host that it comes from")])
+
+
+def _disabling_command(crontab: CrontabFile) -> str:
+    from peercron.cli.jobs.crontab.disabling_command import disabling_command
+
+    report, source = crontab.report, crontab.source
+    return disabling_command(
+        PurePath(source.path),
+        crontab.kind,
+        user=source.user,
+        lines=[line.number for line in report.lines if line.job],
+        all_lines=not report.cannot,
+        header_lines=report.header_lines,
+    )
 
 
 def _warn_of_missing_hosts(changes: Sequence[Change]) -> None:
@@ -212,7 +241,7 @@ def _warn_of_background(jobs: Sequence[dict[str, Any]]) -> None:
         print_line("Until then, processes that a run leaves in the background are killed when it ends.", err=True)
 
 
-def _summary(job: dict[str, Any]) -> str:
+def _summary(job: Row) -> str:
     from peercron.core.schedule.in_words import cron_in_words
 
     user = f", as {job['user']}" if job.get("user") else ""

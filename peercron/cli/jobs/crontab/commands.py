@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -10,6 +10,7 @@ import click
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.options import PATH, common, options_of, yes_option
 from peercron.cli.output import print_line, print_message, print_record, print_rows
+from peercron.errors import ConfigError, Problem
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -22,7 +23,8 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 def crontab() -> None:
     """Check crontab files, and import them as jobs.
 
-    Accepts the crontabs of users (`crontab -l`) and of the system (/etc/crontab, /etc/cron.d).
+    Accepts the crontabs of users (`crontab -l`) and of the system (/etc/crontab, /etc/cron.d). A folder stands for
+    the files in it that cron would read.
     """
 
 
@@ -47,7 +49,7 @@ def _checked_groups(_context: click.Context, _option: click.Parameter, groups: t
 def _file_options(command: Command) -> Command:
     """Add the argument FILE, and options for what a crontab does not say, such as its user, host and time zone."""
     for add in (
-        click.argument("file", type=PATH, metavar="FILE"),
+        click.argument("files", type=PATH, metavar="FILE…", nargs=-1, required=True),
         click.option(
             "--system/--of-user",
             "system",
@@ -101,31 +103,30 @@ def _file_options(command: Command) -> Command:
     "--explain", is_flag=True, help="Also show each job's variables, and where its user and its time zone come from."
 )
 @common()
-def check(file: str, explain: bool, **about: Any) -> int:
+def check(files: tuple[str, ...], explain: bool, **about: Any) -> int:
     """Show schedule, next run, user and command of each line.
 
     Changes nothing. Exit code 1 if a line cannot be converted.
     """
-    from peercron.cli.jobs.crontab.read import read_crontab
-
-    options, crontab_file = options_of(), read_crontab(file, about)
-    rows = list(_rows(crontab_file))
+    options, crontabs = options_of(), _read(files, about)
+    jobs = [job for each in crontabs for job in each.report.jobs]
+    cannot = sum(each.report.cannot for each in crontabs)
     if not options.for_people:
-        print_rows(options, rows, (), name="job")
-    else:
-        _print_lines(rows, explain=explain)
-        if explain:
-            for what, reason in crontab_file.reasons():
-                print_message(options, f"{what}: {reason}")
-        for warning in _warnings(crontab_file):
+        print_rows(options, [row | {"file": each.file} for each in crontabs for row in _rows(each)], (), name="job")
+        return FAILED if cannot else OK
+    for each in crontabs:
+        if (each.file,) != files:
+            print_line(f"==> {each.file}")
+        _print_lines(list(_rows(each)), explain=explain)
+        for what, reason in each.reasons() if explain else ():
+            print_message(options, f"{what}: {reason}")
+        for warning in _warnings(each):
             print_message(options, warning)
-        report = crontab_file.report
-        if any(job.get("background") != "keep" for job in report.jobs):
-            print_message(options, _BACKGROUND)
-        print_message(
-            options, f"{counted(len(report.jobs), 'job')}; {counted(report.cannot, 'line')} cannot be converted"
-        )
-    return FAILED if crontab_file.report.cannot else OK
+    _print_notes_on_users(crontabs)
+    if any(job.get("background") != "keep" for job in jobs):
+        print_message(options, _BACKGROUND)
+    print_message(options, f"{counted(len(jobs), 'job')}; {counted(cannot, 'line')} cannot be converted")
+    return FAILED if cannot else OK
 
 
 @crontab.command(
@@ -153,7 +154,7 @@ def check(file: str, explain: bool, **about: Any) -> int:
 @yes_option
 @common()
 def import_(
-    file: str,
+    files: tuple[str, ...],
     apply_jobs: bool,
     dry_run: bool,
     paused: bool,
@@ -163,35 +164,66 @@ def import_(
     yes: bool,
     **about: Any,
 ) -> int:
-    """Convert FILE to a jobs.toml and print it, or apply its jobs. Notes on the lines of FILE go to stderr."""
+    """Convert crontabs to a jobs.toml and print it, or apply their jobs. Notes on their lines go to stderr."""
     from peercron.cli.jobs.crontab.apply import Import
-    from peercron.cli.jobs.crontab.read import read_crontab
-    from peercron.formats.jobspec.jobs_toml import to_toml
 
-    options, crontab_file = options_of(), read_crontab(file, about)
-    report = crontab_file.report
-    for line in report.lines:
-        if line.notes:
-            print_line(f"{file}:{line.number}: {_result_text(line.result)}: {'; '.join(line.notes)}", err=True)
-    for warning in _warnings(crontab_file):
-        print_line(f"{file}: {warning}", err=True)
-    if report.cannot and not skip:
+    options, crontabs = options_of(), _read(files, about)
+    if owner and len(crontabs) > 1:
+        raise ConfigError([Problem("--owner", "marks the jobs of one file; leave it out, or import each file alone")])
+    for each in crontabs:
+        for line in each.report.lines:
+            if line.notes:
+                print_line(f"{each.file}:{line.number}: {_result_text(line.result)}: {'; '.join(line.notes)}", err=True)
+        for warning in _warnings(each):
+            print_line(f"{each.file}: {warning}", err=True)
+    if (cannot := sum(each.report.cannot for each in crontabs)) and not skip:
         print_line(
-            f"peercron: {counted(report.cannot, 'line')} cannot be converted; correct the file, or add --skip", err=True
+            f"peercron: {counted(cannot, 'line')} cannot be converted; correct the file, or add --skip", err=True
         )
         return FAILED
-    owner = owner or crontab_file.source.owner
-    if not apply_jobs and not dry_run:
-        jobs = [job | {"paused": True} if paused else job for job in report.jobs]
-        document = {"version": 1, "owner": owner, "jobs": jobs}
-        if options.output in ("table", "wide"):
-            click.echo(to_toml(document).encode(), nl=False)
-        else:
-            print_record(options, document, (), name="owner")
-        return OK
-    task = Import(options, crontab_file, file, owner, host_is_given=about["host"] is not None, paused=paused)
-    task.run(dry_run=dry_run, prune=prune, yes=yes)
+    by_owner = {owner or each.source.owner: each for each in crontabs}
+    if apply_jobs or dry_run:
+        title = files[0] if len(files) == 1 else counted(len(crontabs), "file")
+        task = Import(options, by_owner, title, host_is_given=about["host"] is not None, paused=paused)
+        task.run(dry_run=dry_run, prune=prune, yes=yes)
+    else:
+        _print_notes_on_users(crontabs)
+        _print_document(by_owner, paused=paused)
     return OK
+
+
+def _read(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFile]:
+    from peercron.cli.jobs.crontab.folders import crontab_paths
+    from peercron.cli.jobs.crontab.read import read_crontabs
+
+    return read_crontabs(crontab_paths(files, lambda message: print_line(message, err=True)), about)
+
+
+def _print_document(crontabs: dict[str, CrontabFile], *, paused: bool) -> None:
+    """Print the jobs of crontabs, which are given by their owner. With several owners, each job names its own."""
+    from peercron.formats.jobspec.jobs_toml import to_toml
+
+    options, head = options_of(), {"owner": next(iter(crontabs))} if len(crontabs) == 1 else {}
+    jobs = [
+        job | ({} if head else {"owner": owner}) | ({"paused": True} if paused else {})
+        for owner, each in crontabs.items()
+        for job in each.report.jobs
+    ]
+    document = {"version": 1, **head, "jobs": jobs}
+    if options.output in ("table", "wide"):
+        click.echo(to_toml(document).encode(), nl=False)
+    else:
+        print_record(options, document, (), name="owner" if head else "version")
+
+
+def _print_notes_on_users(crontabs: Sequence[CrontabFile]) -> None:
+    """Say on stderr what the jobs lack under the service of this host. No node is asked."""
+    from peercron.cli.jobs.crontab.user_notes import notes_on_users
+    from peercron.system.host.job_users import named_users
+
+    jobs = [job for each in crontabs for job in each.report.jobs]
+    for note in notes_on_users(jobs, named_users(), of_this_host=all(each.is_of_this_host for each in crontabs)):
+        print_line(f"warning: {note}", err=True)
 
 
 def _result_text(result: str) -> str:
@@ -209,6 +241,8 @@ def _warnings(crontab_file: CrontabFile) -> Iterator[str]:
     elif report.empty_windows_lines:
         number = report.empty_windows_lines[0]
         yield f"on Debian, cron runs no line of this file, because the empty line {number} ends with a carriage return"
+    elif missing := crontab_file.missing_users:
+        yield f"on Debian, cron runs no line of this file, because this host has no user {' and no '.join(missing)}"
     if crontab_file.user_is_unknown and report.jobs:
         reason = "the file does not say whose crontab it is, so the jobs run as the user of the node"
         yield f"{reason}; name the user with --user"

@@ -87,9 +87,12 @@ class Report:
         return tuple(line.number for line in self.lines if line.refused)
 
 
-def convert(text: str, options: Options) -> Report:
-    """Convert a crontab to jobs, with a report on each line that is neither empty nor a comment."""
-    converter = _Converter(options)
+def convert(text: str, options: Options, names: dict[str, int] | None = None) -> Report:
+    """Convert a crontab to jobs, with a report on each line that is neither empty nor a comment.
+
+    The crontabs of one import share the counts in `names`, so that equal lines in two of them get different names.
+    """
+    converter = _Converter(options, names={} if names is None else names)
     lines = [converter.convert_line(line) for line in read_lines(text, system=options.system)]
     if text and text[-1] not in "\r\n" and lines and lines[-1].number == text.count("\n") + 1:
         note = "the last line has no line end: Debian's cron refuses such a file"

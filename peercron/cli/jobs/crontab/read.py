@@ -9,7 +9,7 @@ import os
 import shutil
 import socket
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -29,6 +29,8 @@ STDIN = "-"
 class CrontabFile:
     """A converted crontab and its origin."""
 
+    #: The path as the user typed it.
+    file: str
     report: Report
     source: Source
     kind: Kind
@@ -39,6 +41,16 @@ class CrontabFile:
     def user_is_unknown(self) -> bool:
         return not self.kind.system and not self.source.user
 
+    @property
+    def is_of_this_host(self) -> bool:
+        return self.source.is_of_all or self.source.host == socket.gethostname()
+
+    @property
+    def missing_users(self) -> list[str]:
+        """Return the users that this host lacks, if its cron reads this file."""
+        users = {job["user"] for job in self.report.jobs} if self.kind.system and self.kind.in_place else ()
+        return sorted(user for user in users if not _has_user(user))
+
     def reasons(self) -> Iterator[tuple[str, str]]:
         """Yield what --explain prints about the whole file, as pairs of a topic and a text."""
         yield "kind", f"crontab of {'the system' if self.kind.system else 'a user'}: {self.kind.reason}"
@@ -48,7 +60,21 @@ class CrontabFile:
         yield "owner", f"{self.source.owner}: derived from host{', user' * bool(self.source.user)} and file"
 
 
-def read_crontab(file: str, about: dict[str, Any]) -> CrontabFile:
+def read_crontabs(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFile]:
+    """Read and convert crontabs. Raises ConfigError with the problems of all files."""
+    crontabs, problems = [], list[Problem]()
+    names: dict[str, int] = {}
+    for file in files:
+        try:
+            crontabs.append(_read_crontab(file, about, names))
+        except ConfigError as error:
+            problems += error.problems
+    if problems:
+        raise ConfigError(dict.fromkeys(problems))
+    return crontabs
+
+
+def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int]) -> CrontabFile:
     """Read and convert a crontab. `about` holds the command-line options.
 
     Raises ConfigError if the file cannot be read, or if its kind (user or system crontab) or its time zone cannot be
@@ -74,7 +100,7 @@ def read_crontab(file: str, about: dict[str, Any]) -> CrontabFile:
         workers=tuple(dict.fromkeys(about["workers"])),
         on_all=about["on_all"],
     )
-    return CrontabFile(convert(text, options), Source(host, user, str(path)), kind, zone.name, zone.reason)
+    return CrontabFile(file, convert(text, options, names), Source(host, user, str(path)), kind, zone.name, zone.reason)
 
 
 def _read_text(file: str) -> str:

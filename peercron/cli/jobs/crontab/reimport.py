@@ -11,6 +11,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from hashlib import blake2b
+from itertools import count
 from pathlib import PurePath
 from typing import Any
 
@@ -113,6 +114,8 @@ class Adoption:
     left_alone: tuple[str, ...]
     #: Other hosts from which a crontab with the same path and user was imported.
     other_hosts: tuple[str, ...] = ()
+    #: Keys of the jobs that an earlier import of the same file has created.
+    kept: frozenset[str] = frozenset()
 
 
 def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Source, owner: str) -> Adoption:
@@ -152,7 +155,29 @@ def adopt(jobs: Sequence[dict[str, Any]], existing: Sequence[Row], source: Sourc
         gone=tuple(row["key"] for row in left if row.get("owner") == owner),
         left_alone=tuple(row["key"] for row in left if row.get("owner") != owner),
         other_hosts=tuple(sorted(hosts - {""})),
+        kept=frozenset(row["key"] for row in found.values()),
     )
+
+
+def without_clashes(adoptions: Sequence[Adoption], existing: Sequence[Row]) -> list[Adoption]:
+    """Settle the names between the crontabs of one import.
+
+    A new line whose name another crontab keeps gets a suffix, because cron runs both lines. The job of a line that has
+    moved to another of the crontabs is not gone.
+    """
+    kept = {key for adoption in adoptions for key in adoption.kept}
+    used = {row["key"] for row in existing} | {key_of(job) for adoption in adoptions for job in adoption.jobs}
+    settled = []
+    for adoption in adoptions:
+        jobs, clashing = [], kept - adoption.kept
+        for job in adoption.jobs:
+            suffix = next(f"-{n}" for n in count(2) if f"{key_of(job)}-{n}" not in used) * (key_of(job) in clashing)
+            jobs.append(job | {"name": job["name"] + suffix})
+            used.add(key_of(jobs[-1]))
+        taken_over = {key: owner for key, owner in adoption.taken_over.items() if key not in clashing}
+        settled.append(replace(adoption, jobs=tuple(jobs), taken_over=taken_over))
+    present = {key_of(job) for adoption in settled for job in adoption.jobs}
+    return [replace(each, gone=tuple(key for key in each.gone if key not in present)) for each in settled]
 
 
 def key_of(job: Row) -> str:

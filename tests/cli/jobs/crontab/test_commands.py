@@ -428,7 +428,7 @@ def test_new_jobs_can_be_added_paused(shell: Shell, tab: Path) -> None:
     ("runs_as", "args", "warning"),
     [
         ("root", (), "The jobs run as root, the user of node n1. To choose another user: --user NAME"),
-        ("svc", ("--user", "ann"), "Node n1 runs as svc, so jobs with the user ann fail there."),
+        ("svc", ("--user", "ann"), "jobs with the user ann fail, unless the service names the user or runs as root"),
         ("root", ("--user", "ann"), ""),
         ("ann", ("--user", "ann"), ""),
     ],
@@ -438,9 +438,9 @@ def test_an_import_warns_if_jobs_run_as_the_wrong_user(
 ) -> None:
     status = shell.node.status() | {"runs_as": runs_as, "node": "n1"}
     monkeypatch.setattr(shell.node, "status", lambda: status)
-    output = shell.ok("crontab", "import", "--apply", "--tz", "UTC", *args, str(tab))
+    output = shell("crontab", "import", "--apply", "--tz", "UTC", *args, str(tab)).output
     assert warning in output
-    assert bool(warning) == ("n1" in output)
+    assert bool(warning) == ("n1" in output or "--job-users" in output)
 
 
 @pytest.mark.processes
@@ -472,7 +472,6 @@ def import_on_all(shell, tab, monkeypatch, host):
 def test_equal_crontabs_of_many_hosts_become_one_job_for_each_line(shell, tab, monkeypatch):
     first = import_on_all(shell, tab, monkeypatch, "web1")
     assert "cron on each worker of web may still run the same lines" in first
-    assert "need workers that run as that user, or as root" in first
     assert f"2 jobs of {tab}, 0 changed" in import_on_all(shell, tab, monkeypatch, "web2")
     assert [(job["workers"], job["mode"]) for job in shell.json("job", "list")] == [(["web"], "parallel")] * 2
 

@@ -1,0 +1,16 @@
+"""Keeps the settings of this machine out of the tests."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from peercron.cli.jobs.crontab import pam_settings
+
+
+@pytest.fixture(autouse=True)
+def etc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return the folder that stands for /etc with the settings of PAM. It does not exist yet."""
+    monkeypatch.setattr(pam_settings, "ETC", tmp_path / "settings")
+    return tmp_path / "settings"

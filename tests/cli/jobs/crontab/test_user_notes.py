@@ -1,0 +1,69 @@
+"""`crontab import` and `plan` say what jobs lack until `--job-users` names their user."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from peercron.cli.jobs.crontab import pam_settings
+from tests.cli.conftest import Shell
+
+
+@pytest.fixture
+def tab(tmp_path: Path, etc: Path) -> str:
+    (etc / "security/limits.d").mkdir(parents=True)
+    (etc / "environment").write_text('PATH=/bin\n#OLD=1\nexport PROXY="http://u:secret@p"\nOWN=1\n')
+    (etc / "security/limits.d/db.conf").write_text("ann soft nofile 9000\nbob - nproc 5\n* - maxlogins 1\n")
+    (tmp_path / "tab").write_text("OWN=2\n@daily sudo backup\n")
+    return str(tmp_path / "tab")
+
+
+def as_service(shell: Shell, monkeypatch: pytest.MonkeyPatch, *named: str) -> None:
+    status = shell.node.status() | {"runs_as": "peercron", "job_users": list(named)}
+    monkeypatch.setattr(shell.node, "status", lambda: status)
+
+
+@pytest.mark.parametrize("command", [("check",), ("import",), ("import", "--dry-run"), ("import", "--apply")])
+def test_an_import_names_what_cron_gave_and_the_option_that_gives_it(shell, monkeypatch, tab, etc, command) -> None:
+    as_service(shell, monkeypatch)
+    notes = shell("crontab", *command, "--user", "ann", tab).stderr
+    assert f"what cron gives them: PROXY of {etc}/environment; nofile of {etc}/security/limits.d/db.conf\n" in notes
+    assert notes.endswith("sudo peercron service install --job-users ann\n")
+
+
+def test_the_command_keeps_the_users_that_are_named_and_a_named_user_lacks_nothing(shell, monkeypatch, tab) -> None:
+    as_service(shell, monkeypatch, "root", "ann")
+    assert shell("crontab", "import", "--apply", "--user", "ann", tab).stderr == ""
+    notes = shell("crontab", "import", "--dry-run", tab).stderr
+    assert "cannot call sudo" in notes
+    assert notes.endswith("--job-users root,ann,peercron\n")
+
+
+@pytest.mark.parametrize(
+    ("domain", "covers"),
+    [("root", True), ("*", False), ("@root", False), (":0", True), ("1000:", False), ("0:5", True), ("@:0", True)],
+)
+def test_limits_cover_root_as_on_debian(etc: Path, domain: str, covers: bool) -> None:
+    (etc / "security").mkdir(parents=True)
+    (etc / "security/limits.conf").write_text(f"{domain} soft core 0\n")
+    assert bool(pam_settings.limits("root")) is covers
+
+
+@pytest.mark.parametrize(
+    ("keys", "note"),
+    [
+        ('user = "postgres"\nshell = "pg_dump"', "sudo peercron service install --job-users ann,postgres"),
+        ('shell = "sudo reload"', "sudo peercron service install --job-users ann,peercron"),
+        ('user = "ann"\nshell = "x"\nworkers = ["web"]', "service install --job-users` names ann"),
+        ('user = "ann"\nshell = "sudo x"', ""),
+        ('user = "peercron"\nshell = "x"', ""),
+        ('shell = "x"', ""),
+    ],
+)
+def test_a_plan_names_the_option(shell: Shell, monkeypatch, tmp_path: Path, keys: str, note: str) -> None:
+    as_service(shell, monkeypatch, "ann")
+    (tmp_path / "jobs.toml").write_text(f'[[jobs]]\nname = "a"\n{keys}\n')
+    output = shell.ok("plan", "-f", str(tmp_path / "jobs.toml"))
+    assert note in output
+    assert ("--job-users" in output) is bool(note)
