@@ -118,7 +118,10 @@ class Listeners:
         failed = port.listen_at(named | further)
         before, now = self._open.get(port.address), (named | further) - failed.keys()
         self._open[port.address] = now
-        port.known_at(sorted(ip for ip in now & named if not is_unspecified(ip)))
+        # The addresses of containers come and go, and each would change the certificate. But the only member of a
+        # cluster cannot tell them from the one that its workers use.
+        known = now if all(map(is_loopback, named)) else now & named
+        port.known_at(sorted(ip for ip in known if not is_unspecified(ip)))
         if now != before and (before is not None or now - set(self._resolved[_name(port)])):
             log.info("listening", extra={"address": port.address, "at": ", ".join(sorted(now))})
         errors = [f"{ip}: {error.strerror}" for ip, error in sorted(failed.items()) if not is_missing_address(error)]

@@ -139,6 +139,13 @@ async def test_only_the_addresses_towards_the_members_enter_the_certificate(monk
     assert machine.known == {HIDDEN, LAN}
 
 
+async def test_the_certificate_of_the_only_member_has_all_its_addresses(monkeypatch):
+    machine = Machine(monkeypatch, members=())
+    machine.addresses = {LAN, PUBLIC}
+    await machine.after()
+    assert machine.known == {HIDDEN, LAN, PUBLIC}
+
+
 async def test_an_address_in_use_is_logged_once_and_tried_again(monkeypatch, caplog):
     machine = Machine(monkeypatch)
     machine.addresses, machine.taken = {LAN, PUBLIC}, {PUBLIC}

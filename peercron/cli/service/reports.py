@@ -16,8 +16,9 @@ from peercron.cli.service.given_settings import OPTIONS
 from peercron.cli.service.host import Host
 from peercron.cli.service.plans import SECRET, SECRET_VARIABLES, Plan
 from peercron.cli.service.unit_files import CREDENTIALS, MEMBER, WORKER, Service
+from peercron.errors import PeercronError
 from peercron.system.config.settings import Settings
-from peercron.system.net.address import split_address
+from peercron.system.net.address import is_loopback, is_unspecified, split_address
 from peercron.system.text.control_characters import printable
 
 #: The line for the other hosts repeats these settings, because all nodes should agree on them.
@@ -71,6 +72,7 @@ def print_state(host: Host, plan: Plan) -> None:
         _print_worker_state(host)
         return
     settings, status = plan.settings, _status(host, MEMBER)
+    _require_addresses(host, settings)
     if ", leader " in status:
         print_line(f"the node runs: {status}")
         print_line("see the cluster with: sudo peercron status")
@@ -87,6 +89,17 @@ def print_state(host: Host, plan: Plan) -> None:
         click.echo("    sudo peercron service install --secret-file -")
         click.echo("  TLS on some nodes only; give --tls auto, or --tls off, to all with:")
         click.echo("    sudo peercron service install --tls auto")
+
+
+def _require_addresses(host: Host, settings: Settings) -> None:
+    """Raise PeercronError if the node waits for an address. At an installation, that is a mistake."""
+    for flag, address in (("--self", settings.self_address), ("--http", settings.http)):
+        name = split_address(address)[0]
+        if not (is_unspecified(name) or is_loopback(name) or host.is_local(name)):
+            raise PeercronError(
+                f"the node cannot listen on {address}: this host has no such address; the node waits until it has, "
+                f"or correct it with: sudo peercron service install {flag} HOST:PORT"
+            )
 
 
 def _print_worker_state(host: Host) -> None:

@@ -289,3 +289,10 @@ def test_uninstall_leaves_what_brings_the_node_back(host):
     assert (host.attempt_service("uninstall").exit_code, host.calls) == (0, [])
     host.install()
     assert host.files() == before
+
+
+@pytest.mark.parametrize("flag", ["--self", "--http"])
+def test_an_address_that_the_host_lacks_is_not_called_fine(host, flag):
+    host.install("--peers", "a")
+    result = host.attempt_service("install", flag, "192.0.2.77:7400")
+    assert (result.exit_code, f"service install {flag} HOST:PORT" in result.output) == (1, True)
