@@ -94,7 +94,10 @@ class Options:
         if not self.given_addresses and (found := _development_scheduler()) is not None:
             return Connection(found.addresses, self.timeout_s, token or found.credential, self.cacert)
         if self.given_addresses:
-            urls = tuple(pins.given_url(address, pins.pin_in(token)) for address in self.given_addresses)
+            installed = None if token or self.cacert else _installed_node()
+            if installed is not None and installed.knows(self.given_addresses):
+                return installed.connection(self.timeout_s, "", None, self.given_addresses)
+            urls = pins.given_urls(self.given_addresses, pins.pin_in(token), self.cacert)
         else:
             addresses, pin = _application_here()
             if not addresses and (installed := _installed_node()) is not None:
@@ -227,8 +230,8 @@ def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Co
         "addr": option(
             "given_addresses", "--addr", variable=["PEERCRON_ADDR", "PEERCRON_URL"], metavar="URL[,URL…]",
             convert=_addresses,
-            help="HTTP addresses of one or more nodes, tried in order.  "
-            f"[default: the node on this host, port {HTTP_PORT}]",
+            help=f"HTTP addresses of one or more nodes, tried in order. A host alone means port {HTTP_PORT}.  "
+            "[default: the node on this host]",
         ),
         "token-file": option(
             "token_file", "--token-file", variable="PEERCRON_TOKEN_FILE", type=PATH, metavar="FILE",

@@ -36,6 +36,7 @@ from peercron.client.request_encoding import Request, authorization, encode_body
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.frames import PATH as FRAMES_PATH
+from peercron.system.net.node_urls import addresses_to_try
 from peercron.system.net.tls.pinned_authority import fetch_async
 from peercron.system.redaction.credentials import shown_address, without_passwords
 
@@ -89,7 +90,8 @@ class AsyncConnection:
         self._located_until_s = 0.0
         self._pin = self._pin_of_token = pins.pin_in(token)
         to_url = pins.given_url if finder is None else pins.found_url
-        self.addresses: tuple[str, ...] = tuple(_base_url(to_url(each.strip(), self._pin), each) for each in addresses)
+        addresses = addresses_to_try(addresses, uses_tls=bool(self._pin or ca_file))
+        self.addresses: tuple[str, ...] = tuple(_base_url(to_url(each, self._pin), each) for each in addresses)
         if not self.addresses:
             raise ConfigError([Problem("addresses", "at least one address is required, like http://host:8400")])
         self._headers = authorization(token)

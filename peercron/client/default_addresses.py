@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from peercron.system.net.address import host_in_proc, join_address
+from peercron.system.net.node_urls import HTTP_PORT as HTTP_PORT
 
-HTTP_PORT: Final = 8400
 DEFAULT_ADDRESS: Final = f"http://127.0.0.1:{HTTP_PORT}"
 #: State of a listening socket in /proc/net/tcp.
 _LISTENING: Final = "0A"

@@ -91,7 +91,7 @@ def _is_chosen() -> bool:
 
 def _given_location(addresses: str) -> Location:
     pin = pins.pin_in(application.token_of_environment())
-    return Location(tuple(pins.given_url(address.strip(), pin) for address in addresses.split(",")))
+    return Location(pins.given_urls(addresses.split(","), pin, os.environ.get("PEERCRON_CACERT")))
 
 
 def connect(location: Location, timeout_s: float) -> Connection:

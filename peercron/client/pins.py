@@ -6,6 +6,7 @@ Both connections and the worker take their decisions and their messages from her
 from __future__ import annotations
 
 import ssl
+from collections.abc import Sequence
 from typing import Final
 
 from peercron.client.errors import (
@@ -18,6 +19,7 @@ from peercron.client.errors import (
 )
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import PIN_MARK, split_pin
+from peercron.system.net.node_urls import addresses_to_try
 from peercron.system.net.tls.pinned_authority import authorities_in, trusting_only
 from peercron.system.redaction.credentials import has_ending, shown_address
 
@@ -61,6 +63,11 @@ def given_url(address: str, pin: str) -> str:
     if pin and (problem := plain_http_problem(address)):
         raise ConfigError([Problem("", problem)])
     return address
+
+
+def given_urls(addresses: Sequence[str], pin: str, ca_file: str | None = None) -> tuple[str, ...]:
+    """Return the URLs to try for the addresses that the user has given. Raises as `given_url`."""
+    return tuple(given_url(each, pin) for each in addresses_to_try(addresses, uses_tls=bool(pin or ca_file)))
 
 
 def found_url(address: str, pin: str) -> str:

@@ -95,9 +95,12 @@ def pin_for_secret(options: Options, secret: bytes, cluster: str) -> str:
     """
     from peercron.client.blocking_connection import is_base_url
     from peercron.client.pins import plain_http_problem
+    from peercron.system.net.node_urls import addresses_to_try
 
     tokenless = replace(options, token="none")  # noqa: S106 - the user's own token may be lost or damaged
-    addresses = options.given_addresses or tuple(url.removeprefix("http://") for url in tokenless.addresses)
+    addresses = addresses_to_try(options.given_addresses, uses_tls=True) or tuple(
+        url.removeprefix("http://") for url in tokenless.addresses
+    )
     if any(plain_http_problem(each) or not is_base_url(_https(each)) for each in addresses):
         return ""
     answers = []

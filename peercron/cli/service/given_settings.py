@@ -18,6 +18,7 @@ from peercron.formats.api.credentials import is_token, split_pin
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field, Kind, read
 from peercron.system.config.settings import HTTP_PORT_OFFSET
 from peercron.system.net.address import is_ip_address, join_address
+from peercron.system.net.node_urls import node_url
 from peercron.system.text.decoding import decode_text
 
 #: Key -> the setting, of nodes if both have it. The units decide the two that are left out.
@@ -71,7 +72,8 @@ def _variable(spec: Field, text: str, *, is_insecure: bool) -> str:
         return ",".join(_with_port(each, HTTP_PORT - HTTP_PORT_OFFSET) for each in hosts)
     if spec.key == "addr":
         scheme = "http" if is_insecure else "https"
-        return ",".join(each if "://" in each else f"{scheme}://{_with_port(each, HTTP_PORT)}" for each in value)
+        urls = (node_url(each, uses_tls=not is_insecure) for each in value)
+        return ",".join(each if "://" in each else f"{scheme}://{each}" for each in urls)
     return text.strip()
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -16,9 +17,11 @@ from peercron.errors import PeercronError, Refused
 from peercron.formats.api.credentials import root_credential, with_pin
 from peercron.system.config.fields import gather
 from peercron.system.config.settings import load
+from peercron.system.net.address import split_address
+from peercron.system.net.node_urls import is_host_alone, node_url
 
 #: These settings decide the address of a node.
-_ADDRESS_KEYS: Final = ("peers", "join", "self", "http", "expect")
+ADDRESS_KEYS: Final = ("peers", "join", "self", "http", "expect")
 
 
 @dataclass(frozen=True)
@@ -30,15 +33,29 @@ class InstalledNode:
     cacert: str | None
     #: Empty: this user cannot read it.
     secret: bytes = field(repr=False)
+    #: The hosts of the members that the settings name.
+    hosts: frozenset[str] = frozenset()
 
-    def connection(self, timeout_s: float, token: str, cacert: str | None) -> Connection:
-        """Return a connection with the user's token, or else as root. Raises Refused if it could verify no node."""
+    def knows(self, addresses: Sequence[str]) -> bool:
+        """Return whether root may show its credential at these addresses: hosts alone, of this node's cluster.
+
+        With --tls auto one known host is enough, because the pin keeps the credential from strangers.
+        """
+        known = [each.strip("[]").lower() in self.hosts for each in addresses]
+        return bool(self.secret) and all(map(is_host_alone, addresses)) and (any if self.has_auto_tls else all)(known)
+
+    def connection(self, timeout_s: float, token: str, cacert: str | None, hosts: Sequence[str] = ()) -> Connection:
+        """Return a connection with the user's token, or else as root. Raises Refused if it could verify no node.
+
+        It leads to the nodes on `hosts`, by default to this one.
+        """
         cacert = cacert or self.cacert
+        urls = [node_url(each, uses_tls=self.url.startswith("https:")) for each in hosts] or [self.url]
         if self.secret:
-            return Connection([self.url], timeout_s, or_pin(token, self._pin) if token else self._credential, cacert)
+            return Connection(urls, timeout_s, or_pin(token, self._pin) if token else self._credential, cacert)
         if self.has_auto_tls and not token and not cacert:
             raise Refused("unauthenticated", "only root can use the node of this host without an access token")
-        return Connection([self.url], timeout_s, token, cacert)
+        return Connection(urls, timeout_s, token, cacert)
 
     def _credential(self) -> str:
         """Return a new root credential. One lasts some minutes, and a command may run longer."""
@@ -61,18 +78,19 @@ def installed_node() -> InstalledNode | None:
             return None
         environ = environment(host, MEMBER)
         values = {key: each.value for key, each in gather({}, environ)[0].items()}
-        flags = {key: values[key] for key in _ADDRESS_KEYS if values[key]}
+        flags = {key: values[key] for key in ADDRESS_KEYS if values[key]}
         flags |= {"data_dir": str(values["data_dir"])} if values["data_dir"] else {}  # has the last address
-        address = load(flags | {"insecure": True}, {}, local=host.is_local).http_advertised
+        settings = load(flags | {"insecure": True}, {}, local=host.is_local)
     except (OSError, PeercronError):
         return None
     has_auto_tls, secret_file = values["tls"] == "auto", values["secret_file"]
     return InstalledNode(
-        url=f"{'https' if has_auto_tls or values['tls_cert'] else 'http'}://{address}",
+        url=f"{'https' if has_auto_tls or values['tls_cert'] else 'http'}://{settings.http_advertised}",
         cluster=values["cluster"],
         has_auto_tls=has_auto_tls,
         cacert=str(values["tls_ca"]) if values["tls_ca"] and _content(values["tls_ca"]) else None,
         secret=_content(secret_file) if secret_file else b"",
+        hosts=frozenset(split_address(each)[0] for each in (*settings.peers, *settings.join, settings.self_address)),
     )
 
 

@@ -27,6 +27,7 @@ from peercron.system.config.settings import (
 from peercron.system.host.private_files import cannot_read
 from peercron.system.net.address import is_loopback
 from peercron.system.net.forward_proxy import ForwardProxy
+from peercron.system.net.node_urls import addresses_to_try, is_host_alone
 from peercron.system.redaction.credentials import has_ending
 from peercron.system.text.decoding import TextError, decode_text
 
@@ -172,15 +173,21 @@ def _scheme(read: ValueReader, settings: WorkerSettings) -> str:
 
 def _addresses(read: ValueReader, settings: WorkerSettings) -> tuple[str, ...]:
     scheme = _scheme(read, settings)
-    given = (text if "://" in text else f"{scheme}://{text}" for text in read.get("addr"))
-    urls = tuple(dict.fromkeys(url.rstrip("/") for url in given))
+    texts: tuple[str, ...] = read.get("addr")
+    needs_tls = not read.get("insecure") and any(
+        is_host_alone(each) and not is_loopback(each.strip("[]")) for each in texts
+    )
+    completed = addresses_to_try(texts, uses_tls=scheme == "https" or needs_tls or bool(read.get("cacert")))
+    every = [(each if "://" in each else f"{scheme}://{each}").rstrip("/") for each in completed]
+    urls = tuple(dict.fromkeys(every[: len(texts)]))
     if not urls and not read.problems_with("addr"):
         read.wrong("addr", "required: the HTTP addresses of the voters, like https://a:8400,https://b:8400")
     if len(urls) > MEMBERS_MAX:
         read.wrong("addr", f"must list at most {MEMBERS_MAX} addresses, not {len(urls)}")
     for problem in dict.fromkeys(filter(None, (url_problem(url, insecure=read.get("insecure")) for url in urls))):
         read.wrong("addr", problem)
-    return urls
+    proxies = [url for url in every[len(texts) :] if not url_problem(url, insecure=read.get("insecure"))]
+    return tuple(dict.fromkeys((*urls, *proxies)))
 
 
 def _cacert(read: ValueReader) -> Path | None:

@@ -42,6 +42,17 @@ def test_the_root_credential_never_replaces_a_token_or_goes_to_a_given_address(h
     assert Options().connection().token == ""
 
 
+@pytest.mark.parametrize(
+    ("tls", "hosts", "is_root"),
+    [("auto", "b,d", True), ("auto", "x", False), ("off", "a,b", True), ("off", "b,x", False)],
+)
+def test_root_may_name_the_hosts_of_its_own_cluster(host, tls, hosts, is_root):
+    host.install("--peers", "a,b", "--tls", tls, "--secret-file", "-", stdin=SECRET)
+    connection = Options(given_addresses=tuple(hosts.split(","))).connection()
+    assert bool(connection.token) == is_root
+    assert connection.addresses[0] == f"{'https' if is_root and tls == 'auto' else 'http'}://{hosts[0]}:8400"
+
+
 def test_another_user_is_told_to_use_sudo_or_a_token(host):
     host.install("--peers", "a")
     host.path("/etc/peercron/secret").unlink()  # the tests may run as root, who can read every file
