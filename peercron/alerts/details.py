@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from peercron.alerts.wording import OVER, local_time, sentence
@@ -94,7 +94,8 @@ class Details:
     url: str = ""
     #: The node of the run, or the node that has the problem. Empty: there is none.
     node: str = ""
-    repair: SuggestedRepair | None = None
+    #: The repair as JSON.
+    repair: Mapping[str, Any] | None = None
     #: False: `error` is merely the last line, so equal lines do not mean equal causes.
     is_error: bool = False
 
@@ -120,10 +121,11 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     timing = _timing(state, context.now_ms or state.now_ms, problem, run, row, success_ms)
     repair = repair_of_alert(state, problem.kind, problem.subject, context.now_ms or state.now_ms)
     steps, url = _next_steps(context, problem, row, repair)
+    view = repair_view(repair) if repair is not None else None
     if problem.kind in OF_GROUPS:
         lines_of = _lost_worker_lines if problem.kind is ProblemKind.WORKERS_LOST else fault_lines
         lines = (f"since {since}", *lines_of(state, problem.subject))
-        return Details(lines, closing=steps, url=url, repair=repair)
+        return Details(lines, closing=steps, url=url, repair=view)
     ago = f" ({span(notice.at_ms - problem.since_ms)} ago)" * (notice.at_ms - problem.since_ms >= 60_000)
     facts = [f"since {since}{ago}{reason}", *([timing.line] if timing else [])]
     facts += _run_lines(state, problem, run, row, timezone) if row is not None else ()
@@ -137,7 +139,7 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
     closing = (*([f"last success: {local_time(success_ms, timezone)}"] if success_ms else []), *steps)
     node = name_of(state, final.member) if final is not None else nodes_in_words(row, ",") if row is not None else ""
     node = problem.subject if problem.kind in OF_NODES else node
-    return Details(tuple(facts), timing, error.text, output, closing, url, node, repair, error.is_error)
+    return Details(tuple(facts), timing, error.text, output, closing, url, node, view, error.is_error)
 
 
 def clipped(text: str, chars_max: int) -> str:

@@ -25,3 +25,15 @@ class Rejected(NotSent):
 
 class TooLarge(Rejected):
     """The receiver refuses this message because of its size."""
+
+
+class NotHandedOver(NotSent):
+    """The receiver has certainly not taken the message from this node. So another node can try without a duplicate."""
+
+
+class MeansMissing(NotHandedOver):
+    """This node lacks a setting, a program, a file or a variable that the message needs."""
+
+
+class ServerUnusable(ConnectionError):
+    """The connection to a mail server, its TLS or its login has failed, before any mail was offered."""

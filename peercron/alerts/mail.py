@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.alerts import sendmail_socket
-from peercron.alerts.failures import NotSent, Rejected
+from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.alerts.smtp import Receipt, submit
 from peercron.system.config.mail_server import ascii_domain, parse_mail_server, read_password
 from peercron.system.text.mail_addresses import invalid_address
@@ -32,6 +32,8 @@ SERVER_S: Final = 15.0
 SENDMAIL: Final = ("sendmail", "/usr/sbin/sendmail", "/usr/lib/sendmail")
 #: At most this much of an error of sendmail is kept.
 ERROR_BYTES_MAX: Final = 1_000
+#: Exit code of sendmail -> its meaning: EX_DATAERR and EX_TEMPFAIL. With any other, this host cannot send the mail.
+_SENDMAIL_FAILURES: Final[dict[int, type[NotSent]]] = {65: Rejected, 75: NotSent}
 
 #: A sender: `NAME <ADDRESS>` or `ADDRESS`, and perhaps `(COMMENT)`.
 _SENDER: Final = re.compile(r"(?:(?P<name>.*)<(?P<enclosed>[^<>]*)>|(?P<bare>[^(]*))\s*(?:\((?P<comment>.*)\))?")
@@ -87,7 +89,10 @@ def send_mail(
         return _through_sendmail(sender, receivers, mail)
     server = parse_mail_server(settings.server)
     if settings.password_file is not None:
-        server = replace(server, password=read_password(settings.password_file))
+        try:
+            server = replace(server, password=read_password(settings.password_file))
+        except OSError as error:
+            raise ServerUnusable(str(error)) from None
     return submit(server, sender, receivers, mail, SERVER_S)
 
 
@@ -131,7 +136,7 @@ def sendmail_program() -> str | None:
 def _through_sendmail(sender: str, addresses: Sequence[str], mail: bytes) -> Receipt:
     program, arguments = sendmail_program(), ["-i", "-f", sender, "--", *addresses]
     if program is None:
-        raise NotSent("this host has no sendmail; set --smtp HOST:PORT")
+        raise MeansMissing("this host has no sendmail; set --smtp HOST:PORT")
     with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as output:
         given.write(mail)
         given.seek(0)
@@ -148,6 +153,6 @@ def _through_sendmail(sender: str, addresses: Sequence[str], mail: bytes) -> Rec
         output.seek(0)
         why = output.read(ERROR_BYTES_MAX).decode(errors="replace").strip()
     if code:
-        failure = Rejected if code == os.EX_DATAERR else NotSent
+        failure = _SENDMAIL_FAILURES.get(code, NotHandedOver if code > 0 else NotSent)
         raise failure(f"sendmail: exit code {code}: {why}", is_temporary=code == os.EX_TEMPFAIL)
     return Receipt("accepted by sendmail")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from peercron.alerts.daemon_threads import in_daemon_thread
-from peercron.alerts.failures import NotSent, Rejected
+from peercron.alerts.failures import NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.alerts.mail import Letter, MailSettings, send_mail
 from peercron.alerts.smtp import Receipt
 from peercron.system.redaction.credentials import without_run_tokens
@@ -28,6 +28,8 @@ class Tried(NamedTuple):
     server_is_down: bool = False
     #: True: the server has asked for a later try, and has not done so for long. This is no failure yet.
     is_postponed: bool = False
+    #: True: no server or program has taken the mail from this node, so another node may try.
+    is_not_handed_over: bool = False
 
 
 def letter_of(prefix: str, attempt: tuple[str, int], subject: str, output: bytes) -> Letter:
@@ -49,7 +51,8 @@ async def try_mail(
             is_late or isinstance(error, Rejected),
             isinstance(error, NotSent) and error.is_temporary,
         )
-        return Tried(is_done, str(error), deferred, isinstance(error, OSError), is_postponed=is_early and is_temporary)
+        tried = Tried(is_done, str(error), deferred, isinstance(error, OSError), is_postponed=is_early and is_temporary)
+        return tried._replace(is_not_handed_over=isinstance(error, NotHandedOver | ServerUnusable))
     reason = receipt.text if receipt.deferred or receipt.refused else ""
     is_postponed = is_early and bool(receipt.deferred) and not receipt.refused
     return Tried(is_late or not receipt.deferred, reason, frozenset(receipt.deferred), is_postponed=is_postponed)

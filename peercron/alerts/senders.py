@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 import aiohttp
 
 from peercron.alerts.daemon_threads import in_daemon_thread
-from peercron.alerts.failures import NotSent, Rejected, TooLarge
+from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejected, ServerUnusable, TooLarge
 from peercron.alerts.mail import MailSettings, send_mail
 from peercron.alerts.message import Message, in_place_of
 from peercron.alerts.run_command import run_command
@@ -53,7 +53,22 @@ ANSWER_CHARS_MAX: Final = 300
 RETRY_AFTER_S_MAX: Final = 3_600.0
 #: The statuses that refuse a request as it is, so that repeating it cannot help.
 _REJECTIONS: Final[Mapping[int, type[NotSent]]] = {400: Rejected, 413: TooLarge, 422: Rejected}
+#: The exit codes of a shell that has not found a program, or cannot execute it.
+_NO_PROGRAM: Final = (126, 127)
+#: The part of SEND_S in which a connection must be made. A node that makes none has certainly sent nothing.
+CONNECT_SHARE: Final = 0.9
 _JSON: Final = {"Content-Type": "application/json"}
+
+
+class NoWayOut(aiohttp.ClientError, OSError):
+    """A request has not reached its server, because of a forward proxy or the lack of one."""
+
+    def __str__(self) -> str:
+        return self.strerror or ""
+
+
+#: The errors of a request that has certainly not reached its server.
+NOT_CONNECTED: Final = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, NoWayOut)
 
 #: Finds the true status in the body of an answer with status 200.
 StatusIn = Callable[[str], int]
@@ -113,14 +128,22 @@ async def _try_message(outbox: Outbox, delivery: Delivery) -> str:
     try:
         async with asyncio.timeout(limit_s):
             return await _without_secret(channel, await _SENDERS[channel.kind](outbox, delivery))
+    except aiohttp.ConnectionTimeoutError:
+        raise NotHandedOver(f"no connection within {SEND_S * CONNECT_SHARE:g} s") from None
     except TimeoutError:
         raise NotSent(f"no answer within {limit_s:g} s") from None
     except aiohttp.InvalidURL:
-        raise NotSent(f"{channel.file or 'the target'} has no valid URL") from None
+        raise MeansMissing(f"{channel.file or 'the target'} has no valid URL") from None
     except NotSent as error:
         raise type(error)(await _without_secret(channel, str(error)), error.retry_after_s) from None
     except (OSError, ValueError, aiohttp.ClientError, Unresolved) as error:
-        raise NotSent(await _without_secret(channel, str(error) or type(error).__name__)) from None
+        raise _failure_for(error)(await _without_secret(channel, str(error) or type(error).__name__)) from None
+
+
+def _failure_for(error: Exception) -> type[NotSent]:
+    if isinstance(error, Unresolved):
+        return MeansMissing
+    return NotHandedOver if isinstance(error, (ServerUnusable, *NOT_CONNECTED)) else NotSent
 
 
 async def _without_secret(channel: Channel, text: str) -> str:
@@ -132,7 +155,7 @@ async def _without_secret(channel: Channel, text: str) -> str:
         with suppress(OSError, Unresolved):
             text = text.replace(await in_daemon_thread(resolve_reference, "token", channel.token), HIDDEN)
     if channel.file:
-        with suppress(OSError, ValueError):
+        with suppress(MeansMissing):
             secret = await _read(channel.file)
             host, _, path = secret.partition("://")[2].partition("/") if "://" in secret else ("", "", secret)
             for part in (secret, *_SECRET_PARTS.findall(f"{host.rpartition('@')[0]} {path}")):
@@ -221,7 +244,8 @@ async def _command(_: Outbox, delivery: Delivery) -> str:
     )
     answer = output.decode(errors="replace").strip()[:ANSWER_CHARS_MAX]
     if code:
-        raise NotSent(f"exit code {code}" + f": {answer}" * bool(answer))
+        failure = MeansMissing if code in _NO_PROGRAM else NotSent
+        raise failure(f"exit code {code}" + f": {answer}" * bool(answer))
     return answer or "exit code 0"
 
 
@@ -243,8 +267,11 @@ async def _secret_target(channel: Channel) -> str:
 
 
 async def _read(path: str) -> str:
-    """Return the first non-empty line of a file with a secret, without the quotes around it."""
-    return await in_daemon_thread(_first_line, path)
+    """Return the first non-empty line of a file with a secret, without the quotes around it. Raises MeansMissing."""
+    try:
+        return await in_daemon_thread(_first_line, path)
+    except (OSError, ValueError) as error:
+        raise MeansMissing(str(error)) from None
 
 
 def _first_line(path: str) -> str:
@@ -279,7 +306,8 @@ async def _try(
 
     Only status 429 leads to a retry. Raises NotSent for every other status of 300 or above.
     """
-    async with outbox.session.post(url, data=body, headers=headers, allow_redirects=False) as response:
+    timeout = aiohttp.ClientTimeout(connect=SEND_S * CONNECT_SHARE)
+    async with outbox.session.post(url, data=body, headers=headers, timeout=timeout, allow_redirects=False) as response:
         try:
             start = await response.content.readexactly(ANSWER_CHARS_MAX)
         except asyncio.IncompleteReadError as short:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
-from peercron.alerts.failures import NotSent, Rejected
+from peercron.alerts.failures import NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.system.config.mail_server import MailServer
 
 #: Answers to DATA that concern the sender or the login, not the mail.
@@ -35,22 +35,24 @@ def submit(server: MailServer, sender: str, addresses: Sequence[str], mail: byte
 
     Raises OSError if the connection, TLS or the login fails, and NotSent if the server takes the mail for nobody.
     """
+    failure: type[ConnectionError] = ServerUnusable
     try:
         with _connection(server, limit_s) as client:
             _greet(client, server)
+            failure = ConnectionError  # from here on, the server may have the mail
             return _transfer(client, sender, addresses, mail)
     except ssl.SSLCertVerificationError as error:
         advice = "name the host as its certificate does, and add a private CA to this host or to SSL_CERT_FILE"
         why = error.verify_message.rstrip(".")
-        raise ConnectionError(f"{server.address}: the certificate is not valid: {why}; {advice}") from None
+        raise failure(f"{server.address}: the certificate is not valid: {why}; {advice}") from None
     except ssl.SSLError as error:
         advice = "; a port with STARTTLS, such as 587, needs smtp://" * server.has_implicit_tls
-        raise ConnectionError(f"{server.address}: TLS failed: {error.reason or error}{advice}") from None
+        raise failure(f"{server.address}: TLS failed: {error.reason or error}{advice}") from None
     except smtplib.SMTPResponseException as error:
-        raise _not_sent((error.smtp_code, error.smtp_error)) from None
+        raise _not_sent((error.smtp_code, error.smtp_error), is_of_host=failure is ServerUnusable) from None
     except OSError as error:
         advice = "; port 465 needs smtps://" * (server.port == smtplib.SMTP_SSL_PORT and not server.has_implicit_tls)
-        raise ConnectionError(f"{server.address}: {error.strerror or error}{advice}") from None
+        raise failure(f"{server.address}: {error.strerror or error}{advice}") from None
 
 
 @contextmanager
@@ -110,20 +112,22 @@ def _transfer(client: smtplib.SMTP, sender: str, addresses: Sequence[str], mail:
         raise NotSent("the server lacks SMTPUTF8, so an address must be ASCII before its @")
     options = ["SMTPUTF8", *["BODY=8BITMIME"] * client.has_extn("8bitmime")] if is_international else []
     if (answer := client.mail(sender, options))[0] >= 400:
-        raise _not_sent(answer)
+        raise _not_sent(answer, is_of_host=True)
     answers = {address: client.rcpt(address) for address in addresses}
     deferred = {address: _text(each) for address, each in answers.items() if 400 <= each[0] < 500}
     refused = {address: _text(each) for address, each in answers.items() if each[0] >= 500}
     if len(deferred) + len(refused) == len(answers):
         why = "; ".join(f"{address}: {_text(each)}" for address, each in answers.items())
-        raise NotSent(why, is_temporary=not refused)
+        raise (NotSent if deferred else NotHandedOver)(why, is_temporary=not refused)
     if (answer := client.data(mail))[0] != 250:
         raise Rejected(_text(answer)) if answer[0] >= 500 and answer[0] not in _NOT_OF_THE_MAIL else _not_sent(answer)
     return Receipt(_text(answer), deferred, refused)
 
 
-def _not_sent(answer: tuple[int, bytes | str]) -> NotSent:
-    return NotSent(_text(answer), is_temporary=400 <= answer[0] < 500)
+def _not_sent(answer: tuple[int, bytes | str], *, is_of_host: bool = False) -> NotSent:
+    """`is_of_host`: the server has seen no mail yet, so it objects to this host or its sender."""
+    is_temporary = 400 <= answer[0] < 500
+    return (NotHandedOver if is_of_host and not is_temporary else NotSent)(_text(answer), is_temporary=is_temporary)
 
 
 def _text(answer: tuple[int, bytes | str]) -> str:

@@ -12,7 +12,7 @@ from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 from click.testing import CliRunner
 
-from peercron.alerts.failures import NotSent, Rejected
+from peercron.alerts.failures import NotHandedOver, NotSent, Rejected
 from peercron.alerts.mail import Letter, MailSettings, mail_settings, send_mail
 from peercron.alerts.message import Message
 from peercron.alerts.output_mail import try_mail
@@ -159,7 +159,7 @@ def test_only_a_refusal_of_the_mail_itself_is_final(serve):
     for answers, kind in (
         ({"DATA": "554 spam"}, Rejected),
         ({"DATA": "451 later"}, NotSent),
-        ({"a@x": "550 no"}, NotSent),
+        ({"a@x": "550 no"}, NotHandedOver),
     ):
         server.answers = answers
         with pytest.raises(NotSent) as failure:

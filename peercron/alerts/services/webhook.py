@@ -9,7 +9,6 @@ from peercron.alerts.wording import title_of
 from peercron.core.reasons import words
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.views.json_rows import instant
-from peercron.views.problems.repairs import repair_view
 
 
 def body_of(message: Message) -> dict[str, Any]:
@@ -39,5 +38,5 @@ def notice_json(entry: Entry) -> dict[str, Any]:
         "runs": list(problem.runs),
         "runs_count": problem.runs_count,
         "url": details.url,
-        "repair": repair_view(details.repair) if details.repair is not None else None,
+        "repair": details.repair,
     } | ({"first_subject": problem.first_subject} if problem.first_subject else {})

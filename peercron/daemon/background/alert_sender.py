@@ -1,4 +1,4 @@
-"""Sends the waiting notices and the daily digests to the channels. Only the leader does this.
+"""Sends the waiting notices and the daily digests to the channels. Only the leader does this; see also `relay`.
 
 Before a message is sent, the cluster records which notices it contains. Afterwards, the cluster records that it was
 sent. If the leader changes between these two records, the new leader sends the same message again, with the same id.
@@ -12,9 +12,9 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from peercron.alerts.details import Context
-from peercron.alerts.failures import NotSent, Rejected
+from peercron.alerts.failures import MeansMissing, NotSent, Rejected
 from peercron.alerts.message import Digest, Envelope, Message, assemble, by_subject, subject_of
-from peercron.alerts.senders import Delivery, Outbox, deliver, notice_id
+from peercron.alerts.senders import Delivery, Outbox, notice_id
 from peercron.alerts.services.pagerduty import NOTICES_MAX as PAGERDUTY_NOTICES_MAX
 from peercron.alerts.wording import OVER
 from peercron.clock import Clock
@@ -25,12 +25,14 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.queries.runs import find_run
 from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
 from peercron.daemon.background.deferred_mails import DeferredMails
+from peercron.daemon.background.relay import Relay
 from peercron.daemon.overview.activity_report import report_since
 from peercron.errors import PeercronError, ProposalError
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.history import queries
 from peercron.node.port import NodePort
 from peercron.system.background_tasks import start_task
+from peercron.system.net.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)
 
@@ -48,8 +50,10 @@ RECORD_S: Final = 5.0
 class AlertSender:
     """Sends notices and daily digests to the channels. Each channel gets one message at a time."""
 
-    def __init__(self, node: NodePort, clock: Clock, outbox: Outbox) -> None:
-        self._node, self._clock, self._outbox = node, clock, outbox
+    def __init__(
+        self, node: NodePort, clock: Clock, outbox: Outbox, certificates: NodeCertificates | None = None
+    ) -> None:
+        self._node, self._clock, self._relay = node, clock, Relay(node, clock, outbox, certificates)
         self._sending: dict[str, asyncio.Task[None]] = {}
         #: Channel -> (time of the next try in monotonic seconds, length of the pause before it).
         self._retries: dict[str, tuple[float, float]] = {}
@@ -57,7 +61,7 @@ class AlertSender:
         self._begun: dict[str, Delivery] = {}
         #: Channel -> the number of its oldest notice, and when this node first saw it, in monotonic seconds.
         self._oldest_seen: dict[str, tuple[int, float]] = {}
-        self._deferred = DeferredMails(node, clock, outbox)
+        self._deferred = DeferredMails(node, clock, self._relay)
 
     async def look(self) -> None:
         """Start to send the messages that are due."""
@@ -135,7 +139,7 @@ class AlertSender:
         is_same = last is not None and (last.channel.kind, last.channel.target, last.channel.file) == to
         delivery = Delivery(channel, message, last.accepted if last is not None and is_same else set())
         try:
-            await deliver(self._outbox, delivery)
+            await self._relay.deliver(delivery)
         except Rejected as rejection:
             return self._record_of_rejection(delivery, sent, str(rejection))
         except NotSent as failure:
@@ -143,6 +147,8 @@ class AlertSender:
                 self._begun[name] = delivery
             self._retry_later(name, failure.retry_after_s)
             log.warning("alert_not_sent", extra={"channel": name, "reason": str(failure)})
+            if isinstance(failure, MeansMissing):
+                await self._relay.pass_leadership()
             return RecordDelivery(name, sent.through, str(failure))
         self._deferred.add(name, delivery)
         log.info("alert_sent", extra={"channel": name, "notices": len(message.entries)})

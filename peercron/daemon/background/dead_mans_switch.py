@@ -1,7 +1,7 @@
 """Requests the URLs of external watchers. A watcher is a service that raises an alarm if no request comes.
 
 The leader requests the `--beat` URL every minute. It also requests a job's `ping` URL after a successful run, and
-on request when a run starts or fails.
+on request when a run starts or fails. If it lacks the URL or a way there, it asks another member: see `relay`.
 """
 
 from __future__ import annotations
@@ -13,24 +13,25 @@ from typing import Final
 
 import aiohttp
 
-from peercron.alerts.daemon_threads import in_daemon_thread
+from peercron.alerts.mail import mail_settings
+from peercron.alerts.senders import Outbox
 from peercron.clock import Clock
 from peercron.core.commands.alerts import RecordPing
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import Reference
 from peercron.core.queries.pings import pending_pings
+from peercron.daemon.background.errands import Beat, Ping
+from peercron.daemon.background.relay import Relay
 from peercron.errors import ProposalError
 from peercron.node.port import NodePort
 from peercron.system.background_tasks import start_task
-from peercron.system.host.references import Unresolved, resolve_reference
+from peercron.system.net.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 1.0
 BEAT_EVERY_S: Final = 60.0
-#: Timeout of a request.
-REQUEST_S: Final = 10.0
 #: Pause before the URL in a job's `ping` is requested again after a failure.
 RETRY_S: Final = 30.0
 #: Maximum number of concurrent requests. Further `ping` URLs wait; the `--beat` URL does not.
@@ -41,18 +42,16 @@ PINGS_MAX: Final = 5
 WINDOW_S: Final = 60.0
 #: One request stands for at most this many jobs that have the same URL.
 SHARING_JOBS_MAX: Final = 1_000
-#: Healthchecks answers with status 200 and one of these texts if it has not counted a request.
-IGNORED: Final = {
-    "OK (not found)": "the watcher has no check with this URL",
-    "OK (rate limited)": "the watcher gets too many requests for this URL",
-}
 
 
 class WatcherPings:
     """Requests the URL of `--beat` and the `ping` URLs of jobs when they are due."""
 
-    def __init__(self, node: NodePort, clock: Clock, session: aiohttp.ClientSession) -> None:
-        self._node, self._clock, self._session = node, clock, session
+    def __init__(
+        self, node: NodePort, clock: Clock, session: aiohttp.ClientSession, certificates: NodeCertificates | None = None
+    ) -> None:
+        self._node, self._clock = node, clock
+        self._relay = Relay(node, clock, Outbox(session, mail_settings(node.settings)), certificates)
         self._next_beat_s = 0.0
         self._tasks: dict[str, asyncio.Task[None]] = {}
         #: Job uid -> when its URL is requested again after a failure, in monotonic seconds.
@@ -75,7 +74,7 @@ class WatcherPings:
             self._retry_s.clear()
             return []
         self._tasks = {uid: task for uid, task in self._tasks.items() if not task.done()}
-        if node.settings.beat and now_s >= self._next_beat_s and node.status().get("planning", True):
+        if now_s >= self._next_beat_s and node.status().get("planning", True):
             self._next_beat_s = now_s + BEAT_EVERY_S
             self._tasks[""] = start_task(self._beat())
         while self._recent_s and next(iter(self._recent_s.values()))[-1] <= now_s - WINDOW_S:
@@ -113,8 +112,7 @@ class WatcherPings:
         return True
 
     async def _beat(self) -> None:
-        problem = await self._request(self._node.settings.beat)
-        if problem:
+        if problem := (await self._relay.carry_out(Beat())).text:
             log.warning("beat_not_sent", extra={"reason": problem})
 
     async def _ping(self, records: list[RecordPing]) -> None:
@@ -122,10 +120,9 @@ class WatcherPings:
         uid, signal = records[0].job_uid, records[0].signal
         job, problem = self._node.state.jobs.get(uid), ""
         if job is not None and _target_of(job.definition, signal):
-            try:
-                problem = await self._request(await _url_of(job.definition, signal))
-            except (Unresolved, OSError) as error:
-                problem = str(error)
+            problem = (
+                await self._relay.carry_out(Ping(job.definition.ping, job.definition.ping_reference, signal))
+            ).text
         if problem:
             self._retry_s[uid] = self._clock.monotonic() + RETRY_S
             log.warning("ping_not_sent", extra={"job": job.key if job is not None else uid, "reason": problem})
@@ -136,46 +133,7 @@ class WatcherPings:
         except ProposalError as error:  # without the record, the URL is requested again
             log.info("ping_not_recorded", extra={"reason": str(error)})
 
-    async def _request(self, url: str) -> str:
-        """Request a URL. Returns "" on success, or else an error text that omits the URL, since it may be a secret."""
-        try:
-            async with asyncio.timeout(REQUEST_S), self._session.get(url) as response:
-                return await _problem_of(response)
-        except TimeoutError:
-            return f"no answer within {REQUEST_S:g} s"
-        except (aiohttp.ClientError, OSError, ValueError) as error:
-            return error.strerror or type(error).__name__ if isinstance(error, OSError) else type(error).__name__
-
-
-async def _problem_of(response: aiohttp.ClientResponse) -> str:
-    """Return why the watcher has not counted a request, or ""."""
-    if response.status >= 400:
-        return f"HTTP {response.status}"
-    try:
-        start = await response.content.readexactly(max(map(len, IGNORED)))
-    except asyncio.IncompleteReadError as short:
-        start = short.partial
-    answer = start.decode(errors="replace").strip()
-    return f'HTTP {response.status} "{answer}": {IGNORED[answer]}' if answer in IGNORED else ""
-
 
 def _target_of(definition: Definition, signal: PingSignal | None) -> str | Reference:
     """Return a job's URL or its reference. Empty: the job was edited since its run, and asks for no such request."""
     return (definition.ping_reference or definition.ping) if signal is None or signal in definition.ping_also else ""
-
-
-async def _url_of(definition: Definition, signal: PingSignal | None) -> str:
-    """Return the URL for a signal, or for a success. Raises Unresolved or OSError, which do not contain the URL."""
-    url, reference = definition.ping, definition.ping_reference
-    if reference is not None:
-        try:
-            async with asyncio.timeout(REQUEST_S):
-                url = await in_daemon_thread(resolve_reference, "ping", reference)
-        except TimeoutError:
-            raise Unresolved(f"ping: {reference.value} was not read within {REQUEST_S:g} s") from None
-        if not url.startswith(("http://", "https://")):
-            raise Unresolved(f"ping: {reference.source} {reference.value} must have a URL with http:// or https://")
-    if signal is None:
-        return url
-    base, mark, query = url.partition("#")[0].partition("?")
-    return f"{base.rstrip('/')}/{signal}{mark}{query}"

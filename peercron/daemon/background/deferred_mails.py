@@ -12,9 +12,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from peercron.alerts.failures import NotSent, Rejected
-from peercron.alerts.senders import Delivery, Outbox, deliver
+from peercron.alerts.senders import Delivery
 from peercron.clock import Clock
 from peercron.core.limits import NOTICE_AGE_MS_MAX
+from peercron.daemon.background.relay import Relay
 from peercron.node.port import NodePort
 from peercron.system.background_tasks import start_task
 
@@ -39,8 +40,8 @@ class _Mail:
 class DeferredMails:
     """The mails that some addresses still lack."""
 
-    def __init__(self, node: NodePort, clock: Clock, outbox: Outbox) -> None:
-        self._node, self._clock, self._outbox = node, clock, outbox
+    def __init__(self, node: NodePort, clock: Clock, relay: Relay) -> None:
+        self._node, self._clock, self._relay = node, clock, relay
         self._mails: list[_Mail] = []
         self._task: asyncio.Task[None] | None = None
 
@@ -73,7 +74,7 @@ class DeferredMails:
                 continue
             mail.delivery.channel = channel  # an address that was removed meanwhile gets no mail
             try:
-                why = await deliver(self._outbox, mail.delivery)
+                why = await self._relay.deliver(mail.delivery)
             except Rejected as rejection:
                 self._drop(mail, str(rejection))
                 continue

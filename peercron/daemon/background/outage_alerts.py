@@ -16,7 +16,7 @@ import aiohttp
 from peercron.alerts.details import Context, Details
 from peercron.alerts.failures import NotSent, Rejected
 from peercron.alerts.message import Entry, Message, Subject
-from peercron.alerts.senders import Delivery, Outbox, deliver
+from peercron.alerts.senders import Delivery, Outbox
 from peercron.alerts.wording import title_of
 from peercron.clock import Clock
 from peercron.core.model.alerts import Notice, NoticeKind, OpenAlert, ProblemKind
@@ -24,6 +24,7 @@ from peercron.core.queries.late_founders import joined_members
 from peercron.core.schedule.quiet_hours import is_quiet
 from peercron.daemon.background.deferred_mails import DeferredMails
 from peercron.daemon.background.outgoing_session import url_of
+from peercron.daemon.background.relay import REACHED, Relay
 from peercron.formats.api.credentials import root_credential
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
@@ -41,8 +42,6 @@ NOT_PLANNING_TOLD_AFTER_S: Final = 15.0
 #: Pause before a message is sent again to the channels that have not accepted it.
 RETRY_S: Final = 30.0
 ASK_S: Final = 2.0
-#: States of reachable members. Without a leader, the node itself is "up", and the others are "connected".
-REACHED: Final = frozenset({"up", "connected", "leader", "follower", "learner"})
 
 
 class OutageAlerts:
@@ -64,7 +63,8 @@ class OutageAlerts:
         self._ended: dict[tuple[ProblemKind, int], tuple[str, ...]] = {}
         #: Channel -> the end of the pause that its receiver has asked for, in monotonic seconds.
         self._paused_until_s: dict[str, float] = {}
-        self._deferred = DeferredMails(node, clock, outbox)
+        self._relay = Relay(node, clock, outbox, certificates)
+        self._deferred = DeferredMails(node, clock, self._relay)
 
     def close(self) -> None:
         self._deferred.close()
@@ -178,7 +178,7 @@ class OutageAlerts:
                 cluster=cluster,
             )
             try:
-                await deliver(self._outbox, delivery := Delivery(state.channels[name], message))
+                await self._relay.deliver(delivery := Delivery(state.channels[name], message))
                 self._deferred.add(name, delivery)
                 accepted.append(name)
             except Rejected as rejection:

@@ -6,8 +6,9 @@ from typing import Final
 
 import aiohttp
 
+from peercron.alerts.senders import NoWayOut
 from peercron.core.model.members import Member
-from peercron.execution.http_request import open_socket, through
+from peercron.execution.http_request import NotConnected, open_socket, through
 from peercron.node.port import NodePort
 from peercron.system.net.forward_proxy import ForwardProxy
 
@@ -24,8 +25,20 @@ def open_session() -> aiohttp.ClientSession:
 
 def open_outside_session(proxy: ForwardProxy | None) -> aiohttp.ClientSession:
     """Create the HTTP client for alert channels and external watchers. Each of its users limits the time itself."""
-    connector, middlewares = aiohttp.TCPConnector(socket_factory=open_socket), (through(proxy),) if proxy else ()
+    connector, middlewares = (
+        aiohttp.TCPConnector(socket_factory=open_socket),
+        (_mark_unconnected, through(proxy)) if proxy else (),
+    )
     return aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(), middlewares=middlewares)
+
+
+async def _mark_unconnected(
+    request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    try:
+        return await handler(request)
+    except NotConnected as error:
+        raise NoWayOut(*error.args) from None
 
 
 def url_of(node: NodePort, member: Member, path: str) -> str:

@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from peercron.alerts.cron_subject import cron_subject
-from peercron.alerts.mail import mail_settings
-from peercron.alerts.output_mail import letter_of, try_mail
+from peercron.alerts.output_mail import TRIED_S_MAX, Tried, letter_of
 from peercron.clock import Clock
 from peercron.core.names import short_name
+from peercron.daemon.background.errands import OutputMail
+from peercron.daemon.background.relay import Relay
 from peercron.node.port import NodePort
 from peercron.system.host.atomic_files import write_atomically
 from peercron.units import span
@@ -44,8 +45,8 @@ class Failure:
 class OutputMailer:
     """Mails the outputs of jobs that have the key `mailto`."""
 
-    def __init__(self, node: NodePort, clock: Clock) -> None:
-        self._node, self._clock = node, clock
+    def __init__(self, node: NodePort, clock: Clock, relay: Relay | None = None) -> None:
+        self._node, self._clock, self._relay = node, clock, relay
         self._path = node.settings.data_dir / FILE_NAME
         #: Name of an output -> MAILED or WAITS, as in the file.
         self._lines: dict[str, str] = {}
@@ -103,9 +104,9 @@ class OutputMailer:
             await asyncio.to_thread(self._note, name, WAITS)
             return False
         definition, settings = job.definition, self._node.settings
-        mail = mail_settings(settings, definition.mailfrom)
         letter = letter_of(settings.cluster, (run_id, token), cron_subject(definition.task, self._node.name), output)
-        tried = await try_mail(mail, definition.mailto, letter, self._deferred.pop(name, frozenset()), tried_s)
+        deferred = self._deferred.pop(name, frozenset())
+        tried = await self._try(OutputMail(definition.mailto, definition.mailfrom, letter, deferred, tried_s))
         reason, is_done, self.server_is_down = tried.reason, tried.is_done, tried.server_is_down
         if not is_done:
             self._deferred[name] = tried.deferred
@@ -116,6 +117,13 @@ class OutputMailer:
             self._failures.pop(job.uid, None)
         await asyncio.to_thread(self._note, name, MAILED if is_done else WAITS)
         return is_done
+
+    async def _try(self, mail: OutputMail) -> Tried:
+        if self._relay is None:
+            return await mail.attempt(self._node.settings)
+        outcome = await self._relay.carry_out(mail)
+        unknown = Tried(mail.tried_s >= TRIED_S_MAX, "", mail.deferred, server_is_down=True)
+        return (outcome.tried or unknown)._replace(reason=outcome.text)
 
     def findings(self, now_ms: int) -> Iterator[Finding]:
         """Yield a finding for each job whose last mail was not sent."""

@@ -23,6 +23,7 @@ from peercron.core.model.members import Member, Role
 from peercron.core.queries.runs import find_run
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.background.output_mailer import OutputMailer
+from peercron.daemon.background.relay import Relay
 from peercron.execution.outputs.copies import archive_path, make_copy
 from peercron.execution.outputs.search import attempt_of
 from peercron.execution.outputs.short_form import short_form
@@ -85,7 +86,12 @@ class OutputSender:
     """Finds new output files, and makes the copies that each needs."""
 
     def __init__(
-        self, node: NodePort, clock: Clock, peers: aiohttp.ClientSession, certificates: NodeCertificates | None
+        self,
+        node: NodePort,
+        clock: Clock,
+        peers: aiohttp.ClientSession,
+        certificates: NodeCertificates | None,
+        relay: Relay | None = None,
     ) -> None:
         self._node, self._clock, self._peers, self._certificates = node, clock, peers, certificates
         self._folder = node.settings.data_dir / "output"
@@ -93,7 +99,7 @@ class OutputSender:
         #: Names of the outputs at the last check. None: there was no check yet.
         self._known: frozenset[str] | None = None
         self._unsent: dict[str, Unsent] = {}
-        self.mailer = OutputMailer(node, clock)
+        self.mailer = OutputMailer(node, clock, relay)
 
     async def look(self) -> None:
         """Call `send_new`. Log an OSError instead of raising it, because the next check tries again."""

@@ -20,6 +20,7 @@ from peercron.daemon.background import (
 )
 from peercron.daemon.background.outgoing_session import open_outside_session, open_session
 from peercron.daemon.background.periodic_loop import repeating
+from peercron.daemon.background.relay import Relay
 from peercron.daemon.background.worker_outputs import WorkerOutputs
 from peercron.execution.outputs.copies import OutputCopies
 from peercron.node.port import NodePort
@@ -40,7 +41,8 @@ class BackgroundTasks:
         self._outside = open_outside_session(settings.proxy)
         self.outbox = Outbox(self._outside, mail_settings(settings))
         self.output_copies = OutputCopies(settings.data_dir, settings.output_bytes_max)
-        self.output_sender = output_sender.OutputSender(node, clock, self.session, certificates)
+        relay = Relay(node, clock, self.outbox, certificates)
+        self.output_sender = output_sender.OutputSender(node, clock, self.session, certificates, relay)
         self.outage_alerts = outage_alerts.OutageAlerts(node, clock, self.outbox, certificates)
         self._cleanup = AsyncExitStack()
         self._cleanup.push_async_callback(self.session.close)
@@ -51,9 +53,9 @@ class BackgroundTasks:
         node, clock, certificates = self._node, self._clock, self._certificates
         node.keep_worker_outputs(WorkerOutputs(node, self.output_sender, self.output_copies).keep)
         retention = output_retention.OutputRetention(node, clock, self.output_copies.folder)
-        alerts = alert_sender.AlertSender(node, clock, self.outbox)
+        alerts = alert_sender.AlertSender(node, clock, self.outbox, certificates)
         problems = problem_watcher.ProblemWatcher(node, clock, certificates)
-        pings = dead_mans_switch.WatcherPings(node, clock, self._outside)
+        pings = dead_mans_switch.WatcherPings(node, clock, self._outside, certificates)
         history = history_copier.HistoryCopier(node, clock, self.session, certificates)
         self._cleanup.callback(alerts.close)
         self._cleanup.callback(pings.close)

@@ -98,6 +98,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/workers/{name}:drain | POST /v1/workers/{name}:undrain | POST /v1/workers/{name}:confirm-down
         | POST /v1/leader:transfer | PUT /v1/snapshot | POST /v1/cluster:pause | PUT /v1/outputs/{name}
         | POST /v1/cluster:rewind | POST /v1/cluster:resume | POST /v1/tokens | DELETE /v1/tokens/{name}
+        | GET /v1/relay | POST /v1/relay
     """,
 }
 SCOPE_BY_ROUTE = {" ".join(key.split()): scope for scope, keys in ROUTES_BY_SCOPE.items() for key in keys.split("|")}

@@ -194,6 +194,8 @@ async def use_runs(walk: Walk) -> None:
     await walk.site.node.finish_attempt(run.id)
     await walk.ask(f"POST /v1/runs/{run.id}:retry")
     await walk.ask(f"PUT /v1/outputs/{token}-run.log", gzip.compress(b"a line\n" * 100_000), "application/octet-stream")
+    await walk.ask("GET /v1/relay")
+    await walk.ask("POST /v1/relay", b'{"type": "Beat"}', "application/octet-stream")
 
 
 async def change_jobs(walk: Walk, size: Size) -> None:

@@ -1,0 +1,168 @@
+"""All that a node sends to the outside, as data. So any member can carry it out, with its own settings and files."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+
+from peercron.alerts import senders, watchers
+from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejected
+from peercron.alerts.mail import Letter, mail_settings
+from peercron.alerts.message import Message
+from peercron.alerts.output_mail import Tried, try_mail
+from peercron.alerts.senders import Delivery, NoticeId, Outbox, deliver
+from peercron.alerts.smtp import Receipt
+from peercron.core.model.alerts import Channel, ChannelKind, PingSignal
+from peercron.core.model.task_kinds import Reference
+from peercron.formats.api.relays import Means
+from peercron.system.config.settings import Settings
+
+#: A member gets this long for an errand, unless it is an alert. A mail server has its time limit for each answer.
+ERRAND_S: Final = 120.0
+
+
+class Result(StrEnum):
+    SENT = "sent"
+    MEANS_MISSING = "means_missing"
+    NOT_HANDED_OVER = "not_handed_over"
+    REJECTED = "rejected"
+    #: The receiver may have the message, or has asked for a later try.
+    NOT_SENT = "not_sent"
+
+
+#: Each class comes before its base.
+_FAILURES: Final[dict[Result, type[NotSent]]] = {
+    Result.MEANS_MISSING: MeansMissing,
+    Result.NOT_HANDED_OVER: NotHandedOver,
+    Result.REJECTED: Rejected,
+    Result.NOT_SENT: NotSent,
+}
+
+
+class Outcome(msgspec.Struct):
+    """The outcome of one try. `text` is the receiver's answer or the error, without secrets."""
+
+    result: Result
+    text: str = ""
+    retry_after_s: float = 0.0
+    #: For an alert, as in `Delivery`.
+    accepted: tuple[NoticeId | str, ...] = ()
+    receipt: Receipt | None = None
+    #: For the output of a run.
+    tried: Tried | None = None
+
+    @property
+    def allows_another_try(self) -> bool:
+        """Whether the receiver certainly lacks the message, so that another member can send it at once."""
+        return self.result in (Result.MEANS_MISSING, Result.NOT_HANDED_OVER)
+
+    def check(self) -> None:
+        """Raise the failure, if this is one."""
+        if self.result is not Result.SENT:
+            raise _FAILURES[self.result](self.text, self.retry_after_s)
+
+
+def _outcome_of(error: NotSent) -> Outcome:
+    result = next(result for result, failure in _FAILURES.items() if isinstance(error, failure))
+    return Outcome(result, str(error), error.retry_after_s)
+
+
+class _Errand(msgspec.Struct, tag=True):
+    @property
+    def limit_s(self) -> float:
+        """How long a member may take."""
+        return ERRAND_S
+
+    def suits(self, means: Means) -> bool:
+        """Return whether a member with these means is worth asking."""
+        return True
+
+
+class Alert(_Errand):
+    """A message to a channel. The fields mean what they mean in `Delivery`."""
+
+    channel: Channel
+    message: Message
+    accepted: tuple[NoticeId | str, ...] = ()
+    receipt: Receipt | None = None
+
+    @property
+    def is_mail(self) -> bool:
+        return self.channel.kind is ChannelKind.MAIL
+
+    @property
+    def limit_s(self) -> float:
+        """A rejected message is followed by a second one. The third share is for the way between the members."""
+        return 3 * senders.SEND_S + senders.NOTICE_S * len(self.message.entries)
+
+    async def carry_out(self, settings: Settings, outbox: Outbox) -> Outcome:
+        delivery = Delivery(self.channel, self.message, set(self.accepted), self.receipt)
+        try:
+            outcome = Outcome(Result.SENT, await deliver(outbox, delivery))
+        except NotSent as error:
+            outcome = _outcome_of(error)
+        outcome.accepted, outcome.receipt = tuple(delivery.accepted), delivery.receipt
+        return outcome
+
+
+class OutputMail(_Errand):
+    """The output of a run. The fields mean what they mean in `try_mail`."""
+
+    mailto: str
+    mailfrom: str
+    letter: Letter
+    deferred: frozenset[str]
+    tried_s: float
+
+    async def attempt(self, settings: Settings) -> Tried:
+        mail = mail_settings(settings, self.mailfrom)
+        return await try_mail(mail, self.mailto, self.letter, self.deferred, self.tried_s)
+
+    async def carry_out(self, settings: Settings, outbox: Outbox) -> Outcome:
+        tried = await self.attempt(settings)
+        result = (
+            Result.NOT_HANDED_OVER if tried.is_not_handed_over else Result.SENT if tried.is_done else Result.NOT_SENT
+        )
+        return Outcome(result, tried.reason, tried=tried)
+
+
+class Ping(_Errand):
+    """The request of a job's `ping`."""
+
+    url: str
+    reference: Reference | None
+    signal: PingSignal | None
+
+    async def carry_out(self, settings: Settings, outbox: Outbox) -> Outcome:
+        try:
+            await watchers.request_url(outbox.session, await watchers.ping_url(self.url, self.reference, self.signal))
+        except NotSent as error:
+            return _outcome_of(error)
+        return Outcome(Result.SENT)
+
+
+class Beat(_Errand):
+    """The request of --beat. Only a leader that plans slots asks for it, so a member that is cut off never beats."""
+
+    def suits(self, means: Means) -> bool:
+        return means["beat"]
+
+    async def carry_out(self, settings: Settings, outbox: Outbox) -> Outcome:
+        if not settings.beat:
+            return Outcome(Result.MEANS_MISSING)
+        return await Ping(settings.beat, None, None).carry_out(settings, outbox)
+
+
+Errand = Alert | OutputMail | Ping | Beat
+
+
+def encode_errand(errand: Errand) -> bytes:
+    return msgspec.json.encode(errand)
+
+
+def decode_errand(data: bytes) -> Errand:
+    """Raises MsgspecError."""
+    errand: Errand = msgspec.json.decode(data, type=Errand)
+    return errand

@@ -1,0 +1,168 @@
+"""Sends from this node, or else through a member that can.
+
+The asking node stays in charge: it decides what is due, and records what was sent. It asks one member after the other,
+and the next one only if the receiver certainly lacks the message. So a relay adds no duplicates.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+import aiohttp
+import msgspec
+
+from peercron.alerts.senders import NOT_CONNECTED, Delivery, Outbox
+from peercron.clock import Clock
+from peercron.core.model.members import Member, Role
+from peercron.core.queries.late_founders import joined_members
+from peercron.daemon.background.errands import Alert, Errand, Outcome, Result, encode_errand
+from peercron.daemon.background.outgoing_session import PEER_CONNECT_S, url_of
+from peercron.errors import PeercronError
+from peercron.formats.api import relays as api
+from peercron.formats.api.credentials import root_credential
+from peercron.node.port import NodePort
+from peercron.system.net.tls.certificates import NodeCertificates
+
+log = logging.getLogger(__name__)
+
+#: A member must name its means within this time. So one that hangs gets no errand, whose outcome would be unknown.
+ASK_S: Final = 2.0
+#: States of reachable members. Without a leader, the node itself is "up", and the others are "connected".
+REACHED: Final = frozenset({"up", "connected", "leader", "follower", "learner"})
+#: A leader passes its leadership to a voter of an older release at most once in this time.
+TRANSFER_EVERY_S: Final = 3_600.0
+
+
+class _Others(NamedTuple):
+    #: Those with --smtp first, and then by name.
+    relays: list[tuple[Member, api.Means]]
+    #: Their release cannot relay.
+    older: list[Member]
+
+
+class Relay:
+    """Carries out the errands of one node."""
+
+    def __init__(
+        self, node: NodePort, clock: Clock, outbox: Outbox, certificates: NodeCertificates | None = None
+    ) -> None:
+        self._node, self._clock, self._outbox, self._certificates = node, clock, outbox, certificates
+        self._next_transfer_s = 0.0
+        #: The members of an older release, as of the last errand that needed others.
+        self._older: Sequence[Member] = ()
+
+    async def deliver(self, delivery: Delivery) -> str:
+        """Send the parts of a message that were not yet accepted. Returns and raises as `senders.deliver`."""
+        outcome = await self.carry_out(
+            Alert(delivery.channel, delivery.message, tuple(delivery.accepted), delivery.receipt)
+        )
+        delivery.accepted.update(outcome.accepted)
+        delivery.receipt = outcome.receipt or delivery.receipt
+        outcome.check()
+        return outcome.text
+
+    async def carry_out(self, errand: Errand) -> Outcome:
+        """Return the outcome of the member that has reached the receiver, or else why none has."""
+        failures: list[tuple[str, Outcome]] = []
+        # Many hosts have a sendmail that accepts every mail and delivers only local ones. So --smtp goes first.
+        prefers_others = isinstance(errand, Alert) and errand.is_mail and not self._outbox.mail.server
+        others = await self._others() if prefers_others else None
+        first = [member for member, means in others.relays if means["smtp"]] if others else []
+        if outcome := await self._try_each(errand, [*first, None], failures):
+            return outcome
+        others = others or await self._others()
+        rest = [member for member, means in others.relays if errand.suits(means) and member not in first]
+        return await self._try_each(errand, rest, failures) or _summary(failures)
+
+    async def _try_each(
+        self, errand: Errand, members: Sequence[Member | None], failures: list[tuple[str, Outcome]]
+    ) -> Outcome | None:
+        """Try until an outcome forbids another try, and return that one. None in `members` is this node."""
+        for member in members:
+            if member is None:
+                outcome = await errand.carry_out(self._node.settings, self._outbox)
+            else:
+                outcome = await self._hand_over(member, errand)
+            if isinstance(errand, Alert):
+                errand.accepted = outcome.accepted = tuple({*errand.accepted, *outcome.accepted})
+            if outcome.allows_another_try:
+                failures.append((member.info.name if member else "", outcome))
+                continue
+            if member is not None and outcome.result is not Result.SENT:
+                outcome.text = f"through {member.info.name}: {outcome.text}"
+            elif member is not None:
+                log.debug("relayed", extra={"errand": type(errand).__name__, "member": member.info.name})
+            return outcome
+        return None
+
+    async def pass_leadership(self) -> None:
+        """Let a voter of an older release lead, if any. It may have the means, but sends only as the leader."""
+        voters = [member.info.name for member in self._older if member.info.role is Role.VOTER]
+        if voters and self._clock.monotonic() >= self._next_transfer_s:
+            self._next_transfer_s = self._clock.monotonic() + TRANSFER_EVERY_S
+            to = voters[self._node.term % len(voters)]
+            log.info("leadership_passed", extra={"to": to, "reason": "no member of this release can send an alert"})
+            with suppress(PeercronError):
+                await self._node.transfer_leadership(to)
+
+    async def _others(self) -> _Others:
+        """Ask all reachable members for their means."""
+        node, found = self._node, _Others([], [])
+        reached = {row["name"] for row in node.status()["members"] if row["state"] in REACHED} - {node.name}
+        members = [each for each in joined_members(node.state).values() if each.info.name in reached and each.info.http]
+
+        async def ask(member: Member) -> None:
+            with suppress(aiohttp.ClientError, OSError, ValueError, msgspec.MsgspecError):
+                status, body = await self._request(member, api.MEANS.method, None, ASK_S)
+                if status == 200:
+                    found.relays.append((member, msgspec.json.decode(body, type=api.Means)))
+                elif status == 404:
+                    found.older.append(member)
+
+        await asyncio.gather(*map(ask, members))
+        found.relays.sort(key=lambda each: (not each[1]["smtp"], each[0].info.name))
+        self._older = sorted(found.older, key=lambda member: member.info.name)
+        return found
+
+    async def _hand_over(self, member: Member, errand: Errand) -> Outcome:
+        data = io.BytesIO(await asyncio.to_thread(encode_errand, errand))
+        try:
+            status, body = await self._request(member, api.RELAY.method, data, errand.limit_s)
+            if status == 200:
+                return msgspec.convert(msgspec.json.decode(body, type=api.Relayed)["outcome"], Outcome)
+        except NOT_CONNECTED:
+            return Outcome(Result.NOT_HANDED_OVER, "it cannot be reached")
+        except (aiohttp.ClientError, OSError, ValueError, msgspec.MsgspecError):
+            return Outcome(Result.NOT_SENT, "it has not said whether it has sent the message")
+        return Outcome(Result.NOT_HANDED_OVER if status < 500 else Result.NOT_SENT, f"it answers with HTTP {status}")
+
+    async def _request(self, member: Member, method: str, data: Any, limit_s: float) -> tuple[int, bytes]:
+        node, certificates = self._node, self._certificates
+        credential = root_credential(node.credential_key, node.settings.cluster, self._clock.wall_ms())
+        async with (
+            asyncio.timeout(limit_s),
+            self._outbox.session.request(
+                method,
+                url_of(node, member, api.RELAY.path),
+                data=data,
+                headers={"Authorization": f"Bearer {credential}"},
+                middlewares=(),  # traffic between nodes never uses the proxy
+                timeout=aiohttp.ClientTimeout(sock_connect=PEER_CONNECT_S),
+                ssl=certificates.current.http_client if certificates else True,
+            ) as response,
+        ):
+            return response.status, await response.read()
+
+
+def _summary(failures: Sequence[tuple[str, Outcome]]) -> Outcome:
+    """Return this node's failure, with each different error of the others. The name of this node is ""."""
+    own = next(outcome for name, outcome in failures if not name)
+    names = {outcome.text: name for name, outcome in reversed(failures) if outcome.text != own.text}
+    own.text = "; ".join(filter(None, [own.text, *(f"through {name}: {text}" for text, name in names.items())]))
+    own.accepted = failures[-1][1].accepted
+    return own

@@ -1,0 +1,36 @@
+"""Routes by which a member asks this node to send an alert, a mail or a request that it cannot send itself."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from aiohttp import web
+
+from peercron.daemon.background.errands import decode_errand
+from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.interfaces import BACKGROUND, node_of
+from peercron.formats.api import relays as api
+from peercron.formats.api.endpoint import NoQuery
+
+#: An alert about thousands of jobs exceeds the usual limit for bodies.
+ERRAND_BYTES_MAX: Final = 32 << 20
+
+
+@serves(api.MEANS)
+async def read_means(request: web.Request, _: NoQuery) -> api.Means:
+    """Say with which settings this node can send for another member. Members call this."""
+    settings = node_of(request).settings
+    return {"smtp": bool(settings.smtp), "beat": bool(settings.beat)}
+
+
+@serves(api.RELAY)
+async def relay(request: web.Request, _: NoQuery) -> api.Relayed:
+    """Make one try to send an alert, a mail, a ping or the beat for another member. Members call this."""
+    try:
+        errand = decode_errand(await request.clone(client_max_size=ERRAND_BYTES_MAX).read())
+    except msgspec.MsgspecError as error:
+        raise BadRequest("body", str(error)) from None
+    outcome = await errand.carry_out(node_of(request).settings, request.app[BACKGROUND].outbox)
+    return {"outcome": msgspec.to_builtins(outcome)}
