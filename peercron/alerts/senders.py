@@ -261,6 +261,18 @@ _SENDERS: Final[Mapping[ChannelKind, Callable[[Outbox, Delivery], Awaitable[str]
 }
 
 
+async def missing_secret(channel: Channel) -> str:
+    """Return why this node cannot read the file or the token of a channel, or ""."""
+    try:
+        if channel.file:
+            await _read(channel.file)
+        if channel.token is not None:
+            await in_daemon_thread(resolve_reference, "token", channel.token)
+    except (MeansMissing, Unresolved) as error:
+        return str(error)
+    return ""
+
+
 async def _secret_target(channel: Channel) -> str:
     """Return the URL of a channel: from the channel's file if it has one, otherwise from its target."""
     return await _read(channel.file) if channel.file else channel.target

@@ -184,6 +184,7 @@ class RootGroup(LazyGroup):
             code = INTERRUPTED
         except PeercronError as error:
             print_error(error, options)
+            _print_service_steps(options, error)
             code = exit_code(error)
             if options.found_nothing or code == NOT_FOUND or error.code == "stale_token":
                 _print_hints(options)
@@ -198,6 +199,12 @@ class RootGroup(LazyGroup):
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             code = FAILED
         sys.exit(code)
+
+
+def _print_service_steps(options: Options, error: PeercronError) -> None:
+    from peercron.cli.service_steps import print_steps_of_error  # imported here, so that --help starts fast
+
+    print_steps_of_error(options, error)
 
 
 def _print_hints(options: Options) -> None:

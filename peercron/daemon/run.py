@@ -24,6 +24,7 @@ from peercron.daemon.disconnect_when_killed import free_memory_last
 from peercron.daemon.http.app import Server, serve
 from peercron.daemon.http.route_table import route_names
 from peercron.daemon.listening import Listeners, Port
+from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.own_address import ReadSettings, next_address, wait_for_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
@@ -56,6 +57,7 @@ from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import prepare_rejoin
 from peercron.system.background_tasks import Tasks, start_task
+from peercron.system.config.own_service import own_steps
 from peercron.system.config.settings import OPEN_HTTP, Settings
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.open_files_limit import raise_soft_limit
@@ -152,6 +154,7 @@ async def run_until_stopped(
     read: ReadSettings | None = None,
 ) -> int:
     """Like `run_node`, for a caller that handles the signals already. Without `read`, the address must be there."""
+    log_service_steps()
     raise_soft_limit()
     set_time_slice(SHORT_NS)
     process = _Process(received, signals, SystemdReporter(), host, read)
@@ -488,5 +491,5 @@ def _exit_disk_full(error: DiskFull) -> int:
 def _exit(error: Exception, code: int) -> int:
     """Print the error for the user and return the exit code."""
     text = str(error) if isinstance(error, PeercronError) else f"{type(error).__name__}: {error}"
-    sys.stderr.write(f"peercron: {text}\n")
+    sys.stderr.writelines(f"peercron: {line}\n" for line in (text, *own_steps(text)))
     return code

@@ -10,10 +10,12 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
+from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.signals import Signals
 from peercron.daemon.systemd import SystemdReporter
 from peercron.errors import ConfigError, DataDirError, DataDirInUse, PeercronError, Refused
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
+from peercron.system.config.own_service import own_steps
 from peercron.system.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
 from peercron.system.host.open_files_limit import raise_soft_limit
 from peercron.system.text.control_characters import printable
@@ -67,6 +69,7 @@ async def run_until_stopped(dependencies: WorkerDependencies, received: Signals,
     for name in (TOKEN_VARIABLE, "PEERCRON_TOKEN_FILE"):
         os.environ.pop(name, None)
     settings, reporter = dependencies.settings, _WorkerReporter()
+    log_service_steps()
     raise_soft_limit()
     set_time_slice(SHORT_NS)
     for warning in settings.warnings:
@@ -106,6 +109,8 @@ async def _reload_modules(reloading: asyncio.Event, worker: Worker) -> None:
 
 def _exit(error: PeercronError | OSError) -> int:
     """Print the error for the user and return the exit code."""
-    sys.stderr.writelines(f"peercron: {printable(line)}\n" for line in str(error).splitlines())
+    sys.stderr.writelines(
+        f"peercron: {printable(line)}\n" for line in (*str(error).splitlines(), *own_steps(str(error)))
+    )
     can_pass = isinstance(error, OSError | DataDirInUse)
     return 2 if isinstance(error, ConfigError | DataDirError | Refused) and not can_pass else 1

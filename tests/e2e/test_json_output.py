@@ -16,7 +16,15 @@ from tests.reserved_ports import free_port
 #: Commands that print the user's own bytes, or a file of another format.
 RAW = {"job logs", "run logs", "run payload", "state get", "completion"}
 #: Commands that run until they are stopped, or that talk to a person.
-INTERACTIVE = {"node", "demo", "job edit", "service install", "service upgrade", "service uninstall"}
+INTERACTIVE = {
+    "node",
+    "demo",
+    "job edit",
+    "service install",
+    "service upgrade",
+    "service uninstall",
+    "service join-command",
+}
 #: Commands that a cluster of one node refuses. `test_stop_and_confirm_down.py` checks their JSON.
 NEED_A_LOST_NODE = {"member confirm-down"}
 #: Commands that need a worker. `tests/cli/cluster/test_workers.py` checks their JSON.

@@ -12,6 +12,7 @@ import click
 from peercron.cli.errors import FAILED, OK, USAGE
 from peercron.cli.options import common, options_of
 from peercron.cli.output import print_line, print_record
+from peercron.cli.service_steps import print_steps
 from peercron.clock import SystemClock
 from peercron.system.host.systems import require_linux
 from peercron.units import counted
@@ -71,7 +72,9 @@ def recover(*, force_new_cluster: bool, data_dir: Path, confirm: str | None) -> 
     finally:
         survivor.close()
     print_line(f"{found.member} is now the only member of a new cluster {found.cluster}.", err=True)
-    print_line("Start this node as before. Start the other nodes with empty data directories and --join.", err=True)
+    advice = "Start this node as before. Start the other nodes with empty data directories and --join."
+    print_line(advice, err=True)
+    print_steps(options_of(), advice, err=True)
     return OK
 
 

@@ -15,6 +15,7 @@ from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import Column, Row, format_instant, print_line, print_message, print_record, print_rows
+from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.errors import OutcomeUnknown, PeercronError
@@ -223,7 +224,9 @@ def _explain(row: TokenView, *, is_first: bool) -> None:
         print_line('  give it to each replica in PEERCRON_TOKEN_FILE, and use Node(role="worker")', err=True)
         return
     if "group" in row:
-        print_line("  start each worker with: peercron worker --addr URL,URL,URL --token-file FILE", err=True)
+        advice = "start each worker with: peercron worker --addr URL,URL,URL --token-file FILE"
+        print_line(f"  {advice}", err=True)
+        print_steps(options_of(), advice, err=True)
         return
     print_line("  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN", err=True)
     if is_first:

@@ -52,8 +52,8 @@ def doctor() -> int:
     # The first node may report the same problem as another node. Show such a problem once.
     known = {(finding["check"], finding["where"]) for finding in findings}
     findings += [finding for finding in first["findings"] if (finding["check"], finding["where"]) not in known]
-    findings += [finding.view for _, found in checked for finding in found]
-    findings += [finding.view for finding in (*leader_differences(answers), *zone_differences(answers))]
+    own = [*(finding for _, found in checked for finding in found), *_differences(answers, members)]
+    findings += [_with_service_steps(finding, answers) for finding in own]
     findings.sort(key=lambda finding: SEVERITIES.index(finding["severity"]))
     degraded = any(finding["severity"] != "note" for finding in findings)
     head = {"verdict": "degraded" if degraded else "fine", "cluster": status["cluster"]}
@@ -91,7 +91,27 @@ def _print_findings(options: Options, findings: list[FindingView]) -> None:
         click.echo(styled + text.removeprefix(severity), color=uses_colors(options))
         if error := finding.get("last_line"):
             print_message(options, f"          {plain_reason(error)}")
-        print_message(options, f"          → {in_zone(finding['advice'])}")
+        advice, *steps = finding["advice"].split("\n")
+        print_message(options, f"          → {in_zone(advice)}")
+        for step in steps:  # never wrapped, so that they can be copied
+            click.echo(printable(f"            {step}"))
+
+
+def _differences(answers: list[Diagnosis], members: list[MemberView]) -> list[Finding]:
+    from peercron.cli.monitoring.setting_differences import setting_differences
+
+    roles = {row["name"]: row["role"] for row in members}
+    return [*leader_differences(answers), *zone_differences(answers), *setting_differences(answers, roles)]
+
+
+def _with_service_steps(finding: Finding, answers: list[Diagnosis]) -> FindingView:
+    """Return a finding of this command. If the members run as the service, its advice names the commands for that."""
+    from peercron.system.config.service_steps import steps_of_finding
+
+    view = finding.view
+    if folder := next((answer["service_data_dir"] for answer in answers if "service_data_dir" in answer), ""):
+        view["advice"] = "\n".join([finding.advice, *steps_of_finding(finding.where, finding.advice, folder)])
+    return view
 
 
 def _count(findings: list[FindingView]) -> str:

@@ -13,6 +13,7 @@ from peercron.cli.monitoring import problems as problem_list
 from peercron.cli.monitoring.health_checks import summary_by_node
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table
+from peercron.cli.service_steps import print_steps
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -67,6 +68,7 @@ def status() -> int:
         print_message(options, f"\n{problems.text}")
     for note in cluster.get("notes", ()):
         print_message(options, f"\nnote: {in_zone(note)}")
+    print_steps(options, *(row["command"] for row in rows), *cluster.get("notes", ()))
     return _status_code(cluster)
 
 

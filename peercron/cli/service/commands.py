@@ -13,9 +13,10 @@ from peercron.cli.options import PATH
 from peercron.cli.output import print_line
 from peercron.cli.service import changes, package_policy, plans, reports, users
 from peercron.cli.service import host as hosts
+from peercron.cli.service.data_moves import check_data_move
 from peercron.cli.service.given_settings import OPTIONS, read_given
 from peercron.cli.service.host import Host
-from peercron.cli.service.unit_files import CREDENTIALS, installed_services, user_of
+from peercron.cli.service.unit_files import CREDENTIALS, MEMBER, installed_services, user_of
 from peercron.errors import PeercronError
 from peercron.system.config.fields import FIELDS, Kind
 from peercron.system.config.settings import Settings
@@ -111,7 +112,7 @@ def install(is_worker: bool, dry_run: bool, job_users: tuple[str, ...], **flags:
             changes.require_access(host, given, user)
         if host.is_root() and names:
             users.require_code_of_root(host, user)
-        for warning in plan.warnings:
+        for warning in (*plan.warnings, *check_data_move(host, plan, given, user)):
             print_line(f"warning: {warning}", err=True)
         if dry_run:
             reports.print_files(host, plan)
@@ -137,6 +138,19 @@ def _carry_out(host: Host, plan: plans.Plan) -> None:
     started = f"starting {plan.service.unit} with the settings in {plan.service.env_file}"
     print_line(started if needs_restart else "nothing has changed")
     changes.start(host, plan.service, "restart" if needs_restart else "start")
+
+
+@service.command("join-command")
+@click.argument("new_host", metavar="HOST")
+def join_command(new_host: str) -> None:
+    """Print the command that makes HOST a member.
+
+    It has the settings that members share. Keep it secret: --beat, --smtp and --proxy are shown in full.
+    """
+    with _host() as host:
+        if MEMBER not in installed_services(host):
+            raise PeercronError("this host has no member; run the command on one")
+        reports.print_join_command(host, new_host, users.read_job_users(host, ()))
 
 
 @service.command()

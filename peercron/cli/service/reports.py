@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from collections.abc import Sequence
 from typing import Final
 
 import click
@@ -14,15 +15,19 @@ from peercron.cli.service.changes import differs, failure
 from peercron.cli.service.env_files import read_variables, with_variables
 from peercron.cli.service.given_settings import OPTIONS
 from peercron.cli.service.host import Host
+from peercron.cli.service.installed_node import ADDRESS_KEYS
 from peercron.cli.service.plans import SECRET, SECRET_VARIABLES, Plan
-from peercron.cli.service.unit_files import CREDENTIALS, MEMBER, WORKER, Service
+from peercron.cli.service.unit_files import CREDENTIALS, MEMBER, WORKER, Service, environment
 from peercron.errors import PeercronError
-from peercron.system.config.settings import Settings
+from peercron.system.config.fields import gather
+from peercron.system.config.mail_server import shown_mail_server
+from peercron.system.config.settings import Settings, load
+from peercron.system.config.shared_settings import COMPARED, COPIED
 from peercron.system.net.address import is_loopback, is_unspecified, split_address
 from peercron.system.text.control_characters import printable
 
-#: The line for the other hosts repeats these settings, because all nodes should agree on them.
-SHARED_KEYS: Final = ("peers", "expect", "cluster", "profile", "durability", "remove_dead_after", "dashboard_url")
+#: The command for another host repeats these settings. `_install_line` adds those of TLS.
+SHARED_KEYS: Final = tuple(key for key in (*COPIED, *COMPARED) if key not in ("tls", "tls_ca", *CREDENTIALS))
 #: A worker reports to systemd every five seconds.
 WORKER_CHECKS_MAX: Final = 24
 WORKER_CHECK_S: Final = 0.5
@@ -52,18 +57,69 @@ def print_line_for_others(host: Host, settings: Settings) -> None:
     print_line(f"made the secret of a new cluster: {SECRET}")
     if not others:
         return
-    values = read_variables(host.read_text(MEMBER.env_file))
-    shared = [spec for key in SHARED_KEYS if values.get((spec := OPTIONS[key]).variable)]
-    words = [word for spec in shared for word in (spec.flag, values[spec.variable])]
-    if settings.tls_cert:
-        words += ["--tls-cert", "FILE", "--tls-key", "FILE", *["--tls-ca", "FILE"] * bool(settings.tls_ca)]
-    elif not settings.uses_tls:
-        words += ["--tls", "off"]
-    program = "peercron" if os.path.exists(host.path("/usr/bin/peercron")) else f"{host.scripts}/peercron"
-    line = shlex.join(["sudo", program, "service", "install", *words, "--secret-file", "-"])
+    values = _values(host)
+    secret = [key for key in SHARED_KEYS if values.get(key) and _has_secret(key, values[key])]
+    line = _install_line(host, values, [], [key for key in ("peers", "expect", *SHARED_KEYS) if key not in secret])
     click.echo(f"\nRun this on {'the other hosts' if settings.expect else ', '.join(others)}:\n\n  {line}\n")
+    if secret:
+        click.echo(f"Add the same {' and '.join(OPTIONS[key].flag for key in secret)} as here.\n")
+    if files := _files_to_copy(values):
+        click.echo(f"{files}\n")
     click.echo(f"It asks for the secret, or reads it from a pipe. Show it here with:\n\n  sudo cat {SECRET}\n")
     click.echo("If another host has made a secret already, run that line here instead, with its secret.\n")
+
+
+def print_join_command(host: Host, new_host: str, job_users: Sequence[str] | None) -> None:
+    """Print the command that lets another host join through this one. Hints go to stderr."""
+    values = _values(host)
+    own = load(
+        {key: values[key] for key in ADDRESS_KEYS if key in values} | {"insecure": True}, {}, local=host.is_local
+    )
+    keys = [key for key in SHARED_KEYS if key != "recover_after"]  # it requires --expect, which excludes --join
+    first = [
+        "--join",
+        own.self_address,
+        "--self",
+        new_host,
+        *(["--job-users", ",".join(job_users)] if job_users else []),
+    ]
+    click.echo(_install_line(host, values, first, keys))
+    for hint in filter(None, (_files_to_copy(values), f"It asks for the secret. Show it here with: sudo cat {SECRET}")):
+        print_line(hint, err=True)
+
+
+def _values(host: Host) -> dict[str, str]:
+    """Return the text of each setting of the member that is given, in a variable or in the file of its settings."""
+
+    def text_of(value: object) -> str:
+        items = [f"{key}={each}" for key, each in value.items()] if isinstance(value, dict) else value
+        return (
+            ",".join(items)
+            if isinstance(items, list | tuple)
+            else str(int(value) if isinstance(value, bool) else value)
+        )
+
+    given = gather({}, environment(host, MEMBER))[0]
+    return {key: text_of(each.value) for key, each in given.items() if each.origin != "default"}
+
+
+def _has_secret(key: str, text: str) -> bool:
+    return key == "beat" or (key == "smtp" and shown_mail_server(text) != text) or (key == "proxy" and "@" in text)
+
+
+def _install_line(host: Host, values: dict[str, str], first: list[str], keys: list[str]) -> str:
+    words = [*first, *(word for key in keys if key in values for word in (OPTIONS[key].flag, values[key]))]
+    if "tls_cert" in values:
+        words += ["--tls-cert", "FILE", "--tls-key", "FILE", *["--tls-ca", "FILE"] * ("tls_ca" in values)]
+    elif values.get("tls") != "auto":
+        words += ["--tls", "off"]
+    program = "peercron" if os.path.exists(host.path("/usr/bin/peercron")) else f"{host.scripts}/peercron"
+    return shlex.join(["sudo", program, "service", "install", *words, "--secret-file", "-"])
+
+
+def _files_to_copy(values: dict[str, str]) -> str:
+    path = values.get("smtp_password_file")
+    return f"First copy {path} there, readable for the user of the service." if path else ""
 
 
 def print_state(host: Host, plan: Plan) -> None:

@@ -112,7 +112,7 @@ def _mail(where: str, node: NodePort) -> Iterator[Finding]:
     """Report jobs and channels that need mail, if this node has neither --smtp nor a sendmail program."""
     if sendmail_socket.is_client_unmounted():
         what = "an upgrade has replaced sendmail, so jobs that call it themselves cannot send mail from their sandbox"
-        yield warning("sendmail_replaced", where, what, "systemctl restart peercron; the runs go on")
+        yield warning("sendmail_replaced", where, what, "sudo systemctl restart peercron; the runs go on")
     if node.settings.smtp or sendmail_program() is not None:
         return
     definitions = [job.definition for job in tuple(node.state.jobs.values()) if job.definition.mailto]

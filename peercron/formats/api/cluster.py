@@ -95,6 +95,8 @@ class Diagnosis(TypedDict):
     node: the answering node
     leader: null if the node knows no leader
     verdict: how the cluster is doing, as in /v1/problems; missing if the scope is one node
+    settings: the settings that members should share, without secrets; two nodes agree if their lists share an item
+    service_data_dir: the data directory, if the node runs as a service of systemd; else missing
     """
 
     node: str
@@ -103,6 +105,8 @@ class Diagnosis(TypedDict):
     term: Count
     index: Count
     tzdata: str
+    settings: NotRequired[dict[str, list[str]]]
+    service_data_dir: NotRequired[str]
     findings: list[FindingView]
 
 

@@ -296,3 +296,11 @@ def test_an_address_that_the_host_lacks_is_not_called_fine(host, flag):
     host.install("--peers", "a")
     result = host.attempt_service("install", flag, "192.0.2.77:7400")
     assert (result.exit_code, f"service install {flag} HOST:PORT" in result.output) == (1, True)
+
+
+def test_a_new_member_gets_the_shared_settings_and_a_founder_those_without_secrets(host):
+    shared = ["--smtp", "mail:25", "--beat", "https://watcher.invalid/hush", "--keep-history", "1w"]
+    printed = host.install("--peers", "a,b", "--dc", "fra", *shared)
+    assert ("--smtp mail:25" in printed, "Add the same --beat" in printed, "hush" in printed) == (True, True, False)
+    words = host.attempt_service("join-command", "d").stdout.split()
+    assert words[2:] == ["service", "install", "--join", "a:7400", "--self", "d", *shared, "--secret-file", "-"]

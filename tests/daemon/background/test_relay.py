@@ -16,7 +16,7 @@ from peercron.daemon.background.outage_alerts import TOLD_AFTER_S
 from peercron.daemon.http.interfaces import BACKGROUND
 from tests.alerts.conftest import receiver
 from tests.alerts.test_mail import serve
-from tests.daemon.background.test_alert_sender import a_minute_later
+from tests.daemon.background.test_alert_sender import a_minute_later, checks
 from tests.daemon.background.test_dead_mans_switch import run_once, send_due, watcher
 from tests.daemon.http.test_alerts import fail
 from tests.reserved_ports import free_port
@@ -31,7 +31,10 @@ def cluster(start_site, monkeypatch):
 
     async def start(*flags):
         sites = [await start_site(f"n{number}", **each) for number, each in enumerate(flags, 1)]
-        status, rows = sites[0].node.status, [{"name": each.node.name, "state": "follower", "role": "learner"} for each in sites[1:]]
+        status, rows = (
+            sites[0].node.status,
+            [{"name": each.node.name, "state": "follower", "role": "learner"} for each in sites[1:]],
+        )
         monkeypatch.setattr(sites[0].node, "status", lambda: status() | {"members": [*status()["members"], *rows]})
         return sites
 
@@ -176,3 +179,10 @@ async def test_a_leader_without_the_means_lets_a_voter_of_an_older_release_lead(
     await alert(leader)
     await runner.cleanup()
     assert leader.node.transferred == ["n2"]
+
+
+async def test_the_doctor_names_a_member_that_lacks_the_secret_of_a_channel(site, tmp_path):
+    await site.ask("PUT", "/v1/channels/chat", {"kind": "slack", "file": str(tmp_path / "url")})
+    assert "channel chat (there is no regular file" in (await checks(site))["channel_secret_missing"]
+    (tmp_path / "url").write_text("https://chat.invalid/x")
+    assert "channel_secret_missing" not in await checks(site)

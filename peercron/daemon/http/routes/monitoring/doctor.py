@@ -14,6 +14,7 @@ from aiohttp import web
 from peercron.core.queries.workers import worker_index
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.daemon.doctor.certificates import certificate_findings
+from peercron.daemon.doctor.channels import channel_findings
 from peercron.daemon.doctor.node import node_findings
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
@@ -22,6 +23,9 @@ from peercron.daemon.overview.problem_list import ProblemList, verdict_for
 from peercron.formats.api import cluster as api
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
+from peercron.system.config.own_service import own_unit
+from peercron.system.config.service_steps import steps_of_finding
+from peercron.system.config.shared_settings import comparable_values
 from peercron.views.doctor.alerts import of_channels, of_missing_channels
 from peercron.views.doctor.calendars import calendar_trouble
 from peercron.views.doctor.finding import Finding, Severity
@@ -48,6 +52,7 @@ async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
     node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
     findings = list(certificate_findings(f"node {node.name}", request.app[CERTIFICATES], now_ms))
     findings += request.app[BACKGROUND].output_sender.mailer.findings(now_ms)
+    findings += await channel_findings(node)
     counts: Counter[str] = Counter()
     whole_cluster = query.scope == "all"
     stalled = await _stalled_runs(node, now_ms) if whole_cluster else ()
@@ -74,7 +79,12 @@ async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
         "index": node.state.index,
         "tzdata": TZDATA_VERSION,
         "findings": [finding.view for finding in worst_first],
+        "settings": comparable_values(node.settings),
     }
+    if own_unit():
+        folder = diagnosis["service_data_dir"] = str(node.settings.data_dir)
+        for view in diagnosis["findings"]:
+            view["advice"] = "\n".join([view["advice"], *steps_of_finding(view["where"], view["advice"], folder)])
     if whole_cluster:
         diagnosis["verdict"] = await verdict_for(node, found)
     return diagnosis

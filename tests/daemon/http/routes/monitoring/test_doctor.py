@@ -52,6 +52,7 @@ async def test_with_scope_node_the_doctor_does_not_check_the_cluster(site: Site)
     answer = await site.get("/v1/doctor")
     head = {key: value for key, value in answer.json.items() if key != "findings"}
     position = {"node": "n1", "leader": "n1", "term": 7, "index": site.node.state.index}
+    assert head.pop("settings")["profile"] == ["lan"]
     assert head == position | {"tzdata": TZDATA_VERSION, "verdict": "healthy"}
     assert [finding["severity"] for finding in answer.json["findings"]] == ["warning", "note"], "worst finding first"
 

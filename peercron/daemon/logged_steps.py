@@ -1,0 +1,28 @@
+"""Adds the commands of the service to the warnings in the log of a node or a worker."""
+
+from __future__ import annotations
+
+import logging
+
+from peercron.system.config.own_service import own_data_dir, own_unit
+from peercron.system.config.service_steps import Installation, service_steps
+
+
+def log_service_steps() -> None:
+    """Give each warning with an advice the field `steps`, if this process is a service."""
+    if not (unit := own_unit()):
+        return
+    is_worker = unit != "peercron"
+    # A member also logs the advice that it gives to others.
+    service = Installation(is_worker, own_data_dir(), is_own=is_worker)
+
+    def add_steps(record: logging.LogRecord) -> bool:
+        if record.levelno >= logging.WARNING:
+            advice = "; ".join(str(getattr(record, key)) for key in ("reason", "advice") if hasattr(record, key))
+            if steps := service_steps(advice, service):
+                record.steps = "; ".join(steps)
+        return True
+
+    for handler in logging.getLogger().handlers:
+        if isinstance(handler, logging.StreamHandler):
+            handler.addFilter(add_steps)

@@ -1,0 +1,48 @@
+"""Finds out whether this process is the service of its host, and with which settings."""
+
+from __future__ import annotations
+
+import os
+import re
+from contextlib import suppress
+from pathlib import Path
+
+from peercron.errors import PeercronError
+from peercron.system.config.fields import FIELDS, WORKER_FIELDS, gather
+from peercron.system.config.service_steps import Installation, service_steps
+from peercron.system.config.settings import load
+
+
+def own_installation() -> Installation | None:
+    """Return the service whose main process this is, or None. May block in the resolver."""
+    if not (unit := own_unit()):
+        return None
+    is_worker, environ = unit != "peercron", os.environ
+    values = gather({}, environ, WORKER_FIELDS if is_worker else FIELDS)[0]
+    identity: list[str] = []
+    if not is_worker and values["peers"].value and not values["self"].value:
+        identity = ["--self", "HOST"]
+        with suppress(PeercronError):
+            identity[1] = load({}, environ).self_address or "HOST"
+        identity += ["--expect", "", "--recover-after", ""] * bool(values["expect"].value)
+    return Installation(is_worker, own_data_dir(), tuple(identity), is_own=True)
+
+
+def own_data_dir() -> str:
+    return os.environ.get("PEERCRON_DATA_DIR", "")
+
+
+def own_unit() -> str:
+    """Return the name of the service whose main process this is, or ""."""
+    try:
+        groups = Path("/proc/self/cgroup").read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return ""
+    found = re.search(r"(?m)/system\.slice/(peercron(?:-worker)?)\.service(/|$)", groups)
+    return found[1] if found and os.getppid() == 1 else ""
+
+
+def own_steps(advice: str) -> list[str]:
+    """Return the steps of an advice about this process, or none if it is no service."""
+    service = own_installation()
+    return service_steps(advice, service) if service is not None else []

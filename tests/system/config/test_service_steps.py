@@ -1,0 +1,74 @@
+"""The advice of nodes, workers and commands gets the commands that carry it out under the service."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron.core.reasons import coded, words
+from peercron.daemon.run import HALT_ADVICE, RESTART_ADVICE
+from peercron.node.data_dir import REJOIN_ADVICE
+from peercron.system.config.service_steps import Installation, service_steps, steps_of_finding
+
+INSTALL = "sudo peercron service install"
+OWN = Installation(data_dir="/srv/a b", identity=("--self", "c:7400"), is_own=True)
+
+
+def commands(advice, service=OWN, **more):
+    return [step.partition(": ")[2] for step in service_steps(advice, service, **more)]
+
+
+@pytest.mark.parametrize(
+    ("advice", "command"),
+    [
+        (HALT_ADVICE, "sudo systemctl restart peercron"),
+        (RESTART_ADVICE, "sudo systemctl restart peercron"),
+        ("peercron member list    # start c again; if it is gone", "sudo systemctl restart peercron"),
+        ("see the log of the node", "sudo journalctl -u peercron"),
+        ("install sendmail, or start the node with --smtp HOST:PORT", f"{INSTALL} --smtp HOST:PORT"),
+        ("start the node without --durability memory", f"{INSTALL} --durability ''"),
+        ("start a, c with --mail-from 'A <a@x>'", f"{INSTALL} --mail-from 'A <a@x>'"),
+        ("workers need a secret; start all members with --secret-file", f"{INSTALL} --secret-file -"),
+        ("restart these nodes with a larger --runs-max if they can run more", f"{INSTALL} --runs-max N"),
+        ("none of --peers is this host: give the address with --self HOST:PORT", f"{INSTALL} --self HOST:PORT"),
+        ("it uses TLS, and this node does not (--tls-cert); give all nodes the same --tls", f"{INSTALL} --tls MODE"),
+        ("PEERCRON_SEED: there is no file /x", f"{INSTALL} --seed FILE"),
+        ("check the disk of --data-dir", "/srv/a b"),
+        ("has not joined its cluster yet; start it with --join", f"{INSTALL} --peers '' --join MEMBER --self c:7400"),
+    ],
+)
+def test_an_advice_gets_its_command(advice, command):
+    assert commands(advice) == [command]
+
+
+def test_a_node_joins_anew_with_its_own_folder_and_keeps_the_old_data():
+    aside = "sudo systemctl stop peercron && sudo mv -T --backup=numbered '/srv/a b' '/srv/a b'.old"
+    assert commands(REJOIN_ADVICE) == [
+        f"{aside} && {INSTALL} --peers '' --join MEMBER --self c:7400 --data-dir '/srv/a b'",
+        "sudo systemctl stop peercron && sudo peercron recover --data-dir '/srv/a b'",
+    ]
+    assert "--join a:7400 " in commands("start the node with an empty --data-dir and --join a:7400")[0]
+
+
+def test_a_worker_gets_its_own_unit():
+    (command,) = commands(words(coded("worker_was_removed", "w")), Installation(is_worker=True))
+    assert command.endswith(f"/var/lib/peercron-worker.old && {INSTALL} --worker --token-file -")
+
+
+def test_a_step_that_puts_data_aside_names_its_host_unless_it_is_about_this_process():
+    (step,) = steps_of_finding("node c", "once c is removed, start it with --join and an empty --data-dir", "")
+    assert ("only on the host that must start empty" in step, step.endswith("--self c")) == (True, True)
+
+
+@pytest.mark.parametrize(
+    "advice",
+    ["peercron member add HOST:PORT --role witness", "the node was restarted", "sudo systemctl restart peercron"],
+)
+def test_other_advice_gets_no_step(advice):
+    assert commands(advice) == []
+
+
+def test_the_flags_of_a_command_are_no_settings():
+    assert commands("give either a FILE with jobs or --cluster", of_command=True) == []
+    assert commands("use its name, or start the node with --tls-name NAME", of_command=True) == [
+        f"{INSTALL} --tls-name NAME"
+    ]
