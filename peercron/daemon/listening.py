@@ -113,15 +113,15 @@ class Listeners:
                 self._next_look_up_s = min(self._next_look_up_s, self._clock.monotonic() + RETRY_S)
                 further = self._open.get(port.address, further) & own
             self._listen_at(port, named, further)
+            # The addresses of containers come and go, and each would change the certificate. But the only member of a
+            # cluster cannot tell them from the one that its workers use.
+            known = self._open[port.address] & (named if len(members) > 1 else named | further)
+            port.known_at(sorted(ip for ip in known if not is_unspecified(ip)))
 
     def _listen_at(self, port: Port, named: set[str], further: set[str]) -> None:
         failed = port.listen_at(named | further)
         before, now = self._open.get(port.address), (named | further) - failed.keys()
         self._open[port.address] = now
-        # The addresses of containers come and go, and each would change the certificate. But the only member of a
-        # cluster cannot tell them from the one that its workers use.
-        known = now if all(map(is_loopback, named)) else now & named
-        port.known_at(sorted(ip for ip in known if not is_unspecified(ip)))
         if now != before and (before is not None or now - set(self._resolved[_name(port)])):
             log.info("listening", extra={"address": port.address, "at": ", ".join(sorted(now))})
         errors = [f"{ip}: {error.strerror}" for ip, error in sorted(failed.items()) if not is_missing_address(error)]
