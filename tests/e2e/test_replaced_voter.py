@@ -33,7 +33,7 @@ def beats():
         server.shutdown()
 
 
-@pytest.mark.long
+@pytest.mark.exhaustive
 def test_mails_and_the_beat_go_on_under_a_leader_that_lacks_their_settings(tmp_path, mailbox, beats):
     (tmp_path / "secret").write_text("s" * 32)
     flags = ("--secret-file", str(tmp_path / "secret"))
