@@ -84,9 +84,9 @@ def run_once(host: Host, shell: str, options: str = "") -> str:
     return host.attempt("peercron job run once --follow").stdout
 
 
-def start_stubborn(host: Host, name: str) -> None:
+def start_stubborn(host: Host, name: str, **keys: object) -> None:
     job = {"name": name, "user": "root", "shell": STUBBORN, "kill_grace": "200ms", "guarantee": "at_most_once"}
-    host.run("rm -f /tmp/running; peercron apply -f -", json.dumps({"jobs": [job | {"lost_after": "0s"}]}))
+    host.run("rm -f /tmp/running; peercron apply -f -", json.dumps({"jobs": [job | {"lost_after": "0s"} | keys]}))
     host.run(f"peercron job run {name}")
     host.wait_for("test -e /tmp/running")
 
@@ -134,9 +134,9 @@ def test_no_failure_leaves_a_process_of_a_named_user(system, tmp_path):
             host.wait_for(f"peercron job show {name} | grep -Ew 'lost|failed'")
             host.run("! pgrep -fx 'sleep 1002'")
 
-        start_stubborn(host, "lease")
+        start_stubborn(host, "frozen")
         host.run("kill -STOP $(pgrep -x peercron-keeper)")  # the kernel kills the command's own group
-        host.run("peercron run cancel $(peercron run list --job lease -o name)")
+        host.run("peercron run cancel $(peercron run list --job frozen -o name)")
         host.wait_for("test $(pgrep -cfx 'sleep 1002') = 1")
         host.run("kill -CONT $(pgrep -x peercron-keeper)")
         host.wait_for(NO_KEEPER)
@@ -146,7 +146,9 @@ def test_no_failure_leaves_a_process_of_a_named_user(system, tmp_path):
         assert "exit code 3" in run_once(host, "exit 3", as_root)
         assert "cannot enter the working directory /none" in run_once(host, "true", f"{as_root} --cwd /none")
         run_once(host, "sleep 1003 &", as_root)
-        host.run("! pgrep -fx 'sleep 1003' && peercron job show once | grep 'outlived the command'")
+        host.run("! pgrep -fx 'sleep 1003' && peercron run list --job once -o json | grep 'outlived the command'")
+        run_once(host, "cp /bin/sleep /tmp/exim4; /tmp/exim4 1004 &", as_root)  # as Exim delivers a mail
+        host.run("pgrep -x exim4")
         run_once(host, "(while echo on; do sleep .1; date +%N >> /tmp/on; done) &", f"{as_root} --background keep")
         host.run("systemctl restart peercron && rm /tmp/on")
         host.wait_for("test $(wc -l < /tmp/on) -gt 3")
@@ -166,7 +168,7 @@ def test_no_failure_leaves_a_process_of_a_named_user(system, tmp_path):
 
 
 #: Prints all that a job gets from its host, except the variables that only one of cron and peercron sets.
-SURVEY = "(id; pwd; umask; nice; cat /proc/self/limits; env | grep -Ev '^(PEERCRON_|PATH=|USER=|_=|SHLVL=)' | sort)"
+SURVEY = "(id; pwd; umask; nice; cat /proc/self/limits; env | grep -Ev '^(PEERCRON_|TRACEPARENT|PATH|USER)' | sort)"
 SSH = """set -e
 mkdir -p /run/sshd /srv/in && echo data > /srv/in/file && ssh-keygen -A && /usr/sbin/sshd -o ListenAddress=127.0.0.1
 usermod --password '*' ann && install -d -o ann ~ann/.ssh
@@ -208,7 +210,7 @@ def test_ordinary_jobs_work_and_get_what_cron_gives_them(system, tmp_path):
 
 
 @pytest.mark.exhaustive
-def test_the_drop_in_for_root_leaves_a_worker_running(system, tmp_path):
+def test_a_worker_takes_named_users_and_outlives_the_drop_in_for_root(system, tmp_path):
     example = "install -D -m 0644 /usr/local/share/peercron/jobs-unconfined.conf -t /etc/systemd/system"
     with service_host(system, tmp_path / "host") as host:
         host.run(SET_UP)
@@ -216,6 +218,10 @@ def test_the_drop_in_for_root_leaves_a_worker_running(system, tmp_path):
         host.run("peercron token create w --scope worker --group web --out /root/token")
         host.run(f"{INSTALL} --worker --name w --addr cronhost --token-file /root/token --job-users ann")
         assert "ann\n" in run_once(host, "id -un", "--workers web --user ann")
+
+        start_stubborn(host, "cut-off", user="ann", workers=["web"])
+        host.run("systemctl stop peercron")
+        host.wait_for("! pgrep -fx 'sleep 1002'")  # the worker's lease ends
 
         # The manual of release 0.5.0 left the worker's unit out.
         host.run(f"{example}/peercron.service.d && {example}/peercron-guardian@.service.d && systemctl daemon-reload")

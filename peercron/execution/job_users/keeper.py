@@ -25,6 +25,8 @@ from peercron.execution.shepherd.script_file import ScriptFile
 from peercron.execution.termination import Termination
 from peercron.system import linux
 
+#: The sendmail of Exim exits at once, and delivers in a process of this name. Ending that would delay the mail.
+_DELIVERS_MAIL: Final = frozenset({"exim", "exim4"})
 #: Stands for the folder of a guardian in the names of the files in /tmp.
 _FILES: Final = "job-users"
 
@@ -162,10 +164,11 @@ class Keeper:
 
     def _settle_left_behind(self, instant: float) -> None:
         """End the processes that the command has left behind, unless the job has `background = "keep"`."""
-        names = [host_processes.name_of(process) for process in host_processes.descendants(os.getpid())]
-        if self._is_ending or not names:
+        left = {process: host_processes.name_of(process) for process in host_processes.descendants(os.getpid())}
+        if self._is_ending or not (names := list(left.values())):
             return
-        if self._launch.get("background"):
+        orphans = {name for process, name in left.items() if process.parent == os.getpid()}
+        if self._launch.get("background") or (orphans and orphans <= _DELIVERS_MAIL):
             self._report.update({"is_released": True, "left_behind": reasons.kept_background(names)})
             self._count_at = math.inf
             self._finish()
