@@ -164,7 +164,7 @@ def import_(
     yes: bool,
     **about: Any,
 ) -> int:
-    """Convert crontabs to a jobs.toml and print it, or apply their jobs. Notes on their lines go to stderr."""
+    """Print crontabs as a jobs.toml, or apply their jobs. Notes on their lines go to stderr."""
     from peercron.cli.jobs.crontab.apply import Import
 
     options, crontabs = options_of(), _read(files, about)
