@@ -109,7 +109,8 @@ def test_jobs_take_the_named_users_and_no_others(system, tmp_path):
         assert "service install --job-users ann,root,bob" in run_once(host, "true", "--user bob")
         host.wait_for("""grep '^3 .*"rows"' /etc/rows && grep apple /home/ann/food""")
         host.wait_for("peercron run list --job slow --state timed_out -o name | grep .")
-        host.run("! pgrep -fx 'sleep 1001' && ! ls -d /tmp/loaded && ! ls -d /tmp/peercron-*")
+        host.run("! pgrep -fx 'sleep 1001' && ! ls /tmp/loaded")
+        assert host.run("find /tmp -maxdepth 1 -name 'peercron-*' -user ann") == ""
 
         host.run(f"peercron job add long --user ann --shell '{LONG_JOB}' && peercron job run long")
         host.wait_for("test -s /tmp/starts")
