@@ -23,6 +23,7 @@ import tempfile
 import time
 import tomllib
 from dataclasses import dataclass
+from email.utils import formatdate
 from pathlib import Path
 from string import Template
 
@@ -205,7 +206,9 @@ def collect_licences(build: Build) -> None:
             if re.search(r"(?i)licen[cs]e|copying|notice", str(text.relative_to(wheel))):
                 write(folder / "licenses" / name / text.relative_to(wheel), text.read_text(errors="replace"))
     introduction = "This package contains the following software. The folder licenses has the texts of the licences."
-    write(folder / "copyright", "\n".join([introduction, "", *rows, ""]))
+    apache = "Debian also has the Apache License in /usr/share/common-licenses/Apache-2.0."
+    write(folder / "copyright", "\n".join([introduction, apache, "", *rows, ""]))
+    write_compressed(folder / "changelog.gz", (REPOSITORY / "docs/changes.md").read_text())
 
 
 def read_metadata(wheel: Path) -> str:
@@ -221,6 +224,9 @@ def trim(build: Build) -> None:
         is_empty = path.is_dir() and not path.is_symlink() and not any(path.iterdir())
         if is_empty or not path.exists():
             remove(path)
+    for path in regular_files(build.files):
+        if ".so" in path.suffixes:
+            path.chmod(0o644)
     run("strip", "--strip-unneeded", build.python)
 
 
@@ -232,7 +238,7 @@ def add_programs(build: Build) -> None:
         module, function = target.split(":")
         lines = (f"#!{build.prefix}/bin/python3 -sP", "import sys", f"from {module} import {function}")
         write(build.files / "bin" / name, "\n".join([*lines, f"sys.exit({function}())", ""]))
-    link(build.root / "usr/bin/peercron", HOME / "current/bin/peercron")
+    link(build.root / "usr/bin/peercron", Path("..", HOME.relative_to("/usr"), "current/bin/peercron"))
     write(build.root / HOME.relative_to("/") / "hooks", build.render("hooks.sh"))
     units = build.root / "usr/lib/systemd/system"
     write(units / "peercron-prune.service", build.render("peercron-prune.service"))
@@ -287,6 +293,9 @@ def prepare_format(build: Build, name: str) -> None:
 def pack_deb(build: Build, out: Path) -> Path:
     prepare_format(build, "deb")
     architecture, control = DEBIAN_ARCHITECTURES[platform.machine()], build.root / "DEBIAN"
+    changelog = build.root / "usr/share/doc/peercron/changelog.Debian.gz"
+    write_compressed(changelog, build.render("deb/changelog", date=formatdate(localtime=True)))
+    write(build.root / "usr/share/lintian/overrides/peercron", build.render("deb/lintian-overrides"))
     files = {path.relative_to(build.root): path.read_bytes() for path in sorted(regular_files(build.root))}
     size_kib = sum(map(len, files.values())) // 1024
     sums = (f"{hashlib.md5(data, usedforsecurity=False).hexdigest()}  {path}\n" for path, data in files.items())
@@ -297,7 +306,8 @@ def pack_deb(build: Build, out: Path) -> Path:
     path = out / f"peercron_{build.version}-{build.revision}_{architecture}.deb"
     # The dpkg of Debian 11 cannot read zstd.
     run("dpkg-deb", "--root-owner-group", "-Zxz", "-z1", "--build", build.root, path)
-    remove(control)
+    for only_in_deb in (control, changelog, build.root / "usr/share/lintian"):
+        remove(only_in_deb)
     return path
 
 
