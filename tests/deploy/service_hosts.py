@@ -112,5 +112,6 @@ def install(host: Host, packages: Path) -> None:
         shutil.copy(path, host.path("/packages"))
     host.run("install /dev/stdin /usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n")
     names = " ".join(f"/packages/{path.name}" for path in packages.glob("*.deb"))
+    host.run("debconf-set-selections", "man-db man-db/auto-update boolean false\n")
     host.run(f"rm -f /var/lib/man-db/auto-update; apt-get install --yes --no-install-recommends {names}")
     host.run("rm /usr/sbin/policy-rc.d")

@@ -283,8 +283,10 @@ def test_the_deb_obeys_the_policy_of_the_host(network, builds) -> None:
     assert a.run(f"readlink /proc/{before.strip()}/exe").startswith(f"{new}/")
 
     enter(a, "sudo apt remove --yes peercron")
+    assert OUTPUT in a.run(
+        f"{new}/bin/peercron job run old --follow --addr a:8400 --token-file /var/lib/peercron/first.token"
+    )
     assert a.run(main_pid) == before
-    assert OUTPUT in a.run(f"{new}/bin/peercron job run old --follow --token-file /var/lib/peercron/first.token")
     a.run("systemctl stop peercron")
     wait_until_idle(a)
 

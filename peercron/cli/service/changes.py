@@ -120,6 +120,14 @@ def failure(host: Host, service: Service) -> PeercronError:
     return error
 
 
+def _keep_units_until_boot(host: Host, *, is_running: bool) -> None:
+    """Copy the units of a service that runs on, or else delete such copies. systemd kills a node without a unit."""
+    for path in host.path(UNITS).glob("peercron*"):
+        if path.suffix in (".service", ".socket"):
+            copy = f"/run/systemd/system/{path.name}"
+            write_files(host, [File(copy, path.read_bytes() if is_running else None)])
+
+
 def remove(host: Host, services: list[Service]) -> None:
     """Stop the services, and remove the units. Drop-ins, settings, secrets, data and the user stay."""
     names = [service.unit for service in services]
@@ -130,6 +138,7 @@ def remove(host: Host, services: list[Service]) -> None:
         if stopped == names:
             host.attempt("systemctl", "stop", *(name for name in SHARED_UNITS if name.endswith(".socket")))
         host.attempt("systemctl", "reset-failed", *names)
+        _keep_units_until_boot(host, is_running=stopped != names)
     for name in names:
         host.path(f"{UNITS}/multi-user.target.wants/{name}").unlink(missing_ok=True)
     paths = [f"{UNITS}/{name}" for name in (*SHARED_UNITS, *names)] + [file.path for file in example_files()]

@@ -275,6 +275,7 @@ def test_a_package_neither_restarts_nor_stops_what_the_policy_forbids(host, monk
     assert host.attempt_service("uninstall").exit_code == 0
     assert any("--now" in call or "stop" in call for call in host.calls) != is_forbidden
     assert UNIT not in host.files()
+    assert ("/run/systemd/system/peercron.service" in host.files()) == is_forbidden
 
 
 def test_uninstall_leaves_what_brings_the_node_back(host):
