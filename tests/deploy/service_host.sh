@@ -17,6 +17,9 @@ if [[ $system != / ]]; then
   : >"$root/etc/machine-id"
   rm -f "$root/var/lib/dbus/machine-id"
 fi
+# Units with PrivateDevices= need it, such as that of Postfix in Debian 13.
+mount --mkdir -t devpts -o newinstance,ptmxmode=0666 devpts "$root/dev/pts"
+ln -sf pts/ptmx "$root/dev/ptmx"
 
 enter_host
 for folder in "$python" "$libraries"; do

@@ -61,8 +61,9 @@ def host(request, system, tmp_path):
         found.run(MAIL_SETTINGS)
         install(found, packages)
         found.run(UNITS_BY_HAND)
-        # Debian 13 has no instance of Postfix's unit.
-        found.run(f"systemctl start {'postfix postfix@-' if request.param == 'postfix' else 'exim4'} || true")
+        # Before Debian 13, postfix.service is only the parent of an instance.
+        postfix = "systemctl start postfix && { postfix status || systemctl start postfix@-; }"
+        found.run(postfix if request.param == "postfix" else "systemctl start exim4")
         found.run("systemctl start peercron")
         yield found
 
