@@ -19,6 +19,7 @@ from peercron.daemon.doctor.logged_warnings import logged_findings
 from peercron.daemon.doctor.long_turns import long_turn_findings
 from peercron.node.port import NodePort
 from peercron.system.config.settings import OPEN_HTTP
+from peercron.system.host.job_users import install_command
 from peercron.system.host.systems import is_linux
 from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
@@ -90,22 +91,24 @@ def _may_run_on(node: NodePort, definition: Definition) -> bool:
 
 
 def _users_of_jobs(where: str, node: NodePort) -> Iterator[Finding]:
-    """Report jobs that would fail here because they set another `user`, and this node does not run as root."""
-    runs_as = node.status().get("runs_as", "root")
+    """Report jobs that would fail here because they set a `user` that this node may not take."""
+    status = node.status()
+    runs_as, allowed = status.get("runs_as", "root"), status.get("job_users", [])
     if runs_as == "root":
         return
     users = [
         task.user
         for definition in (job.definition for job in tuple(node.state.jobs.values()))
         if isinstance(task := definition.task, CommandTask)
-        and task.user not in ("", runs_as)
+        and task.user not in ("", runs_as, *allowed)
         and _may_run_on(node, definition)
     ]
     if users:
         names = sorted(set(users))
         named = ", ".join(names[:USERS_NAMED]) + ", …" * (len(names) > USERS_NAMED)
         what = f"the node runs as {runs_as}, so it cannot run {counted(len(users), 'job')} with `user` {named}"
-        yield warning("other_users", where, what, "start the node as root, or give these jobs no `user`")
+        advice = f"on its host: {install_command([*allowed, *names])}; or give these jobs no `user`"
+        yield warning("other_users", where, what, advice)
 
 
 def _mail(where: str, node: NodePort) -> Iterator[Finding]:
