@@ -45,6 +45,12 @@ def host_in_utc(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TZ", "UTC")
 
 
+@pytest.fixture(autouse=True)
+def without_sudo(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Under sudo, the commands that peercron prints begin with it. `sudo pytest` must see the same as `pytest`."""
+    monkeypatch.delenv("SUDO_USER", raising=False)
+
+
 @dataclass
 class Shell:
     """Runs peercron commands. PEERCRON_ADDR has the address of the node."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -138,7 +139,7 @@ class Import:
             print_message(self.options, f"{crontab.file} has no jobs. These jobs of earlier imports stay: {names}")
             print_message(self.options, "To delete these jobs, add --prune.")
         if adoption.left_alone:
-            command = shlex.join(["peercron", "job", "rm", *map(short_name, adoption.left_alone)])
+            command = _job_command("rm", adoption.left_alone)
             message = (
                 f"An earlier import of a file with this name created {counted(len(adoption.left_alone), 'other job')}"
             )
@@ -192,7 +193,7 @@ class Import:
 
     def _say_how_to_resume(self, created: Sequence[str]) -> None:
         if self.paused and created:
-            resume = shlex.join(["peercron", "job", "resume", *map(short_name, created)])
+            resume = _job_command("resume", created)
             message = "The new jobs are paused. When cron no longer runs their lines, resume them"
             print_message(self.options, f"{message}: {resume}")
 
@@ -211,6 +212,14 @@ def _check_nodes(crontab: CrontabFile, owner: str, existing: Sequence[JobView]) 
         raise ConfigError([Problem("--host", f"{reason}; name the host that it comes from")])
 
 
+def _runs_under_sudo() -> bool:
+    return os.environ.get("SUDO_USER", "root") != "root"
+
+
+def _job_command(verb: str, keys: Sequence[str]) -> str:
+    return "sudo " * _runs_under_sudo() + shlex.join(["peercron", "job", verb, *map(short_name, keys)])
+
+
 def _disabling_command(crontab: CrontabFile) -> str:
     from peercron.cli.jobs.crontab.disabling_command import disabling_command
 
@@ -222,6 +231,7 @@ def _disabling_command(crontab: CrontabFile) -> str:
         lines=[line.number for line in report.lines if line.job],
         all_lines=not report.cannot,
         header_lines=report.header_lines,
+        sudo=_runs_under_sudo(),
     )
 
 

@@ -10,7 +10,14 @@ from peercron.cli.jobs.crontab.kinds import Kind
 
 
 def disabling_command(
-    path: PurePath, kind: Kind, *, user: str, lines: Sequence[int], all_lines: bool, header_lines: int = 0
+    path: PurePath,
+    kind: Kind,
+    *,
+    user: str,
+    lines: Sequence[int],
+    all_lines: bool,
+    header_lines: int = 0,
+    sudo: bool = False,
 ) -> str:
     """Return the shell command that disables imported lines in cron.
 
@@ -23,18 +30,20 @@ def disabling_command(
         lines: the numbers of the imported lines.
         all_lines: whether every line that cron runs from this file was imported.
         header_lines: how many of the first lines `crontab -l` leaves out.
+        sudo: whether the reader needs sudo to act as root.
 
     >>> kind = Kind(system=True, reason="", in_place=True)
     >>> disabling_command(PurePath("/etc/cron.d/php"), kind, user="", lines=[3], all_lines=True)
     'mv /etc/cron.d/php /etc/cron.d/.php.disabled'
     """
+    as_root = "sudo " * sudo
     if kind.in_place and not all_lines:
-        return f"sed -i {_comment_out(lines)} {shlex.quote(str(path))}"
+        return f"{as_root}sed -i {_comment_out(lines)} {shlex.quote(str(path))}"
     if kind.system:
         # Cron skips files whose names begin with a dot.
         hidden = path.with_name(f".{path.name}.disabled")
-        return shlex.join(["mv", str(path), str(hidden)]) if kind.in_place else ""
-    crontab = f"crontab -u {shlex.quote(user)}" if user else "crontab"
+        return as_root + shlex.join(["mv", str(path), str(hidden)]) if kind.in_place else ""
+    crontab = f"{as_root}crontab -u {shlex.quote(user)}" if user else "crontab"
     if not all_lines:
         return f"{crontab} -l | sed {_comment_out([line - header_lines for line in lines])} | {crontab} -"
     backup = f"{crontab} -l > {shlex.quote(user or 'old')}.crontab && " if kind.in_place or str(path) == "-" else ""

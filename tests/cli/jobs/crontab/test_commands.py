@@ -413,6 +413,15 @@ def test_jobs_that_release_0_2_0_imported_are_taken_over(shell: Shell, tab: Path
     assert import_into(shell, tab).splitlines()[-1] == f"2 jobs of {tab}, 0 changed"
 
 
+def test_an_import_with_sudo_prints_commands_with_sudo(
+    shell: Shell, tab: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SUDO_USER", "bob")
+    output = import_into(shell, tab, "--paused")
+    assert "with: sudo crontab -u ann -r\n" in output
+    assert "resume them: sudo peercron job resume " in output
+
+
 def test_new_jobs_can_be_added_paused(shell: Shell, tab: Path) -> None:
     output = import_into(shell, tab, "--paused")
     jobs = shell.json("job", "list")

@@ -41,3 +41,21 @@ def test_only_imported_lines_are_commented_out(tmp_path: Path) -> None:
     command = disabling_command(path, kind, user="", lines=[2, 4], all_lines=False)
     subprocess.run(["/bin/sh", "-c", command], check=True)
     assert path.read_text() == "A=b\n#@daily x\n@reboot y\n#@daily z\n"
+
+
+@pytest.mark.parametrize(
+    ("system", "in_place", "user", "all_lines", "command"),
+    [
+        (True, True, "", True, "sudo mv /etc/t /etc/.t.disabled"),
+        (True, True, "", False, "sudo sed -i '2s/^/#/' /etc/t"),
+        (True, False, "", True, ""),
+        (False, True, "bob", True, "sudo crontab -u bob -l > bob.crontab && sudo crontab -u bob -r"),
+        (False, False, "bob", False, "sudo crontab -u bob -l | sed '2s/^/#/' | sudo crontab -u bob -"),
+        (False, False, "", True, "crontab -r"),  # with sudo, it would delete the crontab of root
+    ],
+)
+def test_sudo_stands_before_each_program_that_needs_it(
+    system: bool, in_place: bool, user: str, all_lines: bool, command: str
+) -> None:
+    kind = Kind(system=system, reason="", in_place=in_place)
+    assert disabling_command(PurePath("/etc/t"), kind, user=user, lines=[2], all_lines=all_lines, sudo=True) == command
