@@ -92,10 +92,10 @@ def _advice(error: PeercronError, options: Options) -> str | None:
         return f"the token file {options.token_file} is empty; write an access token to it"
     if error.code == "unreachable" and not options.given_addresses and os.path.exists("peercron-data/node.json"):
         return "start the application: its node runs only with it; or name another node with --addr or PEERCRON_ADDR"
-    if error.code in ("unreachable", "unauthenticated") and not options.given_addresses:
+    if (lacks_token or error.code == "unreachable") and not options.given_addresses:
         from peercron.cli.service.installed_node import advice_on_this_host
 
-        return advice_on_this_host(error.code) or _ADVICE[error.code]
+        return advice_on_this_host(error.code) or _ADVICE.get(error.code)
     return _ADVICE.get(error.code)
 
 

@@ -140,9 +140,13 @@ class Host:
     def pause(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: TID251 - a command has no event loop
 
+    def program(self) -> str:
+        """Return the name under which sudo finds peercron. That of a package is the same for all its builds."""
+        return "peercron" if exists(self.path("/usr/bin/peercron")) else f"{self.scripts}/peercron"
+
     def require_root(self) -> None:
         if not self.is_root():
-            raise PeercronError(f"only root can change services; use: sudo {self.scripts}/peercron service …")
+            raise PeercronError(f"only root can change services; use: sudo {self.program()} service …")
 
     def require_systemd(self) -> None:
         remedy = "run `peercron node` or `peercron worker` under another supervisor"

@@ -102,7 +102,7 @@ def _content(path: Path) -> bytes:
 
 
 def advice_on_this_host(code: str) -> str:
-    """Return the advice for the error `unreachable` or `unauthenticated`, or "" if no service here explains it."""
+    """Return the advice for the error `unreachable` or for a missing token, or "" if no service here explains it."""
     host = hosts.this_host()
     try:
         services = installed_services(host)

@@ -74,6 +74,9 @@ def plan_install(host: Host, service: Service, given: Given) -> Plan:
     env_text = with_variables(before, {OPTIONS[key].variable: value for key, value in values.items()})
     environ = environment(host, service, env_text)
     _require_effect(host, environ, given)
+    if values.get("join") and "peers" not in values and environ.get(OPTIONS["peers"].variable):
+        reason = "this host still has --peers from an earlier installation"
+        raise ConfigError([Problem("--join", f"{reason}; add --peers '' to remove that setting")])
     key = "secret_file" if service is MEMBER else "token_file"
     source = environ.get(OPTIONS[key].variable, "")
     is_missing = key not in credentials and source == str(host.path(CREDENTIALS[key])) and not os.path.exists(source)

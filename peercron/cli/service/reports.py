@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shlex
 from collections.abc import Sequence
@@ -113,8 +112,7 @@ def _install_line(host: Host, values: dict[str, str], first: list[str], keys: li
         words += ["--tls-cert", "FILE", "--tls-key", "FILE", *["--tls-ca", "FILE"] * ("tls_ca" in values)]
     elif values.get("tls") != "auto":
         words += ["--tls", "off"]
-    program = "peercron" if os.path.exists(host.path("/usr/bin/peercron")) else f"{host.scripts}/peercron"
-    return shlex.join(["sudo", program, "service", "install", *words, "--secret-file", "-"])
+    return shlex.join(["sudo", host.program(), "service", "install", *words, "--secret-file", "-"])
 
 
 def _files_to_copy(values: dict[str, str]) -> str:

@@ -25,6 +25,8 @@ _RESTART: Final = re.compile(
     r"(^|[;,:] |\b(then|and|or) )restart\b"
     r"|\b[Ss]tart (\S+ again|this node (again|as before)|(the|all) missing|them\b|the (workers|node);|these members)"
 )
+#: A remark about a run asks nothing of the service, even if it says "start it again".
+_ABOUT_A_RUN: Final = re.compile(r"\(a run [^)]*\)")
 _LOG: Final = re.compile(r"\b(see|check|find|look)\b[^;]*\b(its log\b|the log of)")
 #: Words that ask for another setting of a node, in a text whose other flags may be those of a command.
 _SETTING: Final = re.compile(
@@ -70,10 +72,11 @@ def service_steps(advice: str, service: Installation, *, of_command: bool = Fals
     `of_command`: the advice is the error of a command, so a flag in it is not always a setting.
 
     >>> service_steps("check its disk, then start it again", Installation())
-    ['under the service, to restart it: sudo systemctl restart peercron']
+    ['under the service, to restart it, on its host: sudo systemctl restart peercron']
     """
     if "sudo " in advice:
         return []
+    advice = _ABOUT_A_RUN.sub("", advice)
     steps = _steps(advice, service, names_settings=not of_command or bool(_SETTING.search(advice)))
     return [f"under the service, {purpose}: {command}" for purpose, command in steps]
 
@@ -92,10 +95,12 @@ def is_about_workers(advice: str) -> bool:
 
 def _steps(advice: str, service: Installation, *, names_settings: bool) -> Iterator[tuple[str, str]]:
     unit, folder = service.unit, shlex.quote(service.folder)
+    # The reader is usually on a healthy member, whose restart may cost the cluster its majority.
+    there = "" if service.is_own else ", on its host"
     if _LOG.search(advice):
-        yield "to see its log", f"sudo journalctl -u {unit}"
+        yield f"to see its log{there}", f"sudo journalctl -u {unit}"
     if _RESTART.search(advice) and not re.search("systemctl restart|restart [^;]* with ", advice):
-        yield "to restart it", f"sudo systemctl restart {unit}"
+        yield f"to restart it{there}", f"sudo systemctl restart {unit}"
     if _EMPTY.search(advice):
         # Healthy members repeat such an advice about another one, and must keep their data.
         where = "" if service.is_own else ", only on the host that must start empty"

@@ -203,7 +203,9 @@ def test_each_unsuitable_host_is_refused_with_the_remedy(host, tmp_path, monkeyp
     host.path("/run/systemd/system").rmdir()
     assert "under another supervisor" in host.refusal("--peers", "a")
     host.as_root = False
-    assert "use: sudo " in host.refusal("--peers", "a")
+    assert f"use: sudo {host.scripts}/peercron service" in host.refusal("--peers", "a")
+    host.write("/usr/bin/peercron", b"", 0o755)  # as a package does
+    assert "use: sudo peercron service" in host.refusal("--peers", "a")
 
 
 def test_an_older_systemd_gets_the_folder_of_the_credentials_in_full(host):
@@ -305,3 +307,9 @@ def test_a_new_member_gets_the_shared_settings_and_a_founder_those_without_secre
     assert ("--smtp mail:25" in printed, "Add the same --beat" in printed, "hush" in printed) == (True, True, False)
     words = host.attempt_service("join-command", "d").stdout.split()
     assert words[2:] == ["service", "install", "--join", "a:7400", "--self", "d", *shared, "--secret-file", "-"]
+
+
+def test_a_founder_that_joins_is_told_how_to_drop_its_peers(host):
+    host.install("--peers", "a")
+    assert "add --peers ''" in host.refusal("--join", "b", "--self", "a")
+    host.install("--peers", "", "--join", "b", "--self", "a")

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from click.testing import CliRunner
 
 from peercron.cli import options
+from peercron.cli.errors import print_error
 from peercron.cli.options import Options
 from peercron.cli.root import cli
 from peercron.cli.service.installed_node import advice_on_this_host
+from peercron.cli.service_steps import print_steps_of_error
 from peercron.clock import SystemClock
+from peercron.daemon.http.errors import tls_required_response
+from peercron.errors import Refused
 from peercron.formats.api.credentials import is_root_credential, split_pin
 from peercron.system.net.tls.authority import Authority
 
@@ -60,6 +66,18 @@ def test_another_user_is_told_to_use_sudo_or_a_token(host):
     result = CliRunner().invoke(cli, ["job", "list"])
     assert (result.exit_code, "use sudo, or pass an access token" in result.stderr) == (1, True)
     assert list(Options(token=TOKEN).connection().addresses) == ["https://a:8400"]
+
+
+def test_another_user_is_told_so_if_only_root_can_read_the_settings(host, capsys):
+    """The command then asks port 8400 without TLS. A restart of the node would not help."""
+    host.install("--peers", "a")
+    host.as_root = False
+    body = tls_required_response("https://a:8400").partition(b"\r\n\r\n")[2]
+    error = Refused("bad_request", json.loads(body)["detail"])
+    print_error(error, Options())
+    print_steps_of_error(Options(), error)
+    (_, *advice) = capsys.readouterr().err.splitlines()
+    assert [line.split(",")[0] for line in advice] == ["  use sudo"]
 
 
 def test_a_worker_names_its_voters(host):

@@ -59,6 +59,12 @@ def test_a_step_that_puts_data_aside_names_its_host_unless_it_is_about_this_proc
     assert ("only on the host that must start empty" in step, step.endswith("--self c")) == (True, True)
 
 
+@pytest.mark.parametrize("is_own", [True, False])
+def test_a_restart_names_its_host_unless_it_is_about_this_process(is_own):
+    steps = service_steps("see its log, and restart it", Installation(is_own=is_own))
+    assert ["on its host" in step for step in steps] == [not is_own] * 2
+
+
 @pytest.mark.parametrize(
     "advice",
     ["peercron member add HOST:PORT --role witness", "the node was restarted", "sudo systemctl restart peercron"],
