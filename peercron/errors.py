@@ -95,6 +95,10 @@ class DataDirInUse(DataDirError):
     """Another process has the data directory now. It may be about to end, so a later start can succeed."""
 
 
+class DataDirNotMounted(DataDirError):
+    """The disk of the data directory is missing. At a boot it may come late, so a later start can succeed."""
+
+
 class DiskFull(DataDirError, OSError):
     """The disk is full."""
 

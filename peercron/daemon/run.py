@@ -36,6 +36,7 @@ from peercron.errors import (
     ConfigError,
     DataDirError,
     DataDirInUse,
+    DataDirNotMounted,
     DiskFull,
     Expelled,
     NoLeader,
@@ -57,7 +58,7 @@ from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import prepare_rejoin
 from peercron.system.background_tasks import Tasks, start_task
-from peercron.system.config.own_service import own_steps
+from peercron.system.config.own_service import own_steps, require_own_disk
 from peercron.system.config.settings import OPEN_HTTP, Settings
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.open_files_limit import raise_soft_limit
@@ -132,6 +133,7 @@ async def run_node(settings: Settings, read: ReadSettings) -> int:
     - A newer release wrote the node's data, or the installed pysyncobj is not the tested one.
     - At the start, the log could not be read or written, or the guardian of the jobs did not start.
     - Another process has one of its ports, or its data directory.
+    - Under the service: the disk of its data directory is not mounted yet.
     - With --rejoin: the membership has ended. The next start joins the cluster again.
     - With --expect: the cluster was not founded in time. The next start looks for its founders again.
     2: the settings are wrong, the cluster rejected the node, or its data directory is damaged or cannot be used. A
@@ -160,6 +162,7 @@ async def run_until_stopped(
     process = _Process(received, signals, SystemdReporter(), host, read)
     process.reporter.start()
     try:
+        require_own_disk(settings.data_dir)
         outcome = await _with_address(settings, process)
         if isinstance(outcome, Settings):
             for warning in outcome.warnings:
@@ -169,6 +172,8 @@ async def run_until_stopped(
             outcome = await _with_certificates(outcome, process)
     except ConfigError as error:
         return _exit(error, USAGE)
+    except DataDirNotMounted as error:
+        return _exit(error, FAILED)
     finally:
         process.reporter.stop()
     return outcome

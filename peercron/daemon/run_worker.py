@@ -13,9 +13,9 @@ from typing import Any
 from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.signals import Signals
 from peercron.daemon.systemd import SystemdReporter
-from peercron.errors import ConfigError, DataDirError, DataDirInUse, PeercronError, Refused
+from peercron.errors import ConfigError, DataDirError, DataDirInUse, DataDirNotMounted, PeercronError, Refused
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
-from peercron.system.config.own_service import own_steps
+from peercron.system.config.own_service import own_steps, require_own_disk
 from peercron.system.config.worker_settings import TOKEN_VARIABLE, WorkerSettings
 from peercron.system.host.open_files_limit import raise_soft_limit
 from peercron.system.text.control_characters import printable
@@ -50,7 +50,7 @@ async def run_worker(settings: WorkerSettings) -> int:
 
     0: the worker stopped normally.
     1: a service manager should start it again. The disk is full, the guardian did not start, a newer release wrote the
-    data directory, or another process still runs with that directory or a copy of it.
+    data directory, its disk is not mounted yet, or another process still runs with that directory or a copy of it.
     2: it should not. The settings or the data directory cannot be used, or the cluster refuses the worker.
     """
     received = Signals.unset()
@@ -76,6 +76,7 @@ async def run_until_stopped(dependencies: WorkerDependencies, received: Signals,
         log.warning("settings", extra={"reason": warning.text})
     reporter.start()
     try:
+        require_own_disk(settings.data_dir)
         worker = Worker(settings, dependencies)
         await worker.start()
         reporter.worker = worker
@@ -112,5 +113,5 @@ def _exit(error: PeercronError | OSError) -> int:
     sys.stderr.writelines(
         f"peercron: {printable(line)}\n" for line in (*str(error).splitlines(), *own_steps(str(error)))
     )
-    can_pass = isinstance(error, OSError | DataDirInUse)
+    can_pass = isinstance(error, OSError | DataDirInUse | DataDirNotMounted)
     return 2 if isinstance(error, ConfigError | DataDirError | Refused) and not can_pass else 1

@@ -11,6 +11,7 @@ from peercron.errors import PeercronError
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, gather
 from peercron.system.config.service_steps import Installation, service_steps
 from peercron.system.config.settings import load
+from peercron.system.host.data_mount import require_mount
 
 
 def own_installation() -> Installation | None:
@@ -30,6 +31,12 @@ def own_installation() -> Installation | None:
 
 def own_data_dir() -> str:
     return os.environ.get("PEERCRON_DATA_DIR", "")
+
+
+def require_own_disk(data_dir: Path) -> None:
+    """Raise DataDirNotMounted if this process is a service, and the disk of its data directory is missing."""
+    if (folders := os.environ.get("STATE_DIRECTORY")) and own_unit():
+        require_mount(data_dir, Path(folders.partition(":")[0]))
 
 
 def own_unit() -> str:
