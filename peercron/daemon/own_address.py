@@ -58,20 +58,27 @@ def _missing(settings: Settings) -> str:
     return f"--self: {settings.self_address} is no address of this host: if it has a new one, give that with --self"
 
 
-async def next_address(settings: Settings, read: ReadSettings, has_leader: Callable[[], bool]) -> Settings:
+async def next_address(
+    settings: Settings, read: ReadSettings, has_leader: Callable[[], bool], known_at: Callable[[], str]
+) -> Settings:
     """Wait until this host reaches the members from a new address, and return the settings for that.
 
     Without a leader, the node stays: its tunnel may be down, and the route to the members then leads somewhere else.
+    It only returns to `known_at`, where the members look for it. At a boot, the tunnel may have come after the node.
     """
     settled: frozenset[str] | None = None
     candidate = ""
     while True:
         await asyncio.sleep(MOVE_CHECK_S)
         own, before, candidate = await asyncio.to_thread(host_addresses), candidate, ""
-        if own == settled or not has_leader():
+        is_led = has_leader()
+        may_move = own != settled if is_led else known_at() not in ("", settings.self_address)
+        if not may_move:
             continue
         with suppress(ConfigError):
             found = await asyncio.to_thread(read)
+            if not is_led and found.self_address != known_at():
+                continue
             if found.self_address == settings.self_address:
                 settled = own
             elif (candidate := found.self_address) and candidate == before:

@@ -386,7 +386,7 @@ async def _ended(node: Node, replica: Replica, read: ReadSettings | None) -> Set
         waits.append(asyncio.ensure_future(_founding_failed(node)))
     moving = None
     if read is not None and node.settings.finds_address:
-        moving = asyncio.ensure_future(next_address(node.settings, read, lambda: node.leadership.leader is not None))
+        moving = asyncio.ensure_future(_next_address(node, read))
         waits.append(moving)
     try:
         done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
@@ -394,6 +394,13 @@ async def _ended(node: Node, replica: Replica, read: ReadSettings | None) -> Set
     finally:
         for wait in waits:
             wait.cancel()
+
+
+async def _next_address(node: Node, read: ReadSettings) -> Settings:
+    def known_at() -> str:
+        return seat.address if (seat := node.membership.own.seat) is not None else ""
+
+    return await next_address(node.settings, read, lambda: node.leadership.leader is not None, known_at)
 
 
 async def _founding_failed(node: Node) -> Literal[True]:

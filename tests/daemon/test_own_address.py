@@ -99,9 +99,24 @@ async def test_a_node_moves_to_an_address_that_lasts_while_it_has_a_leader(monke
     read = source({"join": "a:7400"}, towards=lambda _: now[0] and f"{now[0]}:7400")
     before = read()
     assert before.finds_address
-    after = await next_address(before, read, has_leader=lambda: now[0] != public)
+    after = await next_address(before, read, has_leader=lambda: now[0] != public, known_at=lambda: f"{old}:7400")
     assert (after.self_address, after.http) == (f"{new}:7400", f"{new}:8400")
     assert (after.data_dir, after.name) == (before.data_dir, before.name)
+
+
+async def test_without_a_leader_a_node_returns_to_where_the_members_look_for_it(monkeypatch):
+    public, other, tunnel = "203.0.113.4", "203.0.113.5", "10.0.0.4"
+    story, now = iter([public, other, other, other, tunnel, tunnel]), [public]
+
+    def host_addresses():
+        now[0] = next(story, "")
+        assert now[0], "the node has not moved"
+        return frozenset(now)
+
+    monkeypatch.setattr(own_address, "host_addresses", host_addresses)
+    read = source({"join": "a:7400"}, towards=lambda _: f"{now[0]}:7400")
+    after = await next_address(read(), read, has_leader=lambda: False, known_at=lambda: f"{tunnel}:7400")
+    assert after.self_address == f"{tunnel}:7400"
 
 
 @pytest.mark.parametrize("flags", [{"peers": "a:7400"}, {"join": "b:7400", "self": "a:7400"}])

@@ -146,3 +146,26 @@ def test_a_joined_node_takes_the_new_address_of_its_host_and_keeps_its_run(site:
     wait_for(lambda: "succeeded" in site.peercron(first, first.address, "run", "list"), "the end of the run")
     assert (site.folder / "starts").read_text() == "\n"
     assert site.nodes[1].poll() is None
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(400)
+def test_joined_nodes_meet_without_their_founder_when_their_tunnel_comes_late(site: Site) -> None:
+    first, *joined = site.hosts
+    tunnel = {host.number: f"10.98.0.{host.number + 1}" for host in site.hosts}
+    founder, second = f"{tunnel[first.number]}:7400", tunnel[joined[0].number]
+    for host in site.hosts:
+        site.set_address(host, tunnel[host.number])
+        site.start(host, "--peers" if host is first else "--join", founder, event="node_started")
+    wait_for(lambda: "3/3 voters" in site.peercron(first, second, "status"), "three voters", 120)
+    for node in site.nodes:
+        node.kill()
+        node.wait()
+
+    for host in joined:  # until the tunnel is up, the default route leads to the founder's address
+        site.set_address(host, host.address)
+        site.run(host, "ip", "route", "add", "default", "dev", "eth0")
+        site.start(host, "--join", founder, event="node_started")
+    for host in joined:
+        site.run(host, "ip", "address", "add", f"{tunnel[host.number]}/24", "dev", "eth0")
+    wait_for(lambda: "2/3 voters" in site.peercron(joined[0], second, "status"), "a majority", 60)
