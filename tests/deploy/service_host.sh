@@ -28,6 +28,8 @@ done
 printf '127.0.0.1 localhost\n127.0.1.1 cronhost\n' >/etc/hosts
 echo cronhost >/etc/hostname
 rm -rf /etc/systemd/system/*.wants /etc/systemd/system/peercron* /{etc,var/lib}/peercron* /usr/{,local/}bin/peercron
+# Debian 13 would mount an empty /tmp, where the Python may be.
+ln -sf /dev/null /etc/systemd/system/tmp.mount
 
 "$python" -m venv --without-pip "$environment"
 printf '/opt/source\n%s\n' "$libraries" >"$(echo "$environment"/lib/python*/site-packages)/peercron.pth"

@@ -218,9 +218,11 @@ def test_the_same_search_finds_the_token_the_command_and_the_output_without_tls(
 def test_the_rpm_is_installed_upgraded_under_a_run_and_erased(debian, network: Network, builds: list[Path]) -> None:
     a = network.add_host("a")
     install(a, debian.download("rpm"))
+    # Before Debian 13, rpm installs nothing without this option.
+    rpm = "sudo rpm" + " --force-debian" * ("unknown option" not in a.attempt("rpm --force-debian").stdout)
     # The database of rpm does not know the packages of Debian.
     hand_over(a, builds[0], ".rpm")
-    enter(a, "sudo rpm --install --nodeps --force-debian peercron-*.rpm")
+    enter(a, f"{rpm} --install --nodeps peercron-*.rpm")
     assert own_processes(a) == []
     enter(a, "sudo peercron service install --peers a")
     a.wait_for("peercron status")
@@ -229,14 +231,14 @@ def test_the_rpm_is_installed_upgraded_under_a_run_and_erased(debian, network: N
     start_long_run(a, a, "long", "--node a")
 
     hand_over(a, builds[1], ".rpm")
-    assert "scriptlet" not in enter(a, "sudo rpm --upgrade --nodeps --force-debian peercron-*.rpm")
+    assert "scriptlet" not in enter(a, f"{rpm} --upgrade --nodeps peercron-*.rpm")
     assert len(enter(a, BUILDS).split()) == 2
     assert not a.run("readlink /proc/$(systemctl show -P MainPID peercron)/exe").startswith(f"{old}/")
     finish_long_run(a, a, "long")
     a.wait_for(f"[ ! -e {old} ]")
     enter(a, "sudo rpm --verify --nodeps peercron")
 
-    enter(a, "sudo rpm --erase --force-debian peercron")
+    enter(a, f"{rpm} --erase peercron")
     wait_until_idle(a)
     a.run("test ! -e /usr/lib/peercron && test -s /var/lib/peercron/first.token && test -s /etc/peercron/secret")
 
