@@ -10,9 +10,11 @@ from typing import Final, NamedTuple
 LABEL_WIDTH_MAX: Final = 16
 _LABEL: Final = re.compile(r" *\S+ {2,}")
 _WORD: Final = re.compile(r"( *)((?:(?<!\S)'[^']{1,40}'|[^ ])+)")
-_COMMAND: Final = r"peercron [a-z](?:(?!  |; |, | \()[^`])*"
+#: The beginnings of the commands that messages advise: those of peercron, those for cron, and those for the service.
+_START: Final = r"(?:(?:sudo )?(?:peercron [a-z]|crontab -[a-z]|mv [-/]|sed -i)|sudo (?:systemctl|journalctl|cat) )"
+_COMMAND: Final = rf"{_START}(?:(?!  |; |, | \()[^`])*"
 #: A phrase stays on one line if it fits on one. It is a command, or it ends at a command or at several blanks.
-_PHRASE: Final = re.compile(rf"( *)(?:(`?{_COMMAND}(?:`[^ ]*|[;,])?)|([^ ]+(?: (?!`?peercron [a-z])[^ ]+)*))")
+_PHRASE: Final = re.compile(rf"( *)(?:(`?{_COMMAND}(?:`[^ ]*|[;,])?)|([^ ]+(?: (?!`?{_START})[^ ]+)*))")
 #: A command, up to the comment that follows it.
 _COMMENTED: Final = re.compile(r"(peercron [a-z](?:'[^']*'|[^'`#])*) # ")
 _CONTINUED: Final = " \\"
@@ -58,7 +60,7 @@ def cut(text: str, width: int) -> str:
 def wrap(line: str, width: int, indent: int | None = None) -> list[str]:
     r"""Break a line at blanks. All lines but the first are indented, by default to the text after a label.
 
-    A command of peercron that must be broken gets backslashes, so that it can be pasted into a shell. A name or an
+    An advised command that must be broken gets backslashes, so that it can be pasted into a shell. A name or an
     address is never broken: if it is wider than the terminal, the terminal wraps it, and it is copied in one piece.
     A comment after a command gets lines of its own, and each begins with #.
 

@@ -43,3 +43,21 @@ def test_each_line_of_a_wrapped_comment_is_a_comment(command):
         assert max(map(len, lines)) <= width
         assert shlex.split("\n".join(lines).replace("\\\n", ""), comments=True) == shlex.split(command)
         assert " ".join(word for line in lines for word in line.split() if word != "#").endswith(note)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "sudo peercron service install --job-users ann,root,postgres",
+        "sudo systemctl stop peercron && sudo cp -aT /var/lib/peercron /srv/peercron && sudo peercron service install",
+        "sudo crontab -u ann -l | sed '1s/^/#/;3s/^/#/' | sudo crontab -u ann -",
+        "crontab -l > old.crontab && crontab -r",
+        "mv /etc/cron.d/certificates /etc/cron.d/.certificates.disabled",
+        "sudo sed -i '2s/^/#/' /etc/cron.d/certificates",
+    ],
+)
+def test_commands_with_sudo_and_those_for_cron_can_be_pasted(command):
+    for width in range(40, 120):
+        text = "\n".join(wrap(f"on each host that may run these jobs: {command}", width))
+        pasted = text.partition("jobs:")[2].strip().replace("\\\n", "")
+        assert ("\n" in pasted, pasted.split()) == (False, command.split())

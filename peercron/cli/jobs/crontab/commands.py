@@ -131,7 +131,8 @@ def check(files: tuple[str, ...], explain: bool, **about: Any) -> int:
 
 @crontab.command(
     "import",
-    epilog="Import FILE again after each change. A job keeps its name unless its user or its command changes.",
+    epilog="FILE may be a folder, such as /etc/cron.d. Import FILE again after each change. A job keeps its name "
+    "unless its user or its command changes.",
 )
 @_file_options
 @click.option(
