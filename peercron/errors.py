@@ -2,8 +2,11 @@
 
 PeercronError
 ├─ ConfigError            a setting or a job is invalid; carries all problems at once
+│   └─ AddressUnavailable the node cannot listen at its address now
 ├─ ScheduleError          a schedule is invalid
 ├─ DataDirError           the data directory cannot be used
+│   ├─ DataDirInUse       another process has it now
+│   ├─ DataDirNotMounted  its disk is missing now
 │   └─ DiskFull           the disk is full
 ├─ SnapshotDamaged        a snapshot is incomplete or was changed
 ├─ SnapshotTooNew         a snapshot is intact, but a newer version wrote it
