@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.formats.api.cluster import Status
-from peercron.system.host.job_users import SERVICE_USER, calls_sudo, install_command
+from peercron.system.host.job_users import SERVICE_USER, calls_sudo, install_command, is_named
 
 
 def notes_on_user(definition: Definition, node: Status) -> Iterator[str]:
@@ -23,6 +23,6 @@ def notes_on_user(definition: Definition, node: Status) -> Iterator[str]:
     if definition.workers or (definition.nodes and node["node"] not in definition.nodes):
         if user != SERVICE_USER or needs_sudo:
             yield f"user: jobs can {what} only on hosts whose `peercron service install --job-users` names {user}"
-    elif runs_as != "root" and user not in named and (user != runs_as or needs_sudo):
+    elif runs_as != "root" and not is_named(user, named) and (user != runs_as or needs_sudo):
         advice = f"on each host that may run the job: {install_command([*named, user])}"
         yield f"user: jobs cannot {what} on {node['node']}; {advice}"

@@ -32,6 +32,22 @@ def named_users(path: str = FILE) -> list[str]:
         return []
 
 
+def is_named(user: str, names: Iterable[str]) -> bool:
+    """Return whether a list has this user of this host. Both may give a name or a number."""
+    return _name_of(user) in map(_name_of, names)
+
+
+def _name_of(user: str) -> str:
+    if not user.isdecimal():
+        return user
+    import pwd  # not on Windows
+
+    try:
+        return pwd.getpwuid(int(user)).pw_name
+    except (KeyError, OverflowError):
+        return user
+
+
 def socket_of_service(node: Mapping[str, str]) -> str:
     """Return the socket that starts jobs as these users. Empty: the node with these variables is not the service."""
     guardian = node.get("PEERCRON_GUARDIAN_SOCKET")

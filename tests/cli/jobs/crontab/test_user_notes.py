@@ -67,3 +67,10 @@ def test_a_plan_names_the_option(shell: Shell, monkeypatch, tmp_path: Path, keys
     output = shell.ok("plan", "-f", str(tmp_path / "jobs.toml"))
     assert note in output
     assert ("--job-users" in output) is bool(note)
+
+
+@pytest.mark.parametrize(("named", "user"), [("root", "0"), ("0", "root")])
+def test_a_plan_knows_a_user_by_name_and_by_number(shell: Shell, monkeypatch, tmp_path: Path, named, user) -> None:
+    as_service(shell, monkeypatch, named)
+    (tmp_path / "jobs.toml").write_text(f'[[jobs]]\nname = "a"\nuser = "{user}"\nshell = "x"\n')
+    assert "--job-users" not in shell.ok("plan", "-f", str(tmp_path / "jobs.toml"))
