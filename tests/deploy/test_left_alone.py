@@ -228,7 +228,7 @@ def update_libc(site: Site, mirror: Path) -> None:
     wait_for_slot(site)
     for name in ADDRESSES:
         assert site.hosts[name].run("dpkg-query -Wf '${Version}' libc6").endswith("+update")
-        assert main_process(name) != before[name], "needrestart has not restarted the node"
+        wait_for(lambda name=name: main_process(name) != before[name], "the restart by needrestart")
 
 
 def test_each_job_that_cron_finishes_is_finished_by_peercron_and_started_once(site, deb, newer_libc) -> None:

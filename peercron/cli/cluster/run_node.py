@@ -77,7 +77,8 @@ def node(**flags: Any) -> int:
     def read() -> Any:
         return replace(source(), has_parent=has_parent)
 
-    settings = read()
+    with import_module("peercron.system.config.own_service").files_may_come_late(FIELDS):
+        settings = read()
     with import_module("peercron.daemon.python_gc").few_collections():
         if settings.seed is not None:
             import_module("peercron.formats.jobspec.commands").seed_command(settings.seed)

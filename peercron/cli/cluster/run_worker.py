@@ -40,7 +40,8 @@ def worker(**flags: Any) -> int:
         if flags[key] in (None, ()):
             flags[key] = value
     # Other commands must never load the worker's modules; see the import contract `cli` in pyproject.toml.
-    settings = import_module("peercron.system.config.worker_settings").load_worker(flags, os.environ)
+    with import_module("peercron.system.config.own_service").files_may_come_late(WORKER_FIELDS):
+        settings = import_module("peercron.system.config.worker_settings").load_worker(flags, os.environ)
     import_module("peercron.system.telemetry.logging_setup").configure(settings)
     run_worker = import_module("peercron.daemon.run_worker").run_worker
     wait_for_parent(os.environ)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from peercron.errors import PeercronError
-from peercron.system.config.fields import FIELDS, WORKER_FIELDS, gather
+from peercron.errors import ConfigError, PeercronError
+from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS, WORKER_FIELDS, Field, gather
 from peercron.system.config.service_steps import Installation, service_steps
 from peercron.system.config.settings import load
 from peercron.system.host.data_mount import require_mount
@@ -37,6 +38,22 @@ def require_own_disk(data_dir: Path) -> None:
     """Raise DataDirNotMounted if this process is a service, and the disk of its data directory is missing."""
     if (folders := os.environ.get("STATE_DIRECTORY")) and own_unit():
         require_mount(data_dir, Path(folders.partition(":")[0]))
+
+
+@contextmanager
+def files_may_come_late(fields: tuple[Field, ...]) -> Iterator[None]:
+    """Under the service, turn the ConfigError for a missing file into an error after which systemd tries again.
+
+    The file was there at the installation, so its disk may just not be mounted yet.
+    """
+    try:
+        yield
+    except ConfigError as error:
+        values = gather({}, os.environ, fields)[0]
+        read = [values[spec.key].value for spec in fields if spec.form == "FILE" and spec.key != "first_token"]
+        if own_unit() and not all(map(os.path.exists, filter(None, (*read, os.environ.get(CONFIG_VARIABLE))))):
+            raise PeercronError(f"{error}\nsystemd tries again until the file is there") from None
+        raise
 
 
 def own_unit() -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.cli.jobs.crontab import pam_settings
-from peercron.system.host.job_users import SERVICE_USER, calls_sudo, install_command
+from peercron.system.host.job_users import SERVICE_USER, calls_sudo, install_command, is_named
 
 
 def notes_on_users(
@@ -21,7 +21,7 @@ def notes_on_users(
         of_this_host: whether the crontabs come from this host, whose settings of PAM are then theirs.
         runs_as: the user of the node, if that is known. Its own jobs need no permission.
     """
-    lacking = [job for job in jobs if job.get("user", SERVICE_USER) not in named]
+    lacking = [job for job in jobs if not is_named(job.get("user", SERVICE_USER), named)]
     wanted: set[str] = set()
     if runs_as != "root":
         if others := sorted({job["user"] for job in lacking if job.get("user", runs_as) != runs_as}):
