@@ -39,7 +39,7 @@ ADDRESSES = {"a": "192.0.2.1", "b": "192.0.2.2", "c": "192.0.2.3", "w": "192.0.2
 PEERS = "a,b,192.0.2.3"
 #: Boot -> the host that gets another address after it, while it runs.
 MOVES = {2: "a", 4: "b", 6: "w"}
-UPDATE_AFTER_BOOT = 7
+UPDATE_AFTER_BOOT = 1
 INSTALL = "peercron service install --job-users root,postgres,ops,peercron"
 
 #: Debian's cron refuses this to an ordinary user.
