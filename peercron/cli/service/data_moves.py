@@ -14,6 +14,7 @@ from peercron.cli.service.host import Host
 from peercron.cli.service.plans import Plan, data_folder
 from peercron.cli.service.unit_files import MEMBER, Service
 from peercron.errors import ConfigError, Problem
+from peercron.system.host.file_status import exists
 
 #: The sandbox makes these folders read-only for all users but root.
 _READ_ONLY: Final = re.compile(r"/(usr|boot|etc|home|root)(/|$)")
@@ -87,7 +88,7 @@ def _require_access(host: Host, folder: str, user: str) -> None:
     real = os.path.realpath(folder)
     if user != "root" and _READ_ONLY.match(real):
         _refuse(f"the sandbox makes {real} read-only; choose a folder in /var or /srv")
-    parent = next((str(each) for each in Path(real).parents if each.exists()), "/")
+    parent = next((str(each) for each in Path(real).parents if exists(each)), "/")
     if host.attempt("test", "-x", parent, user=user).returncode:
         _refuse(f"the user {user} cannot enter {parent}; choose another folder, or let that user enter it")
     files = [each for each in Path(real).glob("*.json") if host.attempt("test", "-w", str(each), user=user).returncode]

@@ -20,13 +20,13 @@ def is_journal(stream: TextIO) -> bool:
     return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 
 
-def level_prefix(level: int) -> str:
+def level_prefix(severity: int) -> str:
     """Return the start of a line with this level of Python. journald removes it.
 
     >>> level_prefix(logging.WARNING)
     '<4>'
     """
-    return f"<{next((priority for least, priority in _PRIORITIES if level >= least), _DEBUG)}>"
+    return f"<{next((priority for least, priority in _PRIORITIES if severity >= least), _DEBUG)}>"
 
 
 class JournalHandler(logging.StreamHandler[TextIO]):
