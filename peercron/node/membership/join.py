@@ -14,9 +14,8 @@ from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.node.membership.non_member_requests import ask_member
 from peercron.system.config.settings import Settings
-from peercron.system.net.acceptor import Acceptor
-from peercron.system.net.address import split_address
-from peercron.system.net.host_addresses import cannot_listen
+from peercron.system.net.address import is_local, split_address
+from peercron.system.net.host_addresses import cannot_listen, is_missing_address
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.net.tls.handshake_errors import reason_of
 
@@ -147,12 +146,17 @@ class _Joiner:
 
 async def _check_own_address(settings: Settings) -> None:
     """Raise ConfigError if this node cannot listen on its address. The members would see such a node as dead."""
-    trial = Acceptor(asyncio.Protocol, admit=lambda: False)
+    loop = asyncio.get_running_loop()
+    host, port = split_address(settings.self_address)
     try:
-        await trial.listen(*split_address(settings.self_address))
+        # With `start_serving=True`, cancelling this call would leave the socket open and the address in use.
+        server = await loop.create_server(asyncio.Protocol, host, port, start_serving=False)
     except OSError as error:
+        if is_missing_address(error) and await asyncio.to_thread(is_local, host):
+            return  # the name has a further address, which this host lacks
         raise cannot_listen("--self", settings.self_address, error) from error
-    await trial.close()
+    server.close()
+    await server.wait_closed()
 
 
 def _merged(addresses: Iterable[str], more: Iterable[Any]) -> tuple[str, ...]:
