@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from packaging.version import Version
 
+import peercron.version
 from deploy.packages.build import HERE, package_version
 from deploy.packages.man_page import escaped, man_page
 
@@ -110,7 +111,11 @@ def test_the_build_says_what_it_lacks_before_it_starts(tmp_path: Path, options: 
 def test_the_deb_needs_no_rpmbuild(tmp_path: Path) -> None:
     for program in ("micromamba", "strip", "dpkg-deb"):
         (tmp_path / program).symlink_to(shutil.which("false"))
-    command = [sys.executable, HERE / "build.py", tmp_path / "out"]
+    # The tests also run in a checkout without the package.
+    copy = shutil.copytree(HERE, tmp_path / "checkout/deploy/packages")
+    (tmp_path / "checkout/peercron").mkdir()
+    shutil.copy(peercron.version.__file__, tmp_path / "checkout/peercron")
+    command = [sys.executable, copy / "build.py", tmp_path / "out"]
     done = subprocess.run(command, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
     assert "cannot build the packages: micromamba create" in done.stderr
 
