@@ -113,6 +113,7 @@ def test_the_deb_needs_no_rpmbuild(tmp_path: Path) -> None:
         (tmp_path / program).symlink_to(shutil.which("false"))
     # The tests also run in a checkout without the package.
     copy = shutil.copytree(HERE, tmp_path / "checkout/deploy/packages")
+    shutil.copy(HERE.parents[1] / "pyproject.toml", tmp_path / "checkout")
     (tmp_path / "checkout/peercron").mkdir()
     shutil.copy(peercron.version.__file__, tmp_path / "checkout/peercron")
     command = [sys.executable, copy / "build.py", tmp_path / "out"]
