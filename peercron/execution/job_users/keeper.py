@@ -164,6 +164,8 @@ class Keeper:
 
     def _settle_left_behind(self, instant: float) -> None:
         """End the processes that the command has left behind, unless the job has `background = "keep"`."""
+        if self._memory.has_killed():
+            self._end(instant)
         left = {process: host_processes.name_of(process) for process in host_processes.descendants(os.getpid())}
         if self._is_ending or not (names := list(left.values())):
             return

@@ -49,11 +49,15 @@ class MemoryLimit:
         self.check_at = ended + max(MEMORY_COUNT_S, (ended - instant) / MEMORY_COUNT_SHARE)
         return exceeded
 
+    def has_killed(self) -> bool:
+        """Return whether the kernel has killed the processes for their memory. Large ones may still be dying."""
+        return self._group is not None and self._group.was_exceeded()
+
     def end(self) -> bool:
-        """Remove the limit. Returns whether the kernel has killed the processes because they needed too much memory."""
+        """Remove the limit. Returns `has_killed`."""
         if self._group is None:
             return False
-        exceeded = self._group.was_exceeded()
+        exceeded = self.has_killed()
         self._group.lift()
         self._group.remove()
         return exceeded

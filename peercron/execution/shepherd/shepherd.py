@@ -615,6 +615,9 @@ class Shepherd:
 
     def _settle_left_behind(self, instant: float) -> None:
         """End the processes that the command has left behind, unless the job has `background = "keep"`."""
+        if self._memory.has_killed():
+            self._kill_at = instant
+            return
         names = [host_processes.name_of(process) for process in host_processes.descendants(os.getpid())]
         self._released = self._launch.get("background", False) and bool(names)
         if names:

@@ -20,6 +20,7 @@ from peercron.execution.shepherd import shepherd as shepherds
 from tests.execution.guardian.guardian_in_manual_time import launch
 from tests.execution.selector_in_manual_time import BOOT_START_S
 from tests.execution.shepherd.shepherd_in_manual_time import COMMAND, WALL_MS, ShepherdInManualTime
+from tests.execution.shepherd.test_memory_limit import FakeGroup
 
 Start = Callable[..., ShepherdInManualTime]
 
@@ -476,6 +477,21 @@ def test_a_command_fails_if_the_kernel_has_killed_it_for_its_memory(start: Start
     assert attempt.run() == report(
         status=status, failure="needed more than 1 MiB of memory (memory_max)" if fails else ""
     )
+
+
+@pytest.mark.parametrize("background", [False, True])
+def test_a_process_that_the_kernel_has_killed_with_its_command_has_not_outlived_it(start, background):
+    """A process with much memory takes a while to die."""
+    attempt = start(memory=1 << 20, background=background)
+    attempt.shepherd._memory._group = FakeGroup()
+    attempt.shepherd._memory.start = lambda _: None
+    attempt.report_exec(0.5)
+    attempt.left = {8: "leak"}
+    attempt.exit(5.0, signal.SIGKILL)
+    attempt.exit(5.5, signal.SIGKILL, pid=8)
+    found = attempt.run()
+    assert (found["failure"], found["left_behind"]) == ("needed more than 1 MiB of memory (memory_max)", "")
+    assert (attempt.time.now_s, attempt.kept_background) == (5.5, 0)
 
 
 # Job classes.

@@ -1,0 +1,24 @@
+"""The reports of a keeper, without processes. tests/deploy has it under systemd."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from peercron.execution import host_processes
+from peercron.execution.job_users.keeper import Keeper
+from tests.execution.guardian.guardian_in_manual_time import launch
+from tests.execution.shepherd.test_memory_limit import FakeGroup
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_process_has_outlived_its_command_unless_the_kernel_has_killed_both(monkeypatch, is_killed):
+    monkeypatch.setattr(host_processes, "child_exit_pipe", lambda: -1)
+    monkeypatch.setattr(host_processes, "descendants", lambda _: [host_processes.Process(8, 7, 0, alive=True)])
+    keeper = Keeper(launch("k"), SimpleNamespace(as_user=nullcontext), None, None)
+    keeper._memory._group = FakeGroup() if is_killed else None
+    keeper._settle_left_behind(5.0)
+    assert keeper._is_ending
+    assert ("left_behind" in keeper._report) != is_killed
