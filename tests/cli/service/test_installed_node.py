@@ -84,3 +84,37 @@ def test_a_worker_names_its_voters(host):
     assert advice_on_this_host("unreachable") == ""
     host.install("--worker", "--addr", "b,c", "--token-file", "-", stdin=TOKEN)
     assert "--addr https://b:8400,https://c:8400 " in advice_on_this_host("unreachable")
+
+
+def settings_shown(*flags, **variables):
+    result = CliRunner().invoke(cli, ["config", "show", "-o", "json", *flags], env=variables)
+    assert result.exit_code == 0, result.output
+    return {row["key"]: row["value"] for row in json.loads(result.stdout)}
+
+
+def test_config_shows_the_settings_of_the_service(host):
+    host.install("--peers", "a,b", "--dc", "fra", "--secret-file", "-", stdin=SECRET)
+    shown = settings_shown(PEERCRON_DC="of-the-shell")
+    assert [shown[key] for key in ("self", "dc", "tls", "data_dir")] == ["a:7400", "fra", "auto", "/var/lib/peercron"]
+    assert SECRET.decode() not in str(shown)
+    assert settings_shown("--dc", "ams") == shown | {"dc": "ams"}
+
+
+def test_config_shows_another_node_without_the_settings_of_the_service(host):
+    host.install("--peers", "a", "--dc", "fra")
+    for shown in (settings_shown("--peers", "127.0.0.1:7500"), settings_shown(PEERCRON_PEERS="127.0.0.1:7500")):
+        assert (shown["self"], shown["dc"]) == ("127.0.0.1:7500", "")
+
+
+def test_config_shows_the_settings_of_an_installed_worker(host):
+    host.install("--worker", "--addr", "b", "--name", "w", "--token-file", "-", stdin=TOKEN)
+    shown = settings_shown()
+    assert (shown["addr"], shown["name"], "peers" in shown) == (["https://b:8400"], "w", False)
+    assert TOKEN not in str(shown)
+
+
+def test_config_tells_another_user_to_use_sudo(host):
+    host.install("--peers", "a")
+    host.as_root = False
+    result = CliRunner().invoke(cli, ["config", "show"])
+    assert (result.exit_code, result.stdout, "use sudo" in result.stderr) == (2, "", True)
