@@ -6,6 +6,7 @@ import json
 import shlex
 
 import pytest
+import trustme
 
 from tests.deploy.service_hosts import install, service_host
 from tests.deploy.systemd_host import Host
@@ -234,3 +235,19 @@ def test_a_worker_takes_named_users_and_outlives_the_drop_in_for_root(system, tm
         assert "root\n" in run_once(host, "id -un", "--workers web")
         assert "bob\n" in run_once(host, "id -un > /dev/stderr", "--workers web --user bob")
         assert host.run("systemctl show --property=NRestarts --value peercron-worker") == "0\n"
+
+
+@pytest.mark.exhaustive
+def test_a_named_user_reaches_a_node_whose_own_certificates_are_private(system, tmp_path):
+    authority, file = trustme.CA(), "/etc/peercron/all.pem"
+    text = (
+        authority.issue_cert("cronhost").private_key_and_cert_chain_pem.bytes() + authority.cert_pem.bytes()
+    ).decode()
+    with service_host(system, tmp_path / "host") as host:
+        host.run(f"{SET_UP}{INSTALL} --peers cronhost --job-users ann")
+        host.run(f"install -m 0600 -o peercron /dev/stdin {file}", text)
+        host.run(f"{INSTALL} --tls off --tls-cert {file} --tls-key {file} --tls-ca {file}")
+        assert file in host.run("peercron config show | grep ^tls_ca")
+        shell = "! grep 'PRIVATE KEY' $PEERCRON_CACERT && echo listed $(peercron job list -o name)"
+        assert "listed once\n" in run_once(host, shell, "--user ann")
+        assert host.run("find /tmp -maxdepth 1 -name 'peercron-*' -user ann") == ""

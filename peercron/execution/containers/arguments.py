@@ -46,7 +46,7 @@ def creation_of(launch: Launch, name: str, variables: Mapping[str, str]) -> Crea
         "memory-swap": container["memory"],  # the sum of memory and swap
     }
     arguments += [f"--{option}={value}" for option, value in options.items() if value]
-    arguments += [f"--volume={mount}" for mount in (*container["mounts"], *_own_mounts(launch["variables"]))]
+    arguments += [f"--volume={mount}" for mount in (*container["mounts"], *_own_mounts(launch))]
     arguments += ["--init"] * container["init"] + ["--interactive"] * ("input" in launch)
     return Creation([*arguments, "--", container["image"], *container["command"]], b"".join(lines), inherited)
 
@@ -66,10 +66,11 @@ def _split(variables: Mapping[str, str]) -> tuple[list[bytes], dict[str, str]]:
     return lines, inherited
 
 
-def _own_mounts(variables: Mapping[str, str]) -> Iterator[str]:
+def _own_mounts(launch: Launch) -> Iterator[str]:
     """Yield mounts for the files that peercron's variables name. `z` lets SELinux allow the access."""
-    for name, options in (("PEERCRON_RESULT", "z"), ("PEERCRON_RESULTS", "ro,z"), ("PEERCRON_CACERT", "ro")):
-        if path := variables.get(name):
+    of_ca = "ro,z" if "authorities" in launch else "ro"  # only a copy may get another label
+    for name, options in (("PEERCRON_RESULT", "z"), ("PEERCRON_RESULTS", "ro,z"), ("PEERCRON_CACERT", of_ca)):
+        if path := launch["variables"].get(name):
             yield f"{path}:{path}:{options}"
 
 

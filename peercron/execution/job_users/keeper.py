@@ -18,10 +18,11 @@ from peercron.execution.flow_result_files import StepResult
 from peercron.execution.guardian.protocol import Launch, encode
 from peercron.execution.job_users.protocol import Descriptors, Report
 from peercron.execution.lease import now
+from peercron.execution.shepherd.authority_file import write_authorities
 from peercron.execution.shepherd.command_start import ChildPipes, as_child, execute, exit_failure, explain_exit
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
-from peercron.execution.shepherd.script_file import ScriptFile
+from peercron.execution.shepherd.script_file import write_script
 from peercron.execution.termination import Termination
 from peercron.system import linux
 
@@ -68,7 +69,7 @@ class Keeper:
         self._count_at = now() + TASK_COUNT_S
         with session.as_user():
             self._result_files = StepResult(launch, _FILES)
-            self._script = ScriptFile(launch, _FILES) if "script" in launch else None
+            self._files = [write_script(launch, _FILES), write_authorities(launch, _FILES)]
 
     def start(self) -> None:
         go, start = os.pipe2(os.O_CLOEXEC)
@@ -190,8 +191,8 @@ class Keeper:
             cause = explain_exit(self._launch, status, self._session.environment)
             report.setdefault("failure", exit_failure(status, cause))
             report["result"], report["result_dropped"] = self._result_files.take()
-            if self._script is not None:
-                self._script.remove()
+            for file in filter(None, self._files):
+                file.remove()
         report.update({"is_over": True, "cpu_ms": self._usage.cpu_ms, "peak_bytes": self._usage.peak_bytes})
         os.close(self._descriptors.lock)
         self._send()

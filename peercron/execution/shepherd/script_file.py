@@ -8,13 +8,10 @@ from __future__ import annotations
 
 import fcntl
 import os
-import pwd
-import shutil
-import tempfile
 from typing import Final
 
-from peercron.execution.flow_result_files import PARENT, script_prefix
 from peercron.execution.guardian.protocol import Launch
+from peercron.execution.shepherd.attempt_file import AttemptFile
 from peercron.system import linux
 from peercron.system.shell.scripts import interpreter_of
 
@@ -24,37 +21,17 @@ _MODE: Final = 0o500
 _DESCRIPTOR_MIN: Final = 100
 
 
-class ScriptFile:
-    """Writes the script of a launch to disk, and sets the launch's `argv`. If that fails, `argv` stays empty.
+def write_script(launch: Launch, records: str) -> AttemptFile | None:
+    """Write the script of a launch to disk, if it has one, and set its `argv`. If that fails, `argv` stays empty.
 
     The script is alone in its folder, because Python imports modules from there.
     """
-
-    def __init__(self, launch: Launch, records: str) -> None:
-        self._folder = ""
-        try:
-            self._folder = tempfile.mkdtemp(prefix=script_prefix(records), dir=PARENT)
-            path = os.path.join(self._folder, "script")
-            _write(path, launch["script"], launch["user"])
-            os.chmod(self._folder, 0o711)  # noqa: S103 - the job's user must reach the file
-        except (OSError, KeyError):  # the start of the command reports an unknown user
-            self.remove()
-        else:
-            launch["argv"] = [*interpreter_of(launch["script"]), path]
-
-    def remove(self) -> None:
-        if self._folder:
-            shutil.rmtree(self._folder, ignore_errors=True)
-            self._folder = ""
-
-
-def _write(path: str, script: str, user: str) -> None:
-    with open(path, "xb") as file:
-        file.write(script.encode())
-        os.fchmod(file.fileno(), _MODE)
-        if user:
-            entry = pwd.getpwuid(int(user)) if user.isdigit() else pwd.getpwnam(user)
-            os.fchown(file.fileno(), entry.pw_uid, -1)
+    if "script" not in launch:
+        return None
+    file = AttemptFile(records, name="script", text=launch["script"], mode=_MODE, owner=launch["user"])
+    if file.path:
+        launch["argv"] = [*interpreter_of(launch["script"]), file.path]
+    return file
 
 
 def program_for_script_in_memory(script: str) -> list[str]:

@@ -38,6 +38,8 @@ from peercron.execution.ipc_socket import LineSocket
 from peercron.execution.job_users.stand_in import KeeperLink, user_for_keeper
 from peercron.execution.lease import attempt_deadlines, now
 from peercron.execution.outputs.output import Output
+from peercron.execution.shepherd.attempt_file import AttemptFile
+from peercron.execution.shepherd.authority_file import read_authorities, write_authorities
 from peercron.execution.shepherd.command_start import ChildPipes, exit_failure, explain_exit, run_command
 from peercron.execution.shepherd.environment import read_references, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
@@ -45,7 +47,7 @@ from peercron.execution.shepherd.launch_errors import NOT_STARTED
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.process_groups import ProcessGroups
 from peercron.execution.shepherd.resource_usage import Usage, cpu_ms_of
-from peercron.execution.shepherd.script_file import ScriptFile
+from peercron.execution.shepherd.script_file import write_script
 from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_command
 from peercron.execution.shepherd.users import explain_sudo
 from peercron.execution.shepherd.wait_for_background import stay_with_background
@@ -125,7 +127,7 @@ class Shepherd:
         self._error_pipe = -1
         self._childless = False
         self._result_files: StepResult | None = None
-        self._script: ScriptFile | None = None
+        self._files: list[AttemptFile | None] = []
         self._output_pipe = -1
         self._output_open = False
 
@@ -193,8 +195,8 @@ class Shepherd:
             if self._done is not None:
                 self._end_without_exit(self._done)
         self._groups.release()
-        if self._script is not None:
-            self._script.remove()
+        for file in filter(None, self._files):
+            file.remove()
         self._report_result()
         if self._released:
             if self._death_signal:
@@ -248,13 +250,13 @@ class Shepherd:
             return
         if not self._launch["worker"] and not self._read_references():
             return
+        read_authorities(self._launch)
         if self._context.keepers and (user := user_for_keeper(self._launch)):
             self._start_with_keeper(KeeperLink(self._context.keepers, user, self._context.lock))
             return
         self._result_files = StepResult(self._launch, self._context.records)
         self._launch["variables"] |= self._result_files.variables
-        if "script" in self._launch:
-            self._script = ScriptFile(self._launch, self._context.records)
+        self._files = [write(self._launch, self._context.records) for write in (write_script, write_authorities)]
         if self._death_signal is None or not can_spawn(self._launch) or not self._spawn_command(self._death_signal):
             self._fork_command()
 
