@@ -29,7 +29,7 @@ HOSTS_NAMED = 5
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Import:
     """One import of crontabs into the cluster, which applies them as one change."""
 
@@ -50,6 +50,8 @@ class Import:
         from peercron.cli.jobs.crontab.reimport import key_of
 
         existing = all_jobs(self.options)
+        owners = {row.get("owner", "") for row in existing}
+        self.crontabs = {_lasting_owner(each, owner, owners): each for owner, each in self.crontabs.items()}
         present = {row["key"] for row in existing}
         adoptions = self._adopt(existing, prune=prune)
         if not adoptions:
@@ -178,7 +180,7 @@ class Import:
     def _say_how_to_stop_cron(self, crontabs: Sequence[CrontabFile]) -> None:
         from peercron.cli.jobs.crontab.reimport import hosts_in_words
 
-        if not crontabs:
+        if not (crontabs := [each for each in crontabs if each.source == each.source.before_disabling]):
             return
         start = f"cron on {hosts_in_words(crontabs[0].source.host)} may still run the same lines. If so, disable them"
         commands = {each.file: _disabling_command(each) for each in crontabs}
@@ -196,6 +198,13 @@ class Import:
             resume = _job_command("resume", created)
             message = "The new jobs are paused. When cron no longer runs their lines, resume them"
             print_message(self.options, f"{message}: {resume}")
+
+
+def _lasting_owner(crontab: CrontabFile, owner: str, owners: Collection[str]) -> str:
+    """Return the owner for a crontab's jobs, given those of all jobs. A disabled file keeps that of its old path."""
+    before = crontab.source.before_disabling
+    has_moved = before.owner in owners and owner not in owners and not os.path.lexists(before.path)
+    return before.owner if has_moved and owner == crontab.source.owner else owner
 
 
 def _check_nodes(crontab: CrontabFile, owner: str, existing: Sequence[JobView]) -> None:

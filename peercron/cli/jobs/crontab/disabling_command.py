@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Sequence
 from pathlib import PurePath
@@ -46,8 +47,18 @@ def disabling_command(
     crontab = f"{as_root}crontab -u {shlex.quote(user)}" if user else "crontab"
     if not all_lines:
         return f"{crontab} -l | sed {_comment_out([line - header_lines for line in lines])} | {crontab} -"
-    backup = f"{crontab} -l > {shlex.quote(user or 'old')}.crontab && " if kind.in_place or str(path) == "-" else ""
+    is_backup = user and not kind.in_place and str(path) != "-"  # without a user, the reader may have another crontab
+    backup = "" if is_backup else f"{crontab} -l > {shlex.quote(user or 'old')}.crontab && "
     return f"{backup}{crontab} -r"
+
+
+def path_before_disabling(path: str) -> str:
+    """Return the path that a file had before `disabling_command` moved it. Other paths stay as they are.
+
+    >>> path_before_disabling("/etc/cron.d/.php.disabled")
+    '/etc/cron.d/php'
+    """
+    return re.sub(r"/\.([^/]+)\.disabled$", r"/\1", path)
 
 
 def _comment_out(lines: Sequence[int]) -> str:

@@ -10,7 +10,7 @@ import shutil
 import socket
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -121,9 +121,12 @@ def _read_text(file: str) -> str:
 
 
 def _kind(path: Path, text: str, system: bool | None) -> Kind:
+    from peercron.cli.jobs.crontab.disabling_command import path_before_disabling
     from peercron.cli.jobs.crontab.kinds import Kind, confirmed_by_text, kind_of_path, kind_of_text
 
     of_path = None if str(path) == STDIN else kind_of_path(path) or kind_of_path(path.resolve())
+    if (before := path_before_disabling(str(path))) != str(path) and (former := kind_of_path(Path(before))):
+        of_path = replace(former, in_place=False)
     if system is not None:
         in_place = of_path is not None and of_path.system is system and of_path.in_place
         return Kind(system, "--system" if system else "--of-user", of_path.user if of_path else "", in_place)

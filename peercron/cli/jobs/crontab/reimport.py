@@ -15,6 +15,7 @@ from itertools import count
 from pathlib import PurePath
 from typing import Any
 
+from peercron.cli.jobs.crontab.disabling_command import path_before_disabling
 from peercron.cli.jobs.crontab.tasks import WAIT_FOR_ALL
 from peercron.core.limits import NAME_LENGTH_MAX
 
@@ -67,6 +68,11 @@ class Source:
         return self.host.startswith(_ALL)
 
     @property
+    def before_disabling(self) -> Source:
+        """This crontab when cron still read it."""
+        return replace(self, path=path_before_disabling(self.path))
+
+    @property
     def owner(self) -> str:
         """Return the value of the `owner` field for the jobs that are imported from this crontab.
 
@@ -83,9 +89,14 @@ class Source:
     def may_have_had(self, owner: str) -> bool:
         """Return whether `owner` may be a former value of `self.owner`, written by an earlier import of this file.
 
-        The value differs if that import used release 0.2.0, or ran in a container with another host name.
+        The value differs if that import used release 0.2.0, or ran in a container with another host name. It also
+        differs if the file has been disabled since, or if only one of the two imports knew its user.
         """
         if owner.startswith(_SCHEME):
+            user = owner.removeprefix(_SCHEME).partition("/")[0].rpartition("@")[0]
+            formerly = (self.before_disabling, replace(self, user="" if self.user else user))
+            if owner != self.owner and any(each.owner == owner for each in formerly):
+                return True
             host = self.other_host(owner)
             return bool(host and _OF_CONTAINER.fullmatch(host) and _OF_CONTAINER.fullmatch(self.host))
         if not owner.startswith(_OLD_SCHEME):

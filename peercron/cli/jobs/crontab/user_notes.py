@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.cli.jobs.crontab import pam_settings
-from peercron.system.host.job_users import SERVICE_USER, calls_sudo, install_command, is_named
+from peercron.system.host.job_users import FILE, SERVICE_USER, calls_sudo, install_command, is_named
 
 
 def notes_on_users(
@@ -38,7 +38,8 @@ def notes_on_users(
             yield f"unless the service names {user or SERVICE_USER}, jobs {whose} lack what cron gives them: {lacks}"
             wanted.add(user or SERVICE_USER)
     if wanted:
-        yield f"on each host that may run these jobs: {install_command([*named, *sorted(wanted)])}"
+        command = install_command([*named, *sorted(wanted)])  # it replaces the list, and hosts have different ones
+        yield f"on each host that may run these jobs, with the users in its {FILE} added: {command}"
 
 
 def _command(job: dict[str, Any]) -> str:

@@ -19,7 +19,7 @@ from peercron.cli.jobs.crontab.kinds import Kind, kind_of_path
         ("/var/spool/cron/crontabs/ann", "ann", True, "crontab -u ann -l > ann.crontab && crontab -u ann -r"),
         ("-", "", True, "crontab -l > old.crontab && crontab -r"),
         ("/root/ann.crontab", "ann", True, "crontab -u ann -r"),
-        ("/root/ann.crontab", "", True, "crontab -r"),
+        ("/root/ann.crontab", "", True, "crontab -l > old.crontab && crontab -r"),  # it may be another crontab
         ("/root/ann.crontab", "ann", False, "crontab -u ann -l | sed '2,3s/^/#/;7s/^/#/' | crontab -u ann -"),
     ],
 )
@@ -51,7 +51,7 @@ def test_only_imported_lines_are_commented_out(tmp_path: Path) -> None:
         (True, False, "", True, ""),
         (False, True, "bob", True, "sudo crontab -u bob -l > bob.crontab && sudo crontab -u bob -r"),
         (False, False, "bob", False, "sudo crontab -u bob -l | sed '2s/^/#/' | sudo crontab -u bob -"),
-        (False, False, "", True, "crontab -r"),  # with sudo, it would delete the crontab of root
+        (False, False, "", True, "crontab -l > old.crontab && crontab -r"),  # sudo would delete that of root
     ],
 )
 def test_sudo_stands_before_each_program_that_needs_it(

@@ -96,3 +96,34 @@ def test_one_problem_stops_the_import_of_all_files(shell: Shell, folder: Path, t
     (folder / "web").write_text(text)
     assert shell("crontab", "import", "--apply", *options, str(folder)).exit_code != 0
     assert shell.json("job", "list") == []
+
+
+@pytest.mark.parametrize("name", ["etc/cron.d/shop", "etc/crontab"])
+def test_an_edit_of_a_disabled_file_replaces_the_jobs_of_that_file(shell, tmp_path, name):
+    (file := tmp_path / name).parent.mkdir(parents=True)
+    file.write_text(f"{LINE}0 2 * * * root bill\n")
+    apply(shell, file)
+    disabled = file.rename(file.with_name(f".{file.name}.disabled"))
+    for command in ("invoice", "charge"):
+        disabled.write_text(f"{LINE}0 2 * * * root {command}\n")
+        assert "may still run" not in apply(shell, disabled)
+        jobs = {job.partition("-")[0]: owner for job, owner in files_of_jobs(shell).items()}
+        assert jobs == {"tidy": file.name, command: file.name}
+
+
+def test_a_disabled_file_deletes_no_job_of_a_new_file_with_its_old_name(shell, folder):
+    apply(shell, folder / "shop")
+    before = files_of_jobs(shell)
+    for command in ("invoice", "charge"):
+        (folder / ".shop.disabled").write_text(f"0 3 * * * root {command}\n")
+        assert "2 other jobs" in apply(shell, folder / ".shop.disabled")
+        assert (before.items() < files_of_jobs(shell).items(), len(files_of_jobs(shell))) == (True, 3)
+        (folder / "shop").unlink(missing_ok=True)
+
+
+@pytest.mark.parametrize(("first", "second"), [("", "ann"), ("ann", "")])
+def test_an_import_names_the_jobs_that_the_same_file_has_with_or_without_its_user(shell, tmp_path, first, second):
+    (file := tmp_path / "ann.crontab").write_text("@daily echo hello\n")
+    apply(shell, file, "--user", first)
+    (earlier,) = files_of_jobs(shell)
+    assert f"peercron job rm {earlier}" in apply(shell, file, "--user", second)

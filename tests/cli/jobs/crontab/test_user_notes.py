@@ -74,3 +74,10 @@ def test_a_plan_knows_a_user_by_name_and_by_number(shell: Shell, monkeypatch, tm
     as_service(shell, monkeypatch, named)
     (tmp_path / "jobs.toml").write_text(f'[[jobs]]\nname = "a"\nuser = "{user}"\nshell = "x"\n')
     assert "--job-users" not in shell.ok("plan", "-f", str(tmp_path / "jobs.toml"))
+
+
+@pytest.mark.parametrize("command", [("check",), ("import", "--dry-run")])
+def test_the_advice_for_other_hosts_keeps_the_users_that_they_name(shell, monkeypatch, tab, command) -> None:
+    as_service(shell, monkeypatch)
+    notes = shell("crontab", *command, "--user", "ann", "--workers", "web", tab).stderr
+    assert "with the users in its /etc/peercron/job-users added: sudo peercron service install --job-users" in notes
