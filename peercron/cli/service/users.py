@@ -12,7 +12,7 @@ from peercron.cli.service.host import Host
 from peercron.cli.service.plans import File
 from peercron.cli.service.unit_files import USER
 from peercron.errors import ConfigError, PeercronError, Problem
-from peercron.system.host.job_users import FILE, parse_names
+from peercron.system.host.job_users import FILE, install_command, is_named, parse_names
 
 OPTION: Final = "--job-users"
 #: Jobs keep keys and caches here, so it is apart from the data of the node.
@@ -92,6 +92,10 @@ def job_user_files(host: Host, names: Sequence[str]) -> list[File]:
 
 
 def warnings_on_job_users(host: Host, names: Sequence[str]) -> Iterator[str]:
+    before = read_job_users(host, ())
+    if dropped := [name for name in before if not is_named(name, names)]:
+        effect = f"jobs can no longer take {' or '.join(dropped)} here"
+        yield f"{OPTION} replaces the list, so {effect}; to keep all: {install_command([*before, *names])}"
     for name in names:
         if name != USER and not has_user(host, name):
             yield f"{OPTION}: there is no user {name} on this host; its jobs fail until there is"

@@ -19,7 +19,7 @@ from peercron.daemon.doctor.logged_warnings import logged_findings
 from peercron.daemon.doctor.long_turns import long_turn_findings
 from peercron.node.port import NodePort
 from peercron.system.config.settings import OPEN_HTTP
-from peercron.system.host.job_users import install_command
+from peercron.system.host.job_users import install_command, is_named
 from peercron.system.host.systems import is_linux
 from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
@@ -99,12 +99,11 @@ def _users_of_jobs(where: str, node: NodePort) -> Iterator[Finding]:
     users = [
         task.user
         for definition in (job.definition for job in tuple(node.state.jobs.values()))
-        if isinstance(task := definition.task, CommandTask)
-        and task.user not in ("", runs_as, *allowed)
-        and _may_run_on(node, definition)
+        if isinstance(task := definition.task, CommandTask) and task.user and _may_run_on(node, definition)
     ]
-    if users:
-        names = sorted(set(users))
+    refused = {user for user in set(users) if not is_named(user, [runs_as, *allowed])}
+    if users := [user for user in users if user in refused]:
+        names = sorted(refused)
         named = ", ".join(names[:USERS_NAMED]) + ", …" * (len(names) > USERS_NAMED)
         what = f"the node runs as {runs_as}, so it cannot run {counted(len(users), 'job')} with `user` {named}"
         advice = f"on its host: {install_command([*allowed, *names])}; or give these jobs no `user`"

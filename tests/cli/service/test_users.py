@@ -70,3 +70,11 @@ def test_the_user_gets_a_home_unless_it_has_one(host, monkeypatch, command, home
     result = host.attempt_service(command)
     assert [call for call in host.changes() if not call.startswith("systemctl")] == calls
     assert (result.exit_code, "has no home" in result.output) == (0, home == "/nonexistent")
+
+
+def test_the_users_that_a_new_list_drops_are_named(host):
+    host.install("--peers", "a", "--job-users", "postgres,ann")
+    output = host.install("--job-users", "ann,root")
+    assert "jobs can no longer take postgres" in output
+    assert "--job-users postgres,ann,root\n" in output
+    assert "no longer" not in host.install("--job-users", "ann,0,bob") + host.install("--dc", "fra")

@@ -172,6 +172,9 @@ async def test_jobs_of_users_that_the_node_cannot_become_are_found(site: Site, m
     assert finding["what"] == "the node runs as svc, so it cannot run 1 job with `user` ann"
     status["job_users"] = ["ann"]
     assert await found(site) == {}, "the service names the user"
+    monkeypatch.setattr("pwd.getpwuid", lambda _: SimpleNamespace(pw_name="ann"))
+    status["job_users"] = ["1000"]
+    assert await found(site) == {}, "by number"
 
 
 async def test_a_node_that_cannot_send_the_mail_of_jobs_and_channels_is_found(
