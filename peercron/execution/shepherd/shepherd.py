@@ -49,7 +49,7 @@ from peercron.execution.shepherd.process_groups import ProcessGroups
 from peercron.execution.shepherd.resource_usage import Usage, cpu_ms_of
 from peercron.execution.shepherd.script_file import write_script
 from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_command
-from peercron.execution.shepherd.users import explain_sudo
+from peercron.execution.shepherd.users import explain_sandbox
 from peercron.execution.shepherd.wait_for_background import stay_with_background
 from peercron.execution.termination import Termination
 from peercron.system import linux
@@ -677,7 +677,7 @@ class Shepherd:
             return ""
         has_failed = os.WEXITSTATUS(self._status) not in self._launch.get("success_codes", ())
         may_be_sandbox = has_failed and self._context.keepers and self._container is None
-        return explain_exit(self._launch, self._status) or (explain_sudo(output_tail) if may_be_sandbox else "")
+        return explain_exit(self._launch, self._status) or (explain_sandbox(output_tail) if may_be_sandbox else "")
 
     def _result(self) -> dict[str, Any]:
         if self._memory.end() and self._status is not None and os.WIFSIGNALED(self._status):

@@ -13,6 +13,11 @@ from peercron.system.host.job_users import install_command, named_users, socket_
 
 #: The words of sudo in a sandbox, since version 1.9.6 and before it.
 _SUDO_IN_SANDBOX: Final = re.compile(r'sudo: (The "no new privileges" flag is set|effective uid is not 0)')
+#: The words of C programs and of Python for a write to a folder that the sandbox protects.
+_WRITE_IN_SANDBOX: Final = re.compile(
+    r"(?<![\w./-])(/(?:usr|boot|etc|home))/[^\s:]{0,999}: Read-only file system"
+    r"|Read-only file system: '(/(?:usr|boot|etc|home))/"
+)
 
 
 def find_user(name: str) -> pwd.struct_passwd | None:
@@ -53,8 +58,14 @@ def switch_user(name: str) -> None:
         raise LaunchError(f"cannot become user {name}: the node runs as uid {os.getuid()}; {needed}") from None
 
 
-def explain_sudo(output: str) -> str:
-    """Return what to do if the output shows that sudo has failed in the sandbox of the service, or else ""."""
-    if not _SUDO_IN_SANDBOX.search(output) or (user := find_user("")) is None or is_among(user, names := named_users()):
+def explain_sandbox(output: str) -> str:
+    """Return what to do if the output shows that the sandbox of the service has stopped the job, or else ""."""
+    sudo, write = _SUDO_IN_SANDBOX.search(output), _WRITE_IN_SANDBOX.search(output)
+    if not (sudo or write) or (user := find_user("")) is None or is_among(user, names := named_users()):
         return ""
-    return f"sudo cannot work in the sandbox; on this host, run: {install_command([*names, user.pw_name])}"
+    if sudo:
+        return f"sudo cannot work in the sandbox; on this host, run: {install_command([*names, user.pw_name])}"
+    if write and user.pw_uid != 0:
+        advice = "add a drop-in with ReadWritePaths=, or take a `user` that `service install --job-users` names"
+        return f"the sandbox makes {write[1] or write[2]} read-only; {advice}"
+    return ""

@@ -76,7 +76,8 @@ def _file(key: str, path: str, *, what: str) -> bytes:
     try:
         data = _read(path)
     except OSError as error:
-        raise Unresolved(f"{key}: {what} {path}: {error.strerror}") from None
+        advice = "; the node reads it, so let the node's user read it" * isinstance(error, PermissionError)
+        raise Unresolved(f"{key}: {what} {path}: {error.strerror}{advice}") from None
     if len(data) > SECRET_BYTES_MAX:
         raise Unresolved(f"{key}: {what} {path} is larger than {SECRET_BYTES_MAX} bytes")
     return data
