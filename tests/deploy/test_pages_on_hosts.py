@@ -117,6 +117,7 @@ def test_production_gives_a_closed_cluster_with_alerts_metrics_and_backups(site:
 def test_a_cluster_is_installed_and_upgraded_and_its_dead_voter_is_replaced(site: Site) -> None:
     site.follow("docs/install.md")
     drop_in = next(block.text for block in code_blocks("docs/install.md", "sh") if "ReadWritePaths" in block.text)
+    site.host("c").run(drop_in)  # it lacks the folder
     site.host("b").run(f"install -d /home/shop && install -d -o peercron /home/shop/exports && {drop_in}")
     site.host("b").run("peercron job add export --node b --shell 'touch /home/shop/exports/done'")
     site.host("b").run("peercron job run export --follow && ! journalctl -u peercron | grep guardian_unit_not_used")
