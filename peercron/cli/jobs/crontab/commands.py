@@ -213,8 +213,10 @@ def _print_document(crontabs: dict[str, CrontabFile], *, paused: bool) -> None:
     document = {"version": 1, **head, "jobs": jobs}
     if options.output in ("table", "wide"):
         click.echo(to_toml(document).encode(), nl=False)
+    elif options.output == "name":
+        print_rows(options, [{"owner": owner} for owner in crontabs], (), name="owner")
     else:
-        print_record(options, document, (), name="owner" if head else "version")
+        print_record(options, document, ())
 
 
 def _print_notes_on_users(crontabs: Sequence[CrontabFile]) -> None:

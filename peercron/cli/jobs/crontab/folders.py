@@ -15,17 +15,21 @@ from peercron.errors import ConfigError, Problem
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
 
 
-def crontab_paths(arguments: Sequence[str], on_skipped: Callable[[str], None]) -> list[str]:
+def crontab_paths(arguments: Sequence[str], warn: Callable[[str], None]) -> list[str]:
     """Return the arguments with each folder replaced by its crontabs, and each file once. Raises ConfigError."""
     paths: dict[str, str] = {}
     for argument in arguments:
         is_folder = argument != "-" and os.path.isdir(argument)
-        for path in _in_folder(argument, on_skipped) if is_folder else [argument]:
+        file = Path(os.path.abspath(argument))
+        is_listed = file.parent.name == "cron.d" and os.path.isfile(file) and not file.name.startswith(".")
+        if is_listed and (reason := _why_cron_skips(file)):
+            warn(f"{argument}: cron skips this file, because {reason}; name its folder to skip it too")
+        for path in _in_folder(argument, warn) if is_folder else [argument]:
             paths.setdefault(path if path == "-" else os.path.abspath(path), path)
     return list(paths.values())
 
 
-def _in_folder(folder: str, on_skipped: Callable[[str], None]) -> list[str]:
+def _in_folder(folder: str, warn: Callable[[str], None]) -> list[str]:
     try:
         names = sorted(name for name in os.listdir(folder) if not name.startswith("."))
     except OSError as error:
@@ -33,7 +37,7 @@ def _in_folder(folder: str, on_skipped: Callable[[str], None]) -> list[str]:
     found = []
     for path in (os.path.join(folder, name) for name in names):
         if reason := _why_cron_skips(Path(os.path.abspath(path))):
-            on_skipped(f"{path}: skipped, as by cron: {reason}")
+            warn(f"{path}: skipped, as by cron: {reason}")
         else:
             found.append(path)
     return found

@@ -66,7 +66,7 @@ def read_crontabs(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFi
     names: dict[str, int] = {}
     for file in files:
         try:
-            crontabs.append(_read_crontab(file, about, names))
+            crontabs.append(_read_crontab(file, about, names, is_alone=len(files) == 1))
         except ConfigError as error:
             problems += error.problems
     if problems:
@@ -74,7 +74,7 @@ def read_crontabs(files: Sequence[str], about: dict[str, Any]) -> list[CrontabFi
     return crontabs
 
 
-def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int]) -> CrontabFile:
+def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int], *, is_alone: bool) -> CrontabFile:
     """Read and convert a crontab. `about` holds the command-line options.
 
     Raises ConfigError if the file cannot be read, or if its kind (user or system crontab) or its time zone cannot be
@@ -87,7 +87,8 @@ def _read_crontab(file: str, about: dict[str, Any], names: dict[str, int]) -> Cr
     text = _read_text(file)
     path = Path(STDIN) if file == STDIN else Path(os.path.abspath(file))
     kind = _kind(path, text, about["system"])
-    user = "" if kind.system else about["user"] or kind.user
+    given = about["user"] if is_alone or not kind.user else ""  # one option must not take the jobs of all users
+    user = "" if kind.system else given or kind.user
     host = about["host"] or (host_for_all(about["workers"]) if about["on_all"] else socket.gethostname())
     zone = HostTimezone(about["timezone"], "from --tz") if about["timezone"] else host_timezone(os.environ)
     options = Options(

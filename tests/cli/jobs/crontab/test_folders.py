@@ -127,3 +127,19 @@ def test_an_import_names_the_jobs_that_the_same_file_has_with_or_without_its_use
     apply(shell, file, "--user", first)
     (earlier,) = files_of_jobs(shell)
     assert f"peercron job rm {earlier}" in apply(shell, file, "--user", second)
+
+
+def test_among_several_files_the_option_names_only_the_users_that_are_unknown(shell, tmp_path):
+    (spool := tmp_path / "var/spool/cron/crontabs").mkdir(parents=True)
+    for file in (spool / "ann", tmp_path / "loose"):
+        file.write_text("@daily echo hello\n")
+    for files, users in (((spool, tmp_path / "loose"), ["ann", "root"]), ((spool / "ann",), ["root"])):
+        assert [row["user"] for row in shell.json("crontab", "check", "--user", "root", *map(str, files))] == users
+
+
+def test_a_named_file_that_cron_skips_gets_a_warning(shell, folder):
+    """`/etc/cron.d/*` names it."""
+    (folder / "shop.dpkg-old").write_text(LINE)
+    result = shell("crontab", "import", "-o", "name", *map(str, sorted(folder.iterdir())))
+    assert result.stderr.count("cron skips") == result.stderr.count("shop.dpkg-old: cron skips") == 1
+    assert [owner.rpartition("/")[2] for owner in result.stdout.split()] == ["php", "shop", "shop.dpkg-old"]
