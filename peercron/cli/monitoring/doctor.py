@@ -140,10 +140,26 @@ def _check_member(options: Options, row: MemberView, *, ask: bool) -> tuple[Diag
     found = _check_peer_port(row)
     if not ask or not row.get("http"):
         return None, found
+    if hidden := _http_on_loopback(row):
+        return None, found + hidden
     report, problems = _ask_member(options, row)
     if report is None and found and problems:
         return None, [_unreachable(row, problems[0])]
     return report, found + problems
+
+
+def _http_on_loopback(row: MemberView) -> list[Finding]:
+    """Return a finding for a member on another host whose HTTP address would lead to this host."""
+    from peercron.system.net.address import is_local, is_loopback, split_address
+    from peercron.views.doctor.finding import warning
+
+    if not is_loopback(split_address(row["http"])[0]) or is_local(split_address(row["address"])[0]):
+        return []
+    what = (
+        f"only its own host reaches {row['http']}, so it is not checked, and serves no other member's alerts or outputs"
+    )
+    advice = "create an access token, and start the node without --http"
+    return [warning("http_on_loopback", f"node {row['name']}", what, advice)]
 
 
 def _ask_member(options: Options, row: MemberView) -> tuple[Diagnosis | None, list[Finding]]:

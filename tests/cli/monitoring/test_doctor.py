@@ -159,3 +159,13 @@ def test_doctor_fails_if_no_node_answers(shell: Shell) -> None:
     result = shell("doctor", "--addr", REFUSING, "--timeout", "300ms")
     assert (result.exit_code, result.stdout) == (4, "")
     assert f"cannot reach {REFUSING}" in result.stderr
+
+
+def test_a_member_whose_http_port_only_its_own_host_reaches_has_not_answered(shell, members, monkeypatch):
+    """Its address leads to the node of this host."""
+    monkeypatch.setattr("peercron.cli.monitoring.doctor._check_peer_port", lambda _: [])
+    members[1]["address"] = "192.0.2.2:7400"
+    monkeypatch.setattr("peercron.system.net.address.is_local", lambda host: host != "192.0.2.2")
+    report = json.loads(shell("doctor", "-o", "json").stdout)
+    assert [(each["check"], each["where"]) for each in report["findings"]] == [("http_on_loopback", "node n2")]
+    assert (report["verdict"], len(report["asked"])) == ("degraded", 2)
