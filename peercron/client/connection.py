@@ -36,7 +36,7 @@ from peercron.client.request_encoding import Request, authorization, encode_body
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.frames import PATH as FRAMES_PATH
-from peercron.system.net.node_urls import addresses_to_try
+from peercron.system.net.node_urls import addresses_to_try, is_possible_proxy
 from peercron.system.net.tls.pinned_authority import fetch_async
 from peercron.system.redaction.credentials import shown_address, without_passwords
 
@@ -327,6 +327,8 @@ class AsyncConnection:
         """Make later requests start at the node after `address`. By default, skip the node that is now tried first."""
         place = self.addresses.index(address) if address in self.addresses else self._first
         self._first = (place + 1) % len(self.addresses)
+        if is_possible_proxy(self.addresses[self._first], self.addresses):  # it comes first only once it has answered
+            self._first = 0
 
     async def close(self) -> None:
         """Close the connections. Later requests fail."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from peercron.system.net.address import is_ip_address, join_address
@@ -38,3 +38,13 @@ def addresses_to_try(given: Sequence[str], *, uses_tls: bool) -> tuple[str, ...]
     addresses = [each.strip() for each in given]
     proxies = [each for each in addresses if is_host_alone(each) and (":" not in each or "[" in each)]
     return (*(node_url(each, uses_tls=uses_tls) for each in addresses), *proxies)
+
+
+def is_possible_proxy(url: str, urls: Collection[str]) -> bool:
+    """Return whether `url` is the second form of a host alone. It may just as well lead to any web server.
+
+    >>> is_possible_proxy("http://a", ["https://a:8400", "http://a"]), is_possible_proxy("http://a", ["http://a"])
+    (True, False)
+    """
+    host = url.partition("://")[2]
+    return f"http://{host}:{HTTP_PORT}" in urls or f"https://{host}:{HTTP_PORT}" in urls
