@@ -112,7 +112,7 @@ class Transport:
         self._keep_alive: asyncio.Task[None] | None = None
         self._acceptor = Acceptor(
             lambda: PeerConnection(self, dials=False),
-            tls=lambda: certificates.current.peer_server if certificates else None,
+            tls=lambda _: certificates.current.peer_server if certificates else None,
             failed=lambda address, error: self.log_refusal(address, f"TLS: {reason_of(error)}"),
         )
         self.closing = False

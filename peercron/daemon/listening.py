@@ -113,10 +113,7 @@ class Listeners:
                 self._next_look_up_s = min(self._next_look_up_s, self._clock.monotonic() + RETRY_S)
                 further = self._open.get(port.address, further) & own
             self._listen_at(port, named, further)
-            # The addresses of containers come and go, and each would change the certificate. But the only member of a
-            # cluster cannot tell them from the one that its workers use.
-            known = self._open[port.address] & (named if len(members) > 1 else named | further)
-            port.known_at(sorted(ip for ip in known if not is_unspecified(ip)))
+            port.known_at(sorted(ip for ip in self._open[port.address] if not is_unspecified(ip)))
 
     def _listen_at(self, port: Port, named: set[str], further: set[str]) -> None:
         failed = port.listen_at(named | further)

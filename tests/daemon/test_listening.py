@@ -132,15 +132,9 @@ async def test_dns_is_not_asked_while_nothing_changes(monkeypatch):
     assert machine.look_ups == 2
 
 
-async def test_only_the_addresses_towards_the_members_enter_the_certificate(monkeypatch):
-    machine = Machine(monkeypatch)
-    machine.addresses = {LAN, PUBLIC}
-    await machine.after()
-    assert machine.known == {HIDDEN, LAN}
-
-
-async def test_the_certificate_of_the_only_member_has_all_its_addresses(monkeypatch):
-    machine = Machine(monkeypatch, members=())
+@pytest.mark.parametrize("members", [(), ("b:7400",)])
+async def test_each_address_that_is_open_gets_a_certificate(monkeypatch, members):
+    machine = Machine(monkeypatch, members=members)
     machine.addresses = {LAN, PUBLIC}
     await machine.after()
     assert machine.known == {HIDDEN, LAN, PUBLIC}

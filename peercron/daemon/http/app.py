@@ -169,7 +169,7 @@ class Server:
         self.app = runner.app
         self._acceptor = Acceptor(
             lambda: connections.protocol(server),
-            tls=lambda: certificates.current.http_server if certificates else None,
+            tls=lambda address: certificates.http_server_at(address) if certificates else None,
             admit=connections.admit,
             plain_response=tls_required_response(settings.http_url) if certificates else b"",
         )

@@ -168,7 +168,7 @@ class _Inquiry:
         self._bootstrap = Bootstrap(self._me, settings.expect, settings.bootstrap, after_s, seen_s)
         self._acceptor = Acceptor(
             lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(), self._serve),
-            tls=lambda: certificates.current.peer_server if certificates else None,
+            tls=lambda _: certificates.current.peer_server if certificates else None,
             admit=lambda: self._questions < UNPROVEN_MAX,
         )
         #: Maps the address of another node to the time when its last question arrived. This node asks these nodes in

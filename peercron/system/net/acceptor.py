@@ -95,7 +95,7 @@ class Acceptor:
 
     Args:
         protocol: returns a new protocol object for a connection.
-        tls: returns the TLS context for a new connection. None: no TLS.
+        tls: returns the TLS context for a new connection to this IP address of the host. None: no TLS.
         admit: called for each new connection before anything is read. If it returns False, the connection is closed.
         failed: called with the client's IP address and the error if a TLS handshake fails.
         plain_response: the answer to a client that sends an HTTP request without TLS although TLS is required.
@@ -105,7 +105,7 @@ class Acceptor:
         self,
         protocol: Callable[[], asyncio.Protocol],
         *,
-        tls: Callable[[], ssl.SSLContext | None] = lambda: None,
+        tls: Callable[[str], ssl.SSLContext | None] = lambda _: None,
         admit: Callable[[], bool] = lambda: True,
         failed: Callable[[str, ssl.SSLError], None] | None = None,
         plain_response: bytes = b"",
@@ -209,8 +209,8 @@ class Acceptor:
 
     async def _set_up(self, opening: _Opening) -> None:
         """Give the connection to its protocol. If TLS is required and the client sent HTTP, send `plain_response`."""
-        tls = self._tls()
         with suppress(OSError):  # also TimeoutError
+            tls = self._tls(opening.accepted.getsockname()[0])
             if tls is not None and not await self._wait_for_turn(opening):
                 return
             if not self._plain_response:

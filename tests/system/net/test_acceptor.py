@@ -33,7 +33,7 @@ async def test_silent_connections_end_and_others_get_through(monkeypatch: pytest
     monkeypatch.setattr(acceptor, "OPENING_MAX", 4)
     monkeypatch.setattr(acceptor, "OPENING_S", 0.5)
     (server, client), port = contexts(), free_port()
-    accepting = Acceptor(Greeter, tls=lambda: server)
+    accepting = Acceptor(Greeter, tls=lambda _: server)
     await accepting.listen(HOST, port)
     silent = [await asyncio.open_connection(HOST, port) for _ in range(12)]
     async with asyncio.timeout(20):
@@ -94,7 +94,7 @@ async def test_stalled_handshakes_never_exceed_the_limit_and_keep_no_client_out(
         unfinished.append(len(accepting._opening))
         return True
 
-    accepting = Acceptor(Greeter, tls=lambda: server, admit=admit)
+    accepting = Acceptor(Greeter, tls=lambda _: server, admit=admit)
     await accepting.listen(HOST, port)
     with ExitStack() as stack:
         for _ in range(24):
@@ -112,7 +112,7 @@ async def test_a_burst_waits_in_the_backlog_and_no_handshake_is_cancelled(monkey
     monkeypatch.setattr(acceptor, "STALLED_S", 60)
     monkeypatch.setattr(acceptor, "STALLED_HANDSHAKE_S", 60)
     (server, client), port = contexts(), free_port()
-    accepting = Acceptor(Greeter, tls=lambda: server)
+    accepting = Acceptor(Greeter, tls=lambda _: server)
     await accepting.listen(HOST, port)
     async with asyncio.timeout(20):
         opened = await asyncio.gather(*[asyncio.open_connection(HOST, port, ssl=client) for _ in range(16)])
@@ -126,7 +126,7 @@ async def test_a_burst_waits_in_the_backlog_and_no_handshake_is_cancelled(monkey
 async def test_a_client_that_has_given_up_costs_no_handshake() -> None:
     (server, client), port, begun = contexts(), free_port(), []
     server.sni_callback = lambda *_: begun.append(None)
-    accepting = Acceptor(Greeter, tls=lambda: server)
+    accepting = Acceptor(Greeter, tls=lambda _: server)
     await accepting.listen(HOST, port)
     for _ in range(4):
         with socket.create_connection((HOST, port)) as gone:
@@ -144,7 +144,7 @@ async def test_only_a_few_handshakes_begin_in_one_turn_and_fewer_after_a_long_on
     monkeypatch.setattr(acceptor, "LONG_TURN_S", long_turn_s)
     (server, client), port, turn, begun, admitted = contexts(), free_port(), 0, Counter(), []
     server.sni_callback = lambda *_: begun.update([turn])
-    accepting = Acceptor(Greeter, tls=lambda: server, admit=lambda: admitted.append(None) or True)
+    accepting = Acceptor(Greeter, tls=lambda _: server, admit=lambda: admitted.append(None) or True)
     await accepting.listen(HOST, port)
     with ExitStack() as stack:
         clients = [stack.enter_context(socket.create_connection((HOST, port))) for _ in range(32)]
@@ -169,7 +169,7 @@ async def test_a_cancelled_handshake_leaves_its_socket_to_the_transport(monkeypa
         await asyncio.Event().wait()
 
     monkeypatch.setattr(asyncio.get_running_loop(), "connect_accepted_socket", connect_accepted_socket)
-    accepting = Acceptor(Greeter, tls=lambda: server)
+    accepting = Acceptor(Greeter, tls=lambda _: server)
     await accepting.listen(HOST, port)
     with socket.create_connection((HOST, port)) as connection:
         connection.sendall(first_message(client))
@@ -182,7 +182,7 @@ async def test_a_client_that_waits_for_its_turn_keeps_its_place(monkeypatch) -> 
     for name, value in {"OPENING_MAX": 8, "LONG_TURN_S": -1, "STALLED_S": 0.05, "STALLED_HANDSHAKE_S": 60}.items():
         monkeypatch.setattr(acceptor, name, value)
     (server, client), port, loop = contexts(), free_port(), asyncio.get_running_loop()
-    accepting, wait = Acceptor(Greeter, tls=lambda: server), acceptor._Turns.wait
+    accepting, wait = Acceptor(Greeter, tls=lambda _: server), acceptor._Turns.wait
 
     async def wait_long(turns, accepted):
         await asyncio.sleep(0.2)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import ssl
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final, Protocol
@@ -109,6 +110,11 @@ class NodeCertificates:
                 self.problem = ""
                 log.debug("certificate_issued")
         return self._current
+
+    def http_server_at(self, address: str) -> ssl.SSLContext:
+        """Return the context for a new HTTP connection to this IP address of the host. Raises OSError."""
+        loaded = self.current
+        return loaded.http_servers[address]() if address in loaded.http_servers else loaded.http_server
 
     def set_addresses(self, addresses: Iterable[str]) -> None:
         """Note all IP addresses at which the node listens. Commands on its host find it there."""

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
 from peercron.system.net.tls.handshake_errors import HandshakeObject, reason_of
@@ -32,6 +32,8 @@ class Loaded:
     own: Certificate
     #: Why other members refuse the certificate. Empty: they accept it.
     refusal: str
+    #: IP address of the host -> returns the context that stands in for `http_server` there. Raises OSError.
+    http_servers: Mapping[str, Callable[[], ssl.SSLContext]] = field(default_factory=dict)
 
 
 def build_contexts(

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from functools import cache, partial
 from typing import Final
 
 from peercron.system import linux
@@ -65,10 +67,23 @@ class IssuedCertificate:
         period_ms = self._period_ms()
         loaded = self._load_for(self._hosts | self._addresses, period_ms)
         if self._addresses:
-            # DHCP changes addresses. A browser that asks for a name gets a certificate without them, which stays.
-            _use_for_names(loaded.http_server, self._load_for(self._hosts, period_ms).http_server, self._addresses)
+            # DHCP and containers change addresses. A browser gets a certificate with only the one that it asks for.
+            of_names = self._load_for(self._hosts, period_ms).http_server
+            servers = {each: cache(partial(self._http_server, each, period_ms, of_names)) for each in self._addresses}
+            loaded = replace(loaded, http_server=of_names, http_servers=servers)
         self._issued = period_ms, self._addresses
         return loaded
+
+    def _http_server(self, address: str, period_ms: int, of_names: ssl.SSLContext) -> ssl.SSLContext:
+        """Return the context for connections to an address. A client that names a host (SNI) gets `of_names`."""
+
+        def choose(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> None:
+            if name not in (None, address):
+                connection.context = of_names
+
+        server = self._load_for(self._hosts | {address}, period_ms).http_server
+        server.sni_callback = choose
+        return server
 
     def _period_ms(self) -> int:
         """Return the beginning of the present period."""
@@ -85,13 +100,3 @@ class IssuedCertificate:
                 trusted=(),
                 hosts=(),
             )
-
-
-def _use_for_names(server: ssl.SSLContext, other: ssl.SSLContext, addresses: frozenset[str]) -> None:
-    """Let a server show the certificate of `other` to each client that names a host (SNI) besides these addresses."""
-
-    def choose(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> None:
-        if name is not None and name not in addresses:
-            connection.context = other
-
-    server.sni_callback = choose

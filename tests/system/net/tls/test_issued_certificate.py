@@ -75,13 +75,13 @@ def between(dialer: NodeCertificates, listener: NodeCertificates, host: str = "l
     return failure(dialer.current.peer_client, listener.current.peer_server, host)
 
 
-def shown(node: NodeCertificates, host: str = "localhost") -> bytes:
-    """Return the certificate that the HTTP server shows to a client which asks for this host."""
+def shown(node: NodeCertificates, host: str = "localhost", at: str = "") -> bytes:
+    """Return the certificate that the HTTP server shows to a client which asks for this host at an address."""
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
     to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
     asking = client.wrap_bio(to_client, to_server, server_hostname=host)
-    for end in (asking, node.current.http_server.wrap_bio(to_server, to_client, True)) * 3:
+    for end in (asking, node.http_server_at(at or host).wrap_bio(to_server, to_client, True)) * 3:
         with suppress(ssl.SSLWantReadError):
             end.do_handshake()
     return asking.getpeercert(binary_form=True)
@@ -108,12 +108,12 @@ def test_a_client_that_asks_for_a_name_gets_the_same_certificate_whatever_the_ad
     first = shown(server, "a.test")
     for address, gone in (("192.0.2.1", "192.0.2.2"), ("192.0.2.2", "192.0.2.1")):
         server.set_addresses(["127.0.0.1", address])
-        assert shown(server, "a.test") == first
+        assert shown(server, "a.test", at=address) == first
         for host in ("a.test", address):
-            assert failure(client.current.http_client, server.current.http_server, host) == ""
+            assert failure(client.current.http_client, server.http_server_at(address), host) == ""
             assert between(client, server, host) == ""
-        assert "not valid for" in failure(client.current.http_client, server.current.http_server, gone)
-    client.set_addresses(["192.0.2.2"])
+        assert "not valid for" in failure(client.current.http_client, server.http_server_at(gone), gone)
+    client.set_addresses(["192.0.2.2", "198.51.100.1"])  # as when Docker adds a network
     assert shown(client, "192.0.2.2") == shown(server, "192.0.2.2")
 
 
