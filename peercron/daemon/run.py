@@ -55,6 +55,7 @@ from peercron.formats.wire.snapshot import SnapshotUnreadable
 from peercron.node import Node, NodeApi
 from peercron.node.data_dir import REJOIN_ADVICE
 from peercron.node.injected_dependencies import NodeDependencies
+from peercron.node.membership.join import AddressLost
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import prepare_rejoin
 from peercron.system.background_tasks import Tasks, start_task
@@ -214,6 +215,8 @@ async def _start_and_run(
     stopping = process.received.stopping
     try:
         running = await _start(settings, certificates, stopping, process.host)
+    except AddressLost as error:
+        return await _with_address(settings, process) if process.read else _exit(error, FAILED)
     except OSError as error:
         full = disk_full(error, settings.data_dir)
         return _exit_disk_full(full) if full is not None else _exit(error, FAILED)

@@ -122,3 +122,13 @@ async def test_without_a_leader_a_node_returns_to_where_the_members_look_for_it(
 @pytest.mark.parametrize("flags", [{"peers": "a:7400"}, {"join": "b:7400", "self": "a:7400"}])
 def test_an_address_that_the_user_has_chosen_stays(flags):
     assert not source(flags, local=lambda _: True)().finds_address
+
+
+def test_a_node_that_has_moved_finds_its_default_folder_at_the_next_start(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name, address in (("10.0.0.2", "10.0.0.2:7400"), ("10.0.0.3", "10.0.0.13:7400")):
+        (folder := tmp_path / "peercron-data" / name).mkdir(parents=True)
+        (folder / "identity.json").write_text(json.dumps({"address": address, "cluster": "c"}))
+    for host, name in (("10.0.0.13", "10.0.0.3"), ("10.0.0.14", "10.0.0.14")):
+        settings = source({"join": "a:7400"}, towards=lambda _, host=host: f"{host}:7400")()
+        assert str(settings.data_dir) == f"peercron-data/{name}"

@@ -169,3 +169,14 @@ def test_joined_nodes_meet_without_their_founder_when_their_tunnel_comes_late(si
     for host in joined:
         site.run(host, "ip", "address", "add", f"{tunnel[host.number]}/24", "dev", "eth0")
     wait_for(lambda: "2/3 voters" in site.peercron(joined[0], second, "status"), "a majority", 60)
+
+
+def test_a_node_that_waits_to_join_does_so_with_the_address_that_it_has_then(site: Site) -> None:
+    one, two, _ = site.hosts
+    for host in (one, two):
+        site.set_address(host, host.address)
+    site.start(two, "--join", f"{one.address}:7400", event="not_joined_yet")
+    site.set_address(two, NEW_ADDRESS)
+    site.start(one, "--peers", f"{one.address}:7400", event="node_started")
+    wait_for(lambda: "node_started" in site.log(two) or site.nodes[0].poll() is not None, "the start")
+    assert f"{NEW_ADDRESS}:7400" in site.peercron(one, one.address, "status"), site.log(two)

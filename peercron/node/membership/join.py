@@ -30,6 +30,10 @@ REJECTED_ROUNDS_MAX: Final = 3
 ANSWER_S: Final = 10.0
 
 
+class AddressLost(OSError):
+    """The host has lost the address that the node had found, before the node has joined with it."""
+
+
 async def join(
     settings: Settings, data_dir: DataDir, fresh: Callable[[], str], certificates: NodeCertificates | None
 ) -> Settings:
@@ -51,6 +55,7 @@ async def join(
         Refused: the cluster refused this node.
         PeerRejected: every address in `settings.join` rejected the connection, in several rounds.
         ConfigError: the node cannot listen on its own address.
+        AddressLost: the node must find its address again.
         DataDirError: the directory cannot be used, or the cluster has another name.
     """
     identity = data_dir.newcomer(settings.self_address, fresh)
@@ -88,6 +93,7 @@ class _Joiner:
         while True:
             rejections: dict[str, PeerRejected] = {}
             for address in self._addresses:
+                await self._require_address()
                 answer = await self._ask(address, rejections)
                 if answer is not None:
                     return answer
@@ -96,6 +102,11 @@ class _Joiner:
                 raise next(iter(rejections.values()))
             await asyncio.sleep(delay_s * self._rng.uniform(0.7, 1.3))
             delay_s = min(delay_s * 1.6, PAUSE_S[1])
+
+    async def _require_address(self) -> None:
+        host = split_address(self._settings.self_address)[0]
+        if self._settings.finds_address and not await asyncio.to_thread(is_local, host):
+            raise AddressLost(f"this host no longer has the address {host}")
 
     async def _ask(self, address: str, rejections: dict[str, PeerRejected]) -> Mapping[str, Any] | None:
         """Ask one member to admit this node. Return its answer if it does, or None if this node must ask again later.

@@ -59,6 +59,13 @@ class AddressFinder:
         raise NoAddress(message, can_pass=len(found - {""}) <= 1 and not is_one_machine)
 
 
+def folder_of_member(default: Path, address: str) -> Path:
+    """Return the default data directory of the node at `address`. One that has moved keeps its first one."""
+    if _last_address(default):
+        return default
+    return next((each for each in sorted(default.parent.glob("*")) if _last_address(each) == address), default)
+
+
 def _last_address(data_dir: Path | None) -> str:
     """Return the address that the member with this directory had last; "" if there is no such member."""
     try:
