@@ -153,7 +153,7 @@ def _http_on_loopback(row: MemberView) -> list[Finding]:
     from peercron.system.net.address import is_local, is_loopback, split_address
     from peercron.views.doctor.finding import warning
 
-    if not is_loopback(split_address(row["http"])[0]) or is_local(split_address(row["address"])[0]):
+    if not row["http"] or not is_loopback(split_address(row["http"])[0]) or is_local(split_address(row["address"])[0]):
         return []
     what = (
         f"only its own host reaches {row['http']}, so it is not checked, and serves no other member's alerts or outputs"
