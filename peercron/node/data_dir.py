@@ -145,7 +145,7 @@ class DataDir(LockedDirectory):
         Raises:
             DataDirError: the directory cannot be written. If the disk is full, the subclass DiskFull is raised.
         """
-        document = {"format": FORMAT, **asdict(identity), "place": self._place()}
+        document = {"format": FORMAT, **asdict(identity), "place": self._place(), "machine": self._machine()}
         self._store(json.dumps(document, indent=1) + "\n", "identity.json")
 
     def was_moved(self) -> bool:

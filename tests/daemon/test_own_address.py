@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 
 import pytest
 
 from peercron.daemon import own_address
 from peercron.daemon.own_address import next_address, wait_for_address
 from peercron.errors import ConfigError
+from peercron.node.data_dir import DataDir, Identity
 from peercron.system.config.address_finder import AddressFinder
 from peercron.system.config.settings import settings_source
 
@@ -132,3 +134,25 @@ def test_a_node_that_has_moved_finds_its_default_folder_at_the_next_start(tmp_pa
     for host, name in (("10.0.0.13", "10.0.0.3"), ("10.0.0.14", "10.0.0.14")):
         settings = source({"join": "a:7400"}, towards=lambda _, host=host: f"{host}:7400")()
         assert str(settings.data_dir) == f"peercron-data/{name}"
+
+
+@pytest.mark.parametrize(
+    ("written_on", "machine", "last", "name"),
+    [
+        ("one", "one", "10.0.0.3:7400", "10.0.0.3"),
+        ("other", "one", "10.0.0.3:7400", "10.0.0.13"),  # hosts may share a working directory
+        ("", "", "10.0.0.3:7400", "10.0.0.13"),
+        ("one", "one", "10.0.0.3:7500", "10.0.0.13"),
+        ("one", "one", "10.0.0.99:7400", "10.0.0.13"),  # another node, at an address that the host still has
+    ],
+)
+def test_after_a_boot_with_a_new_address_a_node_takes_only_its_own_folder(
+    tmp_path, monkeypatch, written_on, machine, last, name
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("peercron.system.host.locked_directory.machine_identity", lambda: written_on)
+    monkeypatch.setattr("peercron.system.config.address_finder.machine_identity", lambda: machine)
+    with closing(DataDir(tmp_path / "peercron-data/10.0.0.3")) as folder:
+        folder.write(Identity("c", "m", "i", last, (), 1))
+    read = source({"join": "a:7400"}, towards=lambda _: "10.0.0.13:7400", local=lambda host: host != "10.0.0.3")
+    assert read().data_dir.name == name

@@ -6,7 +6,9 @@ import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
+from peercron.system.host.machine import machine_identity
 from peercron.system.net.address import address_towards, is_local, is_loopback, own_address, split_address
 
 
@@ -20,7 +22,7 @@ class NoAddress(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class AddressFinder:
-    """`settings.load` describes the fields. Each method may block in the resolver, and raises NoAddress."""
+    """`settings.load` describes the fields. Methods may block in the resolver. Those for an address raise NoAddress."""
 
     local: Callable[[str], bool] = is_local
     towards: Callable[[str], str] = address_towards
@@ -49,7 +51,7 @@ class AddressFinder:
         found = {self.towards(member) for member in members}
         if len(found) == 1 and "" not in found:
             return found.pop()
-        if last := _last_address(data_dir):
+        if last := _last_start(data_dir).address:
             if self.local(split_address(last)[0]):
                 return last
             if len(found - {""}) == 1:
@@ -58,19 +60,38 @@ class AddressFinder:
         message = "cannot be derived from --join; give the HOST:PORT at which other nodes reach this one"
         raise NoAddress(message, can_pass=len(found - {""}) <= 1 and not is_one_machine)
 
+    def own_folder(self, default: Path, address: str) -> Path:
+        """Return the default data directory of the node at `address`. A member that has moved keeps its first one."""
+        if _last_start(default).address:
+            return default
+        try:
+            starts = {each: _last_start(each) for each in default.parent.iterdir()}
+        except OSError:  # the start creates the folder, or says why it cannot
+            return default
+        found = [each for each, last in starts.items() if last.address == address]
+        found = found or [each for each, last in starts.items() if self._has_moved(last, address)]
+        return found[0] if len(found) == 1 else default
 
-def folder_of_member(default: Path, address: str) -> Path:
-    """Return the default data directory of the node at `address`. One that has moved keeps its first one."""
-    if _last_address(default):
-        return default
-    return next((each for each in sorted(default.parent.glob("*")) if _last_address(each) == address), default)
+    def _has_moved(self, last: _Start, address: str) -> bool:
+        """Return whether a member has run on this machine and port, at an address that the machine has lost."""
+        if not last.machine or last.machine != machine_identity():  # hosts may share a working directory
+            return False
+        host, port = split_address(last.address)
+        return port == split_address(address)[1] and not self.local(host)
 
 
-def _last_address(data_dir: Path | None) -> str:
-    """Return the address that the member with this directory had last; "" if there is no such member."""
+class _Start(NamedTuple):
+    address: str = ""
+    #: As from `machine_identity`.
+    machine: str = ""
+
+
+def _last_start(data_dir: Path | None) -> _Start:
+    """Return where the member with this directory ran last. Both fields are empty if there is no such member."""
     try:
         identity = json.loads((data_dir / "identity.json").read_bytes()) if data_dir is not None else {}
         split_address(identity["address"])
-        return str(identity["address"]) if identity["cluster"] else ""
+        machine = identity.get("machine", "").rpartition(" ")[0]  # the last word tells copies of the directory apart
+        return _Start(identity["address"], machine) if identity["cluster"] else _Start()
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        return ""
+        return _Start()

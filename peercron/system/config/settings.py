@@ -15,7 +15,7 @@ from typing import Any
 
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.errors import ConfigError, Problem
-from peercron.system.config.address_finder import AddressFinder, NoAddress, folder_of_member
+from peercron.system.config.address_finder import AddressFinder, NoAddress
 from peercron.system.config.fields import FIELDS, Value, gather, misspelt_variables
 from peercron.system.config.mail_server import parse_mail_server, read_password
 from peercron.system.config.proxies import ProxySignIn, read_sign_in
@@ -373,7 +373,7 @@ class _SettingsReader(ValueReader):
         data_dir = self.get("data_dir") or Path("peercron-data") / name
         finds_address = not self.get("self") and bool(join or self.get("expect"))
         if finds_address and self_address and not self.get("data_dir") and not self.get("name"):
-            data_dir = folder_of_member(data_dir, self_address)
+            data_dir = self.finder.own_folder(data_dir, self_address)
         for text in misspelt_variables(environ):
             self.warn("misspelt_variable", text)
         tls, seed, imports = self.tls(secret, peers), self.existing("seed"), self.imports()
