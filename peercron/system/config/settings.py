@@ -370,10 +370,7 @@ class _SettingsReader(ValueReader):
         name = self.name(peers, join, self_address)
         http = self.http(self_address)
         secret = self.secret(environ, (*peers, *join, self_address, http))
-        data_dir = self.get("data_dir") or Path("peercron-data") / name
-        finds_address = not self.get("self") and bool(join or self.get("expect"))
-        if finds_address and self_address and not self.get("data_dir") and not self.get("name"):
-            data_dir = self.finder.own_folder(data_dir, self_address)
+        data_dir = self.get("data_dir") or self.default_data_dir(name, self_address)
         for text in misspelt_variables(environ):
             self.warn("misspelt_variable", text)
         tls, seed, imports = self.tls(secret, peers), self.existing("seed"), self.imports()
@@ -391,7 +388,7 @@ class _SettingsReader(ValueReader):
         if self.problems:
             raise ConfigError([*filter(None, [self.missing_address]), *self.problems])
         return Settings(
-            finds_address=finds_address,
+            finds_address=self.finds_address(),
             missing_address=self.missing_address,
             peers=peers,
             join=join,
@@ -500,6 +497,14 @@ class _SettingsReader(ValueReader):
         if self_address in peers and name in others:
             self.wrong("name", f"{name!r} is already the name of the peer {others[name]}")
         return name
+
+    def finds_address(self) -> bool:
+        return not self.get("self") and bool(self.get("join") or self.get("expect"))
+
+    def default_data_dir(self, name: str, self_address: str) -> Path:
+        folder = Path("peercron-data") / name
+        may_have_moved = self.finds_address() and self_address and not self.get("name")
+        return self.finder.own_folder(folder, self_address) if may_have_moved else folder
 
     def http(self, self_address: str) -> str:
         given = self.get("http")
