@@ -50,6 +50,8 @@ class Site:
         check(
             *self._lan.enter, "ip", "link", "add", f"to-{number}", "up", "master", "lan", "type", "veth", "peer", *card
         )
+        # Closing sockets keep the namespace of a killed host alive. It would take the frames of its next boot.
+        self._power[name].callback(check, *self._lan.enter, "ip", "link", "set", f"to-{number}", "nomaster")
         host.run("ip link set eth0 up")
         return host
 
