@@ -303,6 +303,6 @@ def test_the_deb_has_a_man_page_and_completes_commands_in_three_shells(debian, n
     bash = """. /usr/share/bash-completion/bash_completion; _completion_loader peercron
         COMP_WORDS=(peercron cront) COMP_CWORD=1; _peercron_completion peercron; echo $COMPREPLY"""
     assert a.run("bash", bash) == "crontab\n"
-    assert a.run("fish -c 'complete -C \"peercron cront\"'").startswith("crontab\t")
+    assert a.run("HOME=/root fish -c 'complete -C \"peercron cront\"'").startswith("crontab\t")
     assert a.run("zsh", "autoload compinit; compinit -D; echo $_comps[peercron]") == "_peercron\n"
     assert a.run("dpkg --verify peercron") == ""
