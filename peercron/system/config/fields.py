@@ -211,7 +211,17 @@ FIELDS = (
         Kind.PATH, None,
     ),
     Field(
+        "backup_dir", "DIR",
+        "Directory, such as a mounted share, for the snapshots that this node saves by itself. "
+        "Default: backups in the data directory.",
+        Kind.PATH, None,
+    ),
+    Field(
         "keep_history", "DURATION", "How long this node remembers ended runs. Default: 90d.", default="90d",
+    ),
+    Field(
+        "keep_audit", "DURATION", "How long this node keeps the entries of the audit log. Default: 365d.",
+        default="365d",
     ),
     Field(
         "history_max", "SIZE",

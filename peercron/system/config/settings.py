@@ -46,6 +46,8 @@ KEEP_HISTORY_MS = 90 * 86_400_000
 KEEP_HISTORY_MS_MIN = 3_600_000
 HISTORY_BYTES_MAX = 1 << 30
 HISTORY_BYTES_MAX_MIN = 16 << 20
+#: Default of --keep-audit. Its smallest value is that of --keep-history.
+KEEP_AUDIT_MS = 365 * 86_400_000
 #: Default and smallest value of --output-max.
 OUTPUT_BYTES_MAX = 256 << 20
 OUTPUT_BYTES_MAX_MIN = 16 << 20
@@ -117,6 +119,8 @@ class Settings:
     stop_wait_ms: int = 1_000
     #: How long the node remembers ended runs.
     keep_history_ms: int = KEEP_HISTORY_MS
+    #: How long the node keeps the entries of the audit log.
+    keep_audit_ms: int = KEEP_AUDIT_MS
     #: Largest size of the history of ended runs.
     history_bytes_max: int = HISTORY_BYTES_MAX
     #: How long the node keeps outputs of runs. 0: no limit.
@@ -126,6 +130,8 @@ class Settings:
     output_bytes_max: int = OUTPUT_BYTES_MAX
     #: Directory for compressed copies of the outputs of this node's runs. None: no such copies.
     archive: Path | None = None
+    #: Directory for the node's backups. None: a folder in the data directory.
+    backup_dir: Path | None = None
     #: Mail server for alerts and job output. It may contain a password. Empty: the sendmail program of this host.
     smtp: str = field(default="", repr=False)
     smtp_password_file: Path | None = None
@@ -380,6 +386,7 @@ class _SettingsReader(ValueReader):
         bootstrap, recover_after_ms = self.bootstrap(), self.absence_ms("recover_after")
         lost_after_max_ms, stop_wait_ms = self.duration_ms("lost_after_max", 0), self.duration_ms("stop_wait", 0)
         keep_history_ms = self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN)
+        keep_audit_ms = self.duration_ms("keep_audit", KEEP_HISTORY_MS_MIN)
         keep_output_ms = self.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN)
         history_bytes_max = self.size("history_max", HISTORY_BYTES_MAX_MIN)
         output_bytes_max = self.size("output_max", OUTPUT_BYTES_MAX_MIN)
@@ -401,10 +408,12 @@ class _SettingsReader(ValueReader):
             lost_after_max_ms=lost_after_max_ms,
             stop_wait_ms=stop_wait_ms,
             keep_history_ms=keep_history_ms,
+            keep_audit_ms=keep_audit_ms,
             history_bytes_max=history_bytes_max,
             keep_output_ms=keep_output_ms,
             output_bytes_max=output_bytes_max,
             archive=self.get("archive"),
+            backup_dir=self.get("backup_dir"),
             smtp=smtp,
             smtp_password_file=self.get("smtp_password_file"),
             beat=beat,

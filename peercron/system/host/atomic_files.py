@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -48,7 +50,7 @@ def atomic_file(
     if not overwrite:
         temporary.unlink()
     if durable:
-        _sync_folder(path.parent)
+        sync_folder(path.parent)
 
 
 def write_atomically(path: Path, data: bytes, *, mode: int = PRIVATE, durable: bool = False) -> None:
@@ -57,11 +59,29 @@ def write_atomically(path: Path, data: bytes, *, mode: int = PRIVATE, durable: b
         file.write(data)
 
 
-def _sync_folder(folder: Path) -> None:
+def make_folders(folder: Path, *, mode: int = 0o777) -> None:
+    """Create a folder with its missing parents, so that they survive a power failure. Raises OSError.
+
+    Only the folder itself gets `mode`. The umask applies.
+    """
+    missing = list(takewhile(lambda each: not os.path.lexists(each), (folder, *folder.parents)))
+    folder.mkdir(mode=mode, parents=True, exist_ok=True)
+    for each in missing:
+        sync_folder(each.parent)
+
+
+def sync_folder(folder: Path) -> None:
+    """Make the names in a folder survive a power failure. Raises OSError."""
     if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a folder
         return
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    except PermissionError:  # the process may write the folder, but not list it
+        return
     try:
         os.fsync(descriptor)
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # some network shares cannot sync a folder
+            raise
     finally:
         os.close(descriptor)

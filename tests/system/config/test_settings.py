@@ -349,6 +349,8 @@ def test_the_history_has_limits() -> None:
     assert (settings.keep_history_ms, settings.history_bytes_max) == (90 * 86_400_000, 1 << 30)
     settings = configure(**at, keep_history="2w", history_max="100MiB")
     assert (settings.keep_history_ms, settings.history_bytes_max) == (14 * 86_400_000, 100 << 20)
+    assert (settings.keep_audit_ms, configure(**at, keep_audit="2d").keep_audit_ms) == (365 * 86_400_000, 172_800_000)
+    assert "at least 1h" in problems(**at, keep_audit="5m")["--keep-audit"]
     found = problems(**at, keep_history="5m", history_max="1MiB")
     assert "at least 1h" in found["--keep-history"]
     assert "at least 16MiB" in found["--history-max"]
