@@ -117,6 +117,11 @@ class SnapshotFileReader:
         self._stated_size: int | None = None
         self.size = 0
 
+    @property
+    def header(self) -> Header | None:
+        """The header, which no checksum has confirmed yet. None: it is not complete, or its format is unknown."""
+        return self._header
+
     def feed(self, data: bytes) -> list[bytes]:
         """Process the next bytes of the file. Return the chunks that are now complete, still compressed.
 
