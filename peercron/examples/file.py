@@ -31,6 +31,7 @@ def replace(path: Path, content: bytes, token: int) -> None:
             file.flush()
             os.fsync(file.fileno())
         new_file.replace(path)
+        _sync_folder(path.parent)
 
 
 def _token_file(path: Path) -> Path:
@@ -47,3 +48,12 @@ def _store_token(path: Path, token: int) -> None:
         file.write(b"%d" % token)
         file.flush()
         os.fsync(file.fileno())
+
+
+def _sync_folder(folder: Path) -> None:
+    """Make the new name survive a power failure."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -19,6 +20,7 @@ from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.errors import OutcomeUnknown, PeercronError
+from peercron.system.host.atomic_files import sync_folder
 
 if TYPE_CHECKING:
     from peercron.formats.api.tokens import TokenList, TokenView
@@ -204,6 +206,9 @@ def _written_to(out: str | None, secret: str) -> Iterator[None]:
     try:
         with open(out, "x", encoding="ascii", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
             file.write(f"{secret}\n")
+            file.flush()
+            os.fsync(file.fileno())
+        sync_folder(Path(out).parent)
     except OSError as error:
         raise click.BadParameter(f"{out}: {error.strerror}", param_hint="--out") from None
     try:

@@ -17,6 +17,7 @@ from peercron.cli.service.unit_files import EXAMPLES, FOR_OTHER_PROGRAMS, SHARED
 from peercron.cli.service.users import PAM_FILE, has_user
 from peercron.errors import ConfigError, PeercronError, Problem
 from peercron.system.config.fields import Kind
+from peercron.system.host.atomic_files import sync_folder
 from peercron.system.host.file_status import exists
 
 #: peercron-sendmail.socket creates this link when it starts, and it stays up while the node restarts.
@@ -67,6 +68,7 @@ def write_files(host: Host, files: Iterable[File]) -> None:
             print_line(f"warning: {lost}; it is saved as {copy}; keep such changes in a drop-in", err=True)
         if file.content is None:
             path.unlink()
+            sync_folder(path.parent)
         else:
             host.write(file.path, file.content, file.mode)
 

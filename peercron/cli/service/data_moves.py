@@ -78,6 +78,7 @@ def _move(service: Service, old: str, new: str, *before: str) -> str:
     commands = (
         ["sudo", "mkdir", "-p", new],
         ["sudo", "cp", "-aT", old, new],
+        ["sudo", "sync", "-f", new],  # the node takes for granted that its old files are on the disk
         [*install, "" if new == service.state_folder else new],
     )
     return " && ".join([f"sudo systemctl stop {service.name}", *before, *map(shlex.join, commands)])

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from peercron.errors import PeercronError
-from peercron.system.host.atomic_files import atomic_file
+from peercron.system.host.atomic_files import atomic_file, sync_folder
 from peercron.system.host.file_status import exists, is_dir
 from peercron.system.net.address import is_local, split_address
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
@@ -72,12 +72,14 @@ class Host:
         temporary.unlink(missing_ok=True)
         temporary.symlink_to(target)
         temporary.replace(path)
+        sync_folder(path.parent)
 
     def make_folder(self, path: Path) -> None:
         for folder in (*reversed(path.parents), path):
             if not exists(folder):
                 folder.mkdir()
                 folder.chmod(0o755)
+                sync_folder(folder.parent)
 
     def attempt(self, *command: str, user: str = "") -> subprocess.CompletedProcess[str]:
         """Run a program, as root or as `user`. If it cannot start, its status is 127."""

@@ -37,7 +37,8 @@ def remember(folder: Path, spec: NodeSpec) -> None:
         return
     with suppress(OSError):  # if the disk is full, the node says so
         if spec["is_one_host"] and not spec["leaves"]:
-            write_atomically(folder / LAST_SPEC, json.dumps({"spec": spec, "variables": setting_variables()}).encode())
+            text = json.dumps({"spec": spec, "variables": setting_variables()})
+            write_atomically(folder / LAST_SPEC, text.encode(), durable=True)
         else:
             (folder / LAST_SPEC).unlink(missing_ok=True)
 
@@ -60,7 +61,7 @@ def _read_last(folder: Path) -> str:
     with suppress(OSError):
         has_data = record is not None and exists(folder / record.directory / "identity.json")
         if has_data and (folder / LAST_SPEC).stat().st_uid == os.geteuid():
-            return (folder / LAST_SPEC).read_text(encoding="utf-8")
+            return (folder / LAST_SPEC).read_text(encoding="utf-8").strip("\0")  # as after a power failure
     return ""
 
 

@@ -17,6 +17,7 @@ from peercron.client.launcher import node_socket
 from peercron.client.launcher.node_spec import INSTALLED_IN, OWN_VARIABLES, NodeSpec
 from peercron.client.node_directory import START_LOCK, STDERR, try_lock
 from peercron.clock import SystemClock
+from peercron.system.host.atomic_files import make_folders
 
 PROGRAM: Final = "peercron.cli.host_node"
 #: A node must not inherit these variables of systemd. Otherwise it would report its own shutdown, and systemd would end
@@ -66,7 +67,7 @@ class NodeStarter:
     def prepare_folder(self) -> None:
         """Create the data directory. Raises OSError if this process cannot write into it."""
         try:
-            self._folder.mkdir(parents=True, exist_ok=True)
+            make_folders(self._folder)
             if not os.access(self._folder, os.W_OK):
                 raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
         except OSError as error:

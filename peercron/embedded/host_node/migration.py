@@ -23,6 +23,7 @@ from peercron.embedded.host_node.other_members import Claims, OtherMembers, has_
 from peercron.embedded.host_node.placement import Member
 from peercron.errors import ProposalError
 from peercron.node import Node, NodeApi
+from peercron.system.host.atomic_files import make_folders, sync_folder
 from peercron.system.host.file_status import exists
 
 #: Pause between two steps, and the timeout of a request to the cluster.
@@ -105,8 +106,12 @@ def _take_outputs(retired: Path, own: Path) -> None:
         for source in (retired / folder).glob("*.log*"):
             if exists(target := own / folder / source.name):
                 continue
-            target.parent.mkdir(mode=0o700, exist_ok=True)
+            make_folders(target.parent, mode=0o700)
             try:
                 os.link(source, target)
             except OSError:  # the file system has no hard links
-                Path(shutil.copy2(source, own / "output.partial")).replace(target)
+                with open(shutil.copy2(source, own / "output.partial"), "rb") as copy:
+                    os.fsync(copy.fileno())
+                os.replace(copy.name, target)
+        if exists(own / folder):
+            sync_folder(own / folder)

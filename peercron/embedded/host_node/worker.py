@@ -26,6 +26,7 @@ from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.execution.supervisor import application_of
 from peercron.formats.api.credentials import with_pin
 from peercron.system.config.worker_settings import WorkerSettings, load_worker
+from peercron.system.host.atomic_files import make_folders
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
 
@@ -99,7 +100,7 @@ class HostWorker:
         signals.handlers[signal.SIGTERM] = signals.handlers[signal.SIGINT] = connections.terminate
         forward_log(connections.log, settings.name, settings.log_format, settings.log_level)
         forward_job_lines(connections, settings)
-        settings.data_dir.mkdir(mode=0o700, exist_ok=True)
+        make_folders(settings.data_dir, mode=0o700)
         ca_file = str(settings.cacert.absolute()) if settings.cacert else ""
         record = write_record(self._folder, NodeRecord(urls=settings.addresses, ca_file=ca_file), serves=True)
         await connections.start(listener)

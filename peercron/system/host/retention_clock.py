@@ -38,5 +38,5 @@ class RetentionClock:
         self._now_ms, self._read_s = min(now_ms, wall_ms), now_s
         self._jumped_to_ms = min(self._jumped_to_ms or wall_ms, wall_ms) if now_ms < wall_ms else 0
         with suppress(OSError):  # a full disk must not prevent the removal of old data
-            write_atomically(self._path, b"%d %d\n" % (self._now_ms, self._jumped_to_ms))
+            write_atomically(self._path, b"%d %d\n" % (self._now_ms, self._jumped_to_ms), durable=True)
         return self._now_ms
