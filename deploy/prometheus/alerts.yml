@@ -98,6 +98,14 @@ groups:
           summary: The leader of {{ $labels.job }} is late with planned work.
           action: Check its event loop lag and log fsync, or choose another leader with peercron member transfer.
 
+      - alert: PeercronBackupFails # not by peercron_backup_age_seconds, which also grows while nothing changes
+        expr: peercron_backup_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot save its backups."
+          action: peercron doctor names the folder and the reason.
+
       - alert: PeercronRunsStartLate # jobs that wait for a lock, a pool or an earlier run also count
         expr: >-
           max by (job) (histogram_quantile(0.9, sum by (job, instance, le)

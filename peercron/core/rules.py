@@ -194,6 +194,8 @@ WORKER_NAME_RETURN: Final = from_level(5)
 
 # Level 6
 
+#: A member reports that it cannot save its backups.
+BACKUP_PROBLEMS: Final = from_level(6)
 #: A call carries the headers of its caller's hooks.
 CALL_HEADERS: Final = from_level(6)
 #: A call waits for each retry in its queue, and a job can ask for a retry or refuse one.
@@ -208,6 +210,8 @@ KEPT_CANCELLATIONS: Final = from_level(6)
 LATE_FOUNDER_HEALTH: Final = from_level(6)
 #: A young attempt has a `lost_after` too, and the lease of a member can grow.
 PATIENCE: Final = from_level(6)
+#: A restore into a new cluster brings the tokens of the snapshot, although the cluster has a first token.
+RESTORED_TOKENS: Final = from_level(6)
 #: The state records what a rewind needs: when deadlines were set, and long gaps.
 REWINDS: Final = from_level(6)
 #: The members compare their states.

@@ -20,14 +20,14 @@ from typing import Final
 
 from peercron.consensus.log_entry import BATCH, Entry
 from peercron.core.commands.tokens import CreateToken
-from peercron.core.model.tokens import KnownTokens, Scope, Token
+from peercron.core.model.tokens import FIRST_TOKEN, KnownTokens, Scope, Token
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import digest_of, founding_token, is_token, split_pin, with_pin
 from peercron.formats.wire.untyped_msgpack import unpack
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.system.host.atomic_files import atomic_file
 
-NAME: Final = "first"
+NAME: Final = FIRST_TOKEN
 #: Name of the marker file in the data directory. The file contains the time of the node's first start (UTC, in ms).
 NOTE: Final = "founding"
 #: Has the digest of the token that this node has written. A restart with a corrected secret may replace only that one.
@@ -99,18 +99,18 @@ def _write(path: Path, token: str, written: str | None) -> None:
     """Write the token to a file that only this user can read.
 
     The file may exist already, for example if founders on one host share it. Then it must contain the same token,
-    or the one with the digest `written`.
+    or the one with the digest `written`, or nothing, as a power failure can leave it.
     """
     try:
         try:
-            with atomic_file(path, shared_folder=True, overwrite=False) as file:
+            with atomic_file(path, durable=True, shared_folder=True, overwrite=False) as file:
                 file.write(f"{token}\n".encode("ascii"))
         except FileExistsError:
             present = path.read_text(encoding="utf-8", errors="replace").strip()
             if split_pin(present)[0] == split_pin(token)[0]:
                 _renew_pin(path, split_pin(token)[1])
-            elif digest_of(present).hex() == written:
-                with atomic_file(path, shared_folder=True) as file:
+            elif not present.strip("\0 \n") or digest_of(present).hex() == written:
+                with atomic_file(path, durable=True, shared_folder=True) as file:
                     file.write(f"{token}\n".encode("ascii"))
             else:
                 message = f"{path} contains something other than the first token of this cluster; remove the file"
@@ -124,5 +124,5 @@ def _renew_pin(path: Path, pin: str) -> None:
     present = path.read_text(encoding="utf-8", errors="replace").strip()
     token = with_pin(split_pin(present)[0], pin)
     if is_token(present) and token != present:
-        with atomic_file(path, shared_folder=True) as file:
+        with atomic_file(path, durable=True, shared_folder=True) as file:
             file.write(f"{token}\n".encode("ascii"))

@@ -49,6 +49,8 @@ class SnapshotUpload:
     digest: bytes
     #: Feature level of the cluster that wrote the snapshot.
     level: int
+    #: Digest of each of its access tokens -> name.
+    tokens: dict[bytes, str]
 
     @property
     def restore_id(self) -> str:
@@ -80,7 +82,9 @@ async def receive_snapshot(pieces: AsyncIterable[bytes]) -> SnapshotUpload:
     if flaw is not None:
         raise flaw
     header = reader.finish()  # check the checksum first, because errors in the content of a damaged file mean nothing
-    return SnapshotUpload(header, tuple(parts), digest.digest(), content.finish().level)
+    state = content.finish()
+    tokens = {token_digest: token.name for token_digest, token in state.tokens.items()}
+    return SnapshotUpload(header, tuple(parts), digest.digest(), state.level, tokens)
 
 
 async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: bool, by: str = "") -> Done:

@@ -15,14 +15,14 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.model.tokens import KnownTokens
+from peercron.core.model.tokens import FIRST_TOKEN, KnownTokens
 from peercron.core.stored_format import TAGS
 from peercron.errors import TooOld
 from peercron.formats.wire.codec import UnknownRow, unpack_proposal
 from peercron.formats.wire.untyped_msgpack import unpack
 
 #: A log entry that can change the tokens contains one of these names, so other entries need not be decoded. A snapshot
-#: that is restored (AdoptSnapshot) can bring tokens into a cluster that has none.
+#: that is restored (AdoptSnapshot) can bring tokens into a new cluster.
 _MARKS = tuple(TAGS[command].encode() for command in (CreateToken, RevokeToken, AdoptSnapshot))
 
 
@@ -73,6 +73,8 @@ def _tokens_after(state: ClusterState, entries: Iterable[Entry]) -> KnownTokens 
             create_token(scratch, command)
         elif isinstance(command, RevokeToken):
             revoke_token(scratch, command)
+        elif state.generation == 1:  # the snapshot may have revoked the first token; only applying it tells
+            scratch.tokens = {digest: token for digest, token in scratch.tokens.items() if token.name != FIRST_TOKEN}
         required = required or bool(scratch.tokens) or isinstance(command, AdoptSnapshot)
     return KnownTokens(scratch.tokens, required=required) if changed else None
 

@@ -88,3 +88,9 @@ def test_the_tokens_of_a_restored_state_replace_the_others() -> None:
     tokens = AccessTokens(old, [])
     for state in (old, restored):
         assert tokens.current(state, is_behind=False).tokens == state.tokens
+
+
+def test_the_first_token_is_unknown_until_a_restore_that_may_revoke_it_is_applied() -> None:
+    log = logged(CreateToken("first", b"f" * 32, (Scope.ADMIN,)), OPS, AdoptSnapshot("r", 1, b""))
+    found = AccessTokens(ClusterState(), log).current(ClusterState(), is_behind=True)
+    assert (found.required, [token.name for token in found.tokens.values()]) == (True, ["ops"])

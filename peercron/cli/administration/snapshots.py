@@ -1,4 +1,4 @@
-"""peercron snapshot: save the whole cluster to a file, inspect such a file, or restore it into a cluster."""
+"""peercron snapshot: list the backups, save the whole cluster to a file, inspect such a file, or restore it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from peercron.cli.administration import backups
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import print_line, print_record
@@ -35,10 +36,24 @@ _file = click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 
 @click.group()
 def snapshot() -> None:
-    """Save the whole cluster to a file, or restore it.
+    """List backups, save the whole cluster to a file, or restore it.
 
-    A snapshot has all jobs, runs, ledger entries, queues and the shared state.
+    A snapshot has all jobs, runs, ledger entries, queues and the shared state. Each member saves snapshots by itself:
+    its backups.
     """
+
+
+@snapshot.command("list")
+@click.argument("directory", metavar="[DIR]", required=False, type=click.Path(file_okay=False, path_type=Path))
+@common()
+def list_backups(directory: Path | None) -> None:
+    """List the backups of all members, newest first.
+
+    With DIR, list those on this host, which needs no node. DIR is a --backup-dir, the data directory of a node, or that
+    of an application.
+    """
+    options = options_of()
+    backups.print_list(options, backups.of_cluster(options) if directory is None else backups.in_directory(directory))
 
 
 @snapshot.command()
@@ -58,7 +73,7 @@ def save(file: Path, force: bool) -> None:
             header = _verify(Path(written.name))
     except OSError as error:
         raise PeercronError(f"cannot write {file}: {error.strerror}") from None
-    _print_header(options, file, header)
+    _print_header(options, file, header, file.stat().st_size)
     if file.stat().st_size > RESTORE_BYTES_MAX:
         limit = format_size(RESTORE_BYTES_MAX)
         print_line(f"peercron: this snapshot cannot be restored: it is larger than {limit}", err=True)
@@ -68,13 +83,19 @@ def save(file: Path, force: bool) -> None:
 @_file
 @common()
 def inspect(file: Path) -> None:
-    """Check the snapshot in FILE, and show a summary. Works offline. The exit code is 1 if it is damaged."""
-    _print_header(options_of(), file, _verify(file))
+    """Check the snapshot in FILE, and show a summary. The exit code is 1 if it is damaged.
+
+    This works offline, unless FILE is the name of a member's backup.
+    """
+    options = options_of()
+    with backups.local_copy(options, file) as copy:
+        _print_header(options, file, _verify(copy), copy.stat().st_size)
 
 
 @snapshot.command(
-    epilog="The cluster keeps its own members, and its access tokens if it has any. Runs that were active when the "
-    "snapshot was taken get a new attempt if their guarantee allows it."
+    epilog="The cluster keeps its own members. A new cluster gets the access tokens of the snapshot, and one that is "
+    "in use keeps its own. Runs that were active when the snapshot was taken get a new attempt if their guarantee "
+    "allows it."
 )
 @_file
 @click.option("--force", is_flag=True, help="Restore into a cluster that has data, and replace all of it.")
@@ -83,9 +104,15 @@ def inspect(file: Path) -> None:
 def restore(file: Path, force: bool, yes: bool) -> None:
     """Restore the snapshot in FILE into a new cluster.
 
-    If the cluster already has data, the restore is refused unless --force is given.
+    FILE may also be the name of a backup in `peercron snapshot list`, on whichever member it is. If the cluster already
+    has data, the restore is refused unless --force is given.
     """
     options = options_of()
+    with backups.local_copy(options, file) as copy:
+        _restore(options, copy, force=force, yes=yes)
+
+
+def _restore(options: Options, file: Path, *, force: bool, yes: bool) -> None:
     header = _verify(file)
     if force:
         confirm(f"replace everything in the cluster with {_summary(header)}?", yes=yes)
@@ -104,6 +131,9 @@ def restore(file: Path, force: bool, yes: bool) -> None:
         raise Conflict(error.message, error.index, "--force replaces the data of the cluster") from None
     row: Restored = answer.json
     lines = [("restored", _summary(header)), ("generation", str(row["generation"])), ("index", str(row["index"]))]
+    if "tokens" in row:
+        valid = "\n".join(f"{token['name']} ({', '.join(token['scopes'])})" for token in row["tokens"])
+        lines.append(("tokens", valid or "none, so requests need none"))
     lines += [("note", note) for note in row.get("notes", ())]
     print_record(options, row, lines, name="generation")
 
@@ -131,10 +161,9 @@ def _verify(file: Path) -> Header:
     return reader.finish()
 
 
-def _print_header(options: Options, file: Path, header: Header) -> None:
+def _print_header(options: Options, file: Path, header: Header, size: int) -> None:
     from peercron.views.json_rows import instant
 
-    size = file.stat().st_size
     row: dict[str, Any] = {"file": str(file), "size": size, "checksum": "ok", **asdict(header)}
     row["created_at"] = instant(row.pop("created_ms"))
     lines = [

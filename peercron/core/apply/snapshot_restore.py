@@ -32,6 +32,7 @@ from peercron.core.apply.old_cluster_nodes import (
     keep_inherited_attempts,
 )
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
+from peercron.core.apply.restored_tokens import tokens_after_restore
 from peercron.core.apply.runs import advance, cancel
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -68,7 +69,7 @@ KEPT: Final = GROWING | frozenset({
     "staged_files",  # Job files that their senders may still be uploading.
     "health", "edges",  # The results of health checks and probes; a restore clears them.
     "watch_revision",  # The last change of the health checks and probes.
-    "tokens",  # Access tokens. The snapshot's tokens are restored only if the cluster has no tokens.
+    "tokens",  # Access tokens. `restored_tokens` says when those of the snapshot are restored.
 })  # fmt: skip
 DIGEST_BYTES: Final = 32
 LOST: Final = coded("restored_over")
@@ -178,7 +179,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     Each job continues at its cursor in the snapshot, so its misfire policy decides about the slots since the snapshot.
     All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
-    tokens = state.tokens or restored.tokens
+    tokens = tokens_after_restore(state, restored)
     is_older = restored.level not in rules.REPAIRS and state.level in rules.REPAIRS
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
     may_still_run = state.level in rules.OLD_CLUSTER and not is_same_cluster(state, restored)

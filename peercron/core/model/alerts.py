@@ -34,6 +34,7 @@ TOO_SLOW: Final = "s"
     states_differ=6,
     orphaned_calls=6,
     crashing_calls=6,
+    backup=6,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -71,6 +72,7 @@ class ProblemKind(StrEnum):
     STATES_DIFFER = "states_differ"  # The states of members differ, and none has a majority. The leader reports this.
     ORPHANED_CALLS = "orphaned_calls"  # No job takes the calls in a queue. The leader reports this.
     CRASHING_CALLS = "crashing_calls"  # A call keeps losing its process. The leader reports this.
+    BACKUP = "backup"  # A member cannot save its backups.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.

@@ -124,6 +124,9 @@ _BY_RANK: Final = (
         "its TLS certificate",
         check="certificate_expires",
     ),
+    Kind(
+        "backup", "node", "cannot save backups", "its backups", check="backup_failed", recovered="saves backups again"
+    ),
     Kind("stalled", "job", "is stalled", "slots without a success", check="job_stalled"),
     Kind("no_success", "job", "has not succeeded in time", "an overdue success", check="job_without_success"),
     Kind("flow_late", "job", "has a flow that takes too long", "a long flow", check="flow_late"),

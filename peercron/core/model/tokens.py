@@ -11,6 +11,8 @@ from peercron.core.stored_format import since, values_since
 
 #: Length of a SHA-256 hash. Tokens are long and random, so this fast hash is safe for them.
 DIGEST_BYTES: Final = 32
+#: Name of the token that a new cluster derives from its secret (--first-token).
+FIRST_TOKEN: Final = "first"
 
 
 @values_since(worker=4)

@@ -1,8 +1,8 @@
 """Reports problems that a node finds only if it checks for them, such as a late run or a full disk.
 
-Each node reports its own clock, disk and certificate. The leader reports the rest: late and long runs, late flows,
-stalled jobs, jobs without a success, dead letters, stuck calls, nodes that cause repeated runs, and a cluster that
-cannot lose another voter. The leader also starts reminders of open problems.
+Each node reports its own clock, disk, certificate and backups. The leader reports the rest: late and long runs, late
+flows, stalled jobs, jobs without a success, dead letters, stuck calls, nodes that cause repeated runs, and a cluster
+that cannot lose another voter. The leader also starts reminders of open problems.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.queries.alert_recipients import channels_to_remind, untold_channels
 from peercron.core.queries.late_founders import real_problems
 from peercron.core.reasons import coded
+from peercron.daemon.doctor.backups import backup_findings
 from peercron.daemon.doctor.certificates import certificate_findings
 from peercron.daemon.doctor.node import clock_findings, disk_findings
 from peercron.errors import ProposalError
@@ -44,7 +45,7 @@ REPORT_S: Final = 5.0
 #: At most this many nodes have an alert about repeated runs at a time. One bad network can hit thousands of workers.
 REPEATS_ALERTS_MAX: Final = 20
 #: Problems that each node reports about itself.
-OWN: Final = frozenset({ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE})
+OWN: Final = frozenset({ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE, ProblemKind.BACKUP})
 WATCHED: Final = REPORTED - OF_COMPARISONS
 
 Reports = dict[str, ProblemReport]
@@ -96,6 +97,8 @@ class ProblemWatcher:
             ProblemKind.DISK: disk_findings(name, self._node.settings.data_dir),
             ProblemKind.CERTIFICATE: certificate_findings(name, self._certificates, now_ms),
         }
+        if self._node.state.level in rules.BACKUP_PROBLEMS:
+            findings[ProblemKind.BACKUP] = backup_findings(name, self._node.counters)
         for kind, each in findings.items():
             finding = next((found for found in each if found.severity is not Severity.NOTE), None)
             if finding is not None:

@@ -11,6 +11,7 @@ from peercron.clock import Clock
 from peercron.daemon.background import (
     alert_sender,
     application_job_expiry,
+    backups,
     dead_mans_switch,
     history_copier,
     outage_alerts,
@@ -44,9 +45,11 @@ class BackgroundTasks:
         relay = Relay(node, clock, self.outbox, certificates)
         self.output_sender = output_sender.OutputSender(node, clock, self.session, certificates, relay)
         self.outage_alerts = outage_alerts.OutageAlerts(node, clock, self.outbox, certificates)
+        self.backups = backups.Backups(node, clock)
         self._cleanup = AsyncExitStack()
         self._cleanup.push_async_callback(self.session.close)
         self._cleanup.push_async_callback(self._outside.close)
+        self._cleanup.push_async_callback(self.backups.close)
 
     async def start(self) -> None:
         """Start the tasks. Each one pauses before its first action."""
@@ -68,6 +71,7 @@ class BackgroundTasks:
             (self.outage_alerts.look, outage_alerts.LOOK_EVERY_S),
             (pings.look, dead_mans_switch.LOOK_EVERY_S),
             (history.look, history_copier.LOOK_EVERY_S),
+            (self.backups.look, backups.LOOK_EVERY_S),
             (lambda: application_job_expiry.delete_expired_jobs(node, clock), application_job_expiry.LOOK_EVERY_S),
         )
         for action, every_s in actions:

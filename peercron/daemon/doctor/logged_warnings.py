@@ -97,6 +97,7 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "session_refused",
         "two_voters",
         "snapshot_failed",
+        "backup_failed",
         "session_lost",
         "session_expired",
         "alert_not_sent",

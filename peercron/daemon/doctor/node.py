@@ -14,6 +14,7 @@ from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
+from peercron.daemon.doctor.backups import backup_findings
 from peercron.daemon.doctor.history import history_findings
 from peercron.daemon.doctor.logged_warnings import logged_findings
 from peercron.daemon.doctor.long_turns import long_turn_findings
@@ -58,6 +59,7 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
     yield from clock_findings(where, gauges)
     yield from disk_findings(where, node.settings.data_dir)
     yield from history_findings(where, node.history, node.settings.data_dir, now_ms)
+    yield from backup_findings(where, node.counters)
     yield from _speed(where, node.counters)
     if gauges.leads and gauges.due_ms is not None and now_ms - gauges.due_ms > OVERDUE_MS_MAX:
         what = f"the leader is {(now_ms - gauges.due_ms) // 1_000} s late with planned work"

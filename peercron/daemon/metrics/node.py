@@ -43,6 +43,7 @@ def all_metrics(node: NodePort, now_ms: int, certificates: NodeCertificates | No
         _certificate(certificates, now_ms),
         *_consensus(node, current, status, now_ms),
         *_counters(node.counters),
+        *_backups(node.counters, now_ms),
         *_log_drops(),
         *_clock(current),
         *_members(state, status, leads=current.leads),
@@ -147,6 +148,17 @@ def _counters(own: Counters) -> Iterator[Metric]:
         "Comparisons of the members' states that this node has led.",
         ("outcome",),
         compared,
+    )
+
+
+def _backups(own: Counters, now_ms: int) -> Iterator[Metric]:
+    yield gauge(
+        "peercron_backup_age_seconds",
+        "Age of this node's newest backup. It grows while nothing changes. Without a backup there is no sample.",
+        None if own.backup_ms is None else max(0, now_ms - own.backup_ms) / MS_PER_S,
+    )
+    yield gauge(
+        "peercron_backup_failing", "1 if this node's last try to save a backup failed.", bool(own.backup_problem)
     )
 
 

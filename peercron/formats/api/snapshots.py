@@ -4,7 +4,8 @@ from typing import Final, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import ANYTHING, Content, Endpoint, NoQuery, NotJson, Reads
-from peercron.formats.api.field_types import Count, Query
+from peercron.formats.api.field_types import Count, Instant, Query
+from peercron.formats.api.tokens import TokenView
 
 
 class Origin(TypedDict):
@@ -20,7 +21,9 @@ class Restored(TypedDict):
 
     index: index of the command that replaced the state
     generation: grows with each restore; indexes of different generations cannot be compared
-    notes: the runs that wait for hosts of the old cluster, in sentences for people; missing if there are none
+    tokens: the access tokens that are valid now; empty: requests need none; missing before release 0.6.0
+    notes: the tokens that were dropped, renamed or left out, and the runs that wait for hosts of the old cluster, in
+        sentences for people; missing if there are none
     """
 
     restored: Origin
@@ -30,6 +33,7 @@ class Restored(TypedDict):
     runs: Count
     ledger: Count
     keys: Count
+    tokens: NotRequired[list[TokenView]]
     notes: NotRequired[list[str]]
 
 
@@ -42,6 +46,51 @@ class RestoreQuery(Query):
     force: bool = False
 
 
+class BackupView(TypedDict):
+    """A snapshot that a member has saved by itself.
+
+    name: the name of the file
+    path: where the file is on the member's host
+    saved_by: the member that has saved it
+    size: in bytes
+    """
+
+    name: str
+    path: str
+    saved_at: Instant
+    saved_by: str
+    cluster: str
+    size: Count
+    index: Count
+    jobs: Count
+    runs: Count
+    keys: Count
+
+
+class NodeBackups(TypedDict):
+    """The backups in the folder of one member. Members that share a folder list the same files.
+
+    problem: why the list is missing or incomplete, or why the member cannot save a backup; empty if all is well
+    """
+
+    node: str
+    backups: list[BackupView]
+    problem: str
+
+
+class BackupList(TypedDict):
+    nodes: list[NodeBackups]
+
+
+class BackupQuery(Query):
+    """Where to fetch a backup.
+
+    node: the member that has the file; default: the answering node
+    """
+
+    node: str | None = None
+
+
 TAG: Final = "cluster"
 _FILE: Final = Content(kinds={"application/octet-stream": ANYTHING})
 SAVE: Final = Endpoint[NoQuery, NotJson](
@@ -49,4 +98,14 @@ SAVE: Final = Endpoint[NoQuery, NotJson](
 )
 RESTORE: Final = Endpoint[RestoreQuery, Restored](
     "restoreSnapshot", "PUT", "/v1/snapshot", Scope.ADMIN, body=_FILE, extra_errors=(408,)
+)
+LIST_BACKUPS: Final = Endpoint[NoQuery, BackupList]("listBackups", "GET", "/v1/backups", Scope.READ)
+GET_BACKUP: Final = Endpoint[BackupQuery, NotJson](
+    "getBackup",
+    "GET",
+    "/v1/backups/{name}",
+    Scope.ADMIN,
+    responses={200: _FILE},
+    path_parameters={"name": {"type": "string", "description": "the name of the file"}},
+    extra_errors=(429,),
 )

@@ -164,11 +164,11 @@ class SnapshotReader:
 
 
 class SnapshotChecker(SnapshotReader):
-    """Reads a snapshot to find out whether it is readable. Keeps nothing of the state but its feature level."""
+    """Reads a snapshot to find out whether it is readable. Keeps only its feature level and its tokens."""
 
     def _take(self, name: str, *rest: Any) -> None:
         super()._take(name, *rest)
-        self._state = ClusterState(level=self._state.level)
+        self._state = ClusterState(level=self._state.level, tokens=self._state.tokens)
 
 
 def _check_format(first: tuple[Any, ...] | None) -> None:

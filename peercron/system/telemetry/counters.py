@@ -30,6 +30,10 @@ class Counters:
     snapshots: Counter[str] = field(default_factory=Counter)
     snapshot_s: Histogram = field(default_factory=lambda: Histogram(SNAPSHOT_S))
     snapshot_bytes: int = 0
+    #: When this node saved its newest backup. None: it has none, or has not looked yet.
+    backup_ms: int | None = None
+    #: Why its last try to save one failed. Empty: it did not.
+    backup_problem: str = ""
     #: The comparisons of states that this node has led, by outcome.
     comparisons: Counter[str] = field(default_factory=Counter)
 

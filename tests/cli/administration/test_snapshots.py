@@ -7,7 +7,7 @@ import json
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -81,7 +81,7 @@ def test_an_incomplete_snapshot_is_not_kept(shell: Shell, tmp_path: Path, monkey
     """No file is created if the snapshot was cut off or changed during the download."""
     path = tmp_path / "now.snapshot"
     for pieces in ([SMALL[:-1]], [SMALL[:600], b"x" + SMALL[601:]]):
-        monkeypatch.setattr(snapshot_routes, "_file", lambda *_, pieces=pieces: iter(pieces))
+        monkeypatch.setattr(snapshot_routes, "file_pieces", lambda *_, pieces=pieces: iter(pieces))
         result = shell("snapshot", "save", str(path))
         assert (result.exit_code, "is damaged" in result.stderr) == (1, True)
         assert os.listdir(tmp_path) == []
@@ -92,8 +92,8 @@ def test_a_node_that_hangs_does_not_stop_a_backup_for_ever(
 ) -> None:
     ended = asyncio.Event()
 
-    async def hang(_: web.Request, response: web.StreamResponse, pieces: Iterator[bytes]) -> None:
-        await response.write(next(pieces))
+    async def hang(_: web.Request, response: web.StreamResponse, pieces: AsyncIterator[bytes]) -> None:
+        await response.write(await anext(pieces))
         await ended.wait()
 
     monkeypatch.setattr(snapshot_routes, "_send", hang)
@@ -239,3 +239,22 @@ def test_a_snapshot_that_is_too_large_to_restore_is_reported(
     monkeypatch.setattr(snapshots, "RESTORE_BYTES_MAX", 10)
     result = shell("snapshot", "save", str(tmp_path / "x"))
     assert (result.exit_code, "cannot be restored: it is larger than 10 B" in result.stderr) == (0, True)
+
+
+def test_the_backups_in_a_directory_are_listed_without_a_node(shell: Shell, tmp_path: Path) -> None:
+    folder = tmp_path / "peercron-data" / "7400" / "backups"
+    folder.mkdir(parents=True)
+    good, bad = (folder / f"20270115T08000{n}Z-n1-0123abcd.snapshot" for n in (0, 1))
+    good.write_bytes(SMALL)
+    bad.write_bytes(b"\0" * 100)
+    (folder / "notes.txt").write_text("text")
+    for directory in (folder, folder.parent, folder.parent.parent):
+        result = shell("snapshot", "list", str(directory), "-o", "name", PEERCRON_ADDR="")
+        assert (result.exit_code, result.stdout, f"{bad} is damaged" in result.stderr) == (0, f"{good}\n", True)
+    assert f"peercron snapshot restore {good} --force" in shell.ok("snapshot", "list", str(folder))
+    assert shell("snapshot", "list", str(tmp_path / "none")).exit_code == 1
+
+
+def test_a_backup_that_no_member_has_is_not_found(shell: Shell) -> None:
+    result = shell("snapshot", "restore", "20270115T080000Z-n1-0123abcd.snapshot")
+    assert (result.exit_code, "no member lists such a backup" in result.stderr) == (3, True)

@@ -5,28 +5,30 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 import aiohttp
 from aiohttp import web
 
-from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESTORE_BYTES_MAX
 from peercron.daemon.http.auth import caller_of
+from peercron.daemon.http.commit import record_change
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.routes.administration.tokens import token_view
 from peercron.errors import Busy
 from peercron.formats.api import snapshots as api
 from peercron.formats.api.endpoint import NoQuery
-from peercron.formats.wire.snapshot_file import Header, SnapshotFileWriter
-from peercron.node.port import NodePort
+from peercron.formats.wire.snapshot_file import Header
+from peercron.node.commit import log_change
+from peercron.node.snapshot_content import file_pieces, header_of
 from peercron.node.snapshot_restore import receive_snapshot, restore_snapshot
 from peercron.units import counted
-from peercron.version import __version__
 from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
+from peercron.views.restored_tokens import token_notes
 
 #: How many snapshots a node may save, and how many it may restore, at the same time. Both need much memory: a save
 #: keeps a copy of the state's tables, and a restore keeps the whole file.
@@ -35,6 +37,8 @@ AT_ONCE: Final = {"save": 4, "restore": 1}
 READ_TIMEOUT_S: Final = 60.0
 #: A download is aborted if its client reads nothing for this long.
 WRITE_TIMEOUT_S: Final = 60.0
+#: How long a download waits for its entry in the audit log.
+AUDIT_S: Final = 1.0
 
 #: Counts the saves and the restores that are in progress. It has the same keys as AT_ONCE.
 IN_PROGRESS: web.AppKey[Counter[str]] = web.AppKey("in_progress", Counter)
@@ -47,49 +51,44 @@ async def save(request: web.Request, _: NoQuery) -> web.StreamResponse:
     Without ?consistency=stale, it contains every write that was acknowledged before the request.
     """
     node = node_of(request)
-    with _limited(request, "save"):
-        state = await fresh_state(request)
-        # There must be no `await` between the next two lines, so that the header and the blocks have the same index.
-        header = _header(node, state, request.app[CLOCK].wall_ms())
-        blocks = node.snapshot_blocks()
+    with limited(request, "save"):
+        await fresh_state(request)
+        header, blocks = header_of(node, request.app[CLOCK].wall_ms()), node.snapshot_blocks()
+        await record_save(request, "")
         name = f"{header.cluster}-{header.index}.snapshot"
-        headers = {"Content-Type": "application/octet-stream", "Content-Disposition": f'attachment; filename="{name}"'}
-        response = web.StreamResponse(headers=headers)
-        await response.prepare(request)
-        if request.method == "GET":
-            await _send(request, response, _file(header, blocks))
-        return response
+        return await send_file(request, name, _file(header, blocks))
 
 
-def _header(node: NodePort, state: ClusterState, now_ms: int) -> Header:
-    return Header(
-        cluster=node.settings.cluster,
-        index=state.index,
-        generation=state.generation,
-        term=node.term,
-        created_ms=now_ms,
-        version=__version__,
-        jobs=len(state.jobs),
-        runs=len(state.runs) + sum(map(len, state.ended_runs.values())),
-        ledger=sum(map(len, state.ledger.values())),
-        keys=state.key_count,
-        members=len(state.members),
-    )
+async def _file(header: Header, blocks: Iterator[bytes]) -> AsyncIterator[bytes]:
+    for piece in file_pieces(header, blocks):
+        yield piece
 
 
-def _file(header: Header, blocks: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the bytes of the snapshot file. An empty piece marks a point where the sender may let other tasks run."""
-    writer = SnapshotFileWriter()
-    yield writer.begin(header)
-    for block in blocks:
-        yield from writer.write(block)
-        yield b""
-    yield writer.end()
+async def record_save(request: web.Request, name: str) -> None:
+    """Put a download of the whole state into the audit log. Without a majority, only this node's log has it."""
+    if request.method != "GET":
+        return
+    with suppress(TimeoutError):
+        if node_of(request).leader() is not None:
+            async with asyncio.timeout(AUDIT_S):
+                await record_change(request, "save_snapshot", name)
+                return
+    log_change("save_snapshot", name, caller_of(request))
 
 
-async def _send(request: web.Request, response: web.StreamResponse, pieces: Iterator[bytes]) -> None:
+async def send_file(request: web.Request, name: str, pieces: AsyncIterator[bytes]) -> web.StreamResponse:
+    """Answer with a snapshot file."""
+    headers = {"Content-Type": "application/octet-stream", "Content-Disposition": f'attachment; filename="{name}"'}
+    response = web.StreamResponse(headers=headers)
+    await response.prepare(request)
+    if request.method == "GET":
+        await _send(request, response, pieces)
+    return response
+
+
+async def _send(request: web.Request, response: web.StreamResponse, pieces: AsyncIterator[bytes]) -> None:
     try:
-        for piece in pieces:
+        async for piece in pieces:
             if piece:
                 async with asyncio.timeout(WRITE_TIMEOUT_S):
                     await response.write(piece)
@@ -107,10 +106,12 @@ async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored
     """Restore a snapshot: replace the data of the cluster with the file in the body.
 
     If the cluster already has data, such as jobs or keys, the request is refused unless it has ?force=1. A forced
-    restore first ends all live runs. The cluster always keeps its members, and its access tokens if it has any.
+    restore first ends all live runs. The cluster always keeps its members. A new cluster gets the snapshot's access
+    tokens, and one that is in use keeps its own.
     """
-    with _limited(request, "restore"):
+    with limited(request, "restore"):
         upload = await receive_snapshot(_uploaded_pieces(request))
+        before = dict(node_of(request).state.tokens)
         done = await restore_snapshot(node_of(request), upload, force=query.force, by=caller_of(request))
     header, state = upload.header, node_of(request).state
     restored: api.Restored = {
@@ -122,7 +123,10 @@ async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored
         "ledger": header.ledger,
         "keys": header.keys,
     }
-    if notes := [*member_notes(state), *[WORKERS_AWAITED] * bool(state.awaited_grace_ms)]:
+    tokens = [token_view(request, token) for token in sorted(state.tokens.values(), key=lambda token: token.name)]
+    restored["tokens"] = [token for token in tokens if not token["expired"]]
+    notes = [*token_notes(before, upload.tokens, state.tokens), *member_notes(state)]
+    if notes := notes + [WORKERS_AWAITED] * bool(state.awaited_grace_ms):
         restored["notes"] = notes
     return restored
 
@@ -148,7 +152,7 @@ async def _next_piece(request: web.Request) -> bytes:
 
 
 @contextmanager
-def _limited(request: web.Request, action: str) -> Iterator[None]:
+def limited(request: web.Request, action: str) -> Iterator[None]:
     """Count a save or restore while it is in progress. Raises Busy if the limit in AT_ONCE is already reached."""
     in_progress = request.app[IN_PROGRESS]
     if in_progress[action] >= AT_ONCE[action]:

@@ -30,7 +30,7 @@ FIRST_TOKEN: Final = (
 async def list_tokens(request: web.Request, _: NoQuery) -> api.TokenList:
     """List the access tokens: name, scopes and expiry. The tokens themselves are not stored."""
     tokens = sorted((await fresh_state(request)).tokens.values(), key=lambda token: token.name)
-    return {"tokens": [_token_view(request, token) for token in tokens]}
+    return {"tokens": [token_view(request, token) for token in tokens]}
 
 
 @serves(api.CREATE)
@@ -58,7 +58,7 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
         raise Refused("conflict", detail)
     if (certificates := request.app[CERTIFICATES]) is not None:
         token = with_pin(token, certificates.pin)
-    return {**_token_view(request, row), "token": token} if token else cast("api.TokenMade", _token_view(request, row))
+    return {**token_view(request, row), "token": token} if token else cast("api.TokenMade", token_view(request, row))
 
 
 @serves(api.REVOKE)
@@ -75,7 +75,7 @@ def _is_shown(request: web.Request, digest: bytes) -> bool:
     return is_token(shown) and digest_of(shown) == digest
 
 
-def _token_view(request: web.Request, token: Token) -> api.TokenView:
+def token_view(request: web.Request, token: Token) -> api.TokenView:
     now_ms = max(node_of(request).state.now_ms, request.app[CLOCK].wall_ms())
     view: api.TokenView = {
         "name": token.name,

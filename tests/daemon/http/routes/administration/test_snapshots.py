@@ -96,14 +96,14 @@ async def test_an_interrupted_snapshot_is_recognizable(site: Site, monkeypatch: 
         yield b"x" * 10
         raise OSError
 
-    monkeypatch.setattr(snapshots, "_file", broken)
+    monkeypatch.setattr(snapshots, "file_pieces", broken)
     with pytest.raises(aiohttp.ClientError):
         await site.get("/v1/snapshot")
     assert not site.node.state.jobs
 
 
 async def test_a_head_request_reads_no_state(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshots, "_file", None)
+    monkeypatch.setattr(snapshots, "file_pieces", None)
     answer = await site.ask("HEAD", "/v1/snapshot")
     assert (answer.status, answer.body) == (200, b"")
 
@@ -123,6 +123,7 @@ async def test_a_snapshot_is_restored_into_an_empty_cluster(site: Site, caplog: 
     answer = await site.ask("PUT", "/v1/snapshot", FILE)
     assert answer.status == 200, answer.text
     assert answer.json == {
+        "tokens": [],
         "restored": {"cluster": "other", "index": 9, "generation": 1},
         "index": site.node.state.index,
         "generation": 2,
