@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
@@ -167,6 +167,10 @@ class Driver:
             else:
                 self._halt(error)
             return None
+
+    def hold_snapshots_for(self, wait: Callable[[], Awaitable[None]]) -> None:
+        """Await this function before each own snapshot replaces log entries."""
+        self._snapshotter.before_publishing = wait
 
     @property
     def is_busy_for_snapshot(self) -> bool:

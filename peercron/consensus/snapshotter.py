@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
@@ -75,6 +75,8 @@ class Snapshotter:
         self._loop = asyncio.get_running_loop()
         self._task: asyncio.Task[None] | None = None
         self._not_before_s = float("-inf")
+        #: Awaited before a snapshot is published. From then on, a restart no longer applies the entries that it covers.
+        self.before_publishing: Callable[[], Awaitable[None]] | None = None
 
     @property
     def is_due(self) -> bool:
@@ -128,6 +130,8 @@ class Snapshotter:
             while piece := self._next_piece(blocks):
                 await self._in_thread(partial(writer.write, piece))
                 await asyncio.sleep(0)  # waiting for a thread that is done already does not pause
+            if self.before_publishing is not None:
+                await self.before_publishing()
             info = await self._in_thread(writer.finish)
         except Exception:  # for example an OSError, or the RuntimeError of a system that allows no more threads
             with suppress(OSError):

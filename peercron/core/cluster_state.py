@@ -12,11 +12,11 @@ from peercron.core.model.alerts import Channel, Notice, OpenAlert, Silence, Stre
 from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.call_results import CallResult, CallResultIndex
 from peercron.core.model.dependencies import Heard
-from peercron.core.model.event_log import EventLog
+from peercron.core.model.event_log import EventLog, audit_event
 from peercron.core.model.event_statistics import Statistics
 from peercron.core.model.flows import End, Flow, FlowGraph, Step
 from peercron.core.model.health_results import Opinion
-from peercron.core.model.history_rows import Incident, Unwritten
+from peercron.core.model.history_rows import AuditEntry, Incident, Unwritten
 from peercron.core.model.idempotency import Answered
 from peercron.core.model.incoming_payloads import Payload, PayloadUpload
 from peercron.core.model.job_file_uploads import StagedFile
@@ -419,6 +419,17 @@ class ClusterState:
             self.statistics.count_event(self.now_ms, kind, what, name, facts)
         if self.unwritten is not None and kind in INCIDENT_KINDS:
             self.unwritten.append(Incident(self.now_ms, kind, what, name))
+
+    def record_change(
+        self, what: str, name: str, namespace: str, by: str, *, n: int = 1, is_data: bool = False
+    ) -> None:
+        """Add the `n`th entry of this command to the audit log. The history file gets it, unless it changes data."""
+        if self.event_log is not None:
+            self.event_log.audit.add(
+                audit_event(self.index, n, self.now_ms, what, name, namespace, by), is_data=is_data
+            )
+        if self.unwritten is not None and not is_data:
+            self.unwritten.append(AuditEntry(self.index, n, self.now_ms, what, name, namespace, by))
 
     def touch(self, job_uid: str) -> None:
         """Mark a job as changed, after a change of the job, its cursor, its slices or its runs."""

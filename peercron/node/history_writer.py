@@ -1,7 +1,8 @@
-"""Writes ended runs, slots without a run, and incidents to this node's history file.
+"""Writes ended runs, slots without a run, incidents and the audit log to this node's history file.
 
 The rows come from the log entries that the node applies. After a crash the node applies the log again from its last
-snapshot, and ignores rows that are already in the file.
+snapshot, and ignores rows that are already in the file. The file is synced before each snapshot is published, so a
+power failure takes only rows that the log brings back.
 
 If a snapshot has replaced log entries whose rows are not in the file, these rows come from the ledger. The ledger is a
 part of the state and has only the newest rows of each job, so there may be a gap in the file. Then
@@ -20,7 +21,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -29,10 +30,12 @@ from peercron.core import rules
 from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_JOBS_KEPT
-from peercron.core.model.history_rows import HistoryRow, Incident, Unwritten
+from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident, Unwritten
 from peercron.core.model.rewinds import Rewind
 from peercron.core.queries.history_rows import known_moves, known_rows
 from peercron.errors import Refused
+from peercron.node.history.audit_backlog import AuditBacklog
+from peercron.node.history.audit_table import AuditGap, audit_gaps
 from peercron.node.history.damage import Loss, aside_path, damage_of, delete
 from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
 from peercron.node.history.limits import (
@@ -46,6 +49,7 @@ from peercron.node.history.limits import (
 )
 from peercron.node.history.queries import gaps
 from peercron.node.history.rewinds import has_rewound
+from peercron.node.history.trimming import Unfinished
 from peercron.system.background_tasks import Tasks
 from peercron.system.host.file_status import exists
 from peercron.system.host.full_disk_errors import free_space
@@ -59,12 +63,21 @@ BATCH_S: Final = 0.5
 RETRY_S: Final = 30.0
 #: How often the file is trimmed to its limits for age and size.
 TRIM_EVERY_S: Final = 600.0
+#: Trimming pauses after TRIM_S, for TRIM_REST_S, so that new rows are written meanwhile.
+TRIM_S: Final = 2.0
+TRIM_REST_S: Final = 0.1
+#: How long a snapshot waits for the file to be synced. Then it goes on, because the log must not fill the disk.
+SYNC_S: Final = 30.0
 #: How long a query waits for rows that are not written yet, and how long a stopping node waits for its last rows.
 SETTLE_S: Final = 2.0
 #: A thread that reads the ledgers of many jobs pauses for REST_S after every ROWS_PER_REST rows. The pauses leave time
 #: for the rest of the node.
 REST_S: Final = 0.01
 ROWS_PER_REST: Final = 500
+
+
+class NoRoom(OSError):
+    """The disk is almost full."""
 
 
 class StateHolder(Protocol):
@@ -75,7 +88,7 @@ class StateHolder(Protocol):
 
 
 class History:
-    """The history that one node keeps: ended runs, slots without a run, and incidents.
+    """The history that one node keeps: ended runs, slots without a run, incidents and the audit log.
 
     Args:
         machine: the state machine, which collects the rows to write.
@@ -91,6 +104,7 @@ class History:
         self._had_file = machine.state.level in rules.HISTORY_FILE
         #: The gaps of the file, as of its last change.
         self.gaps: Sequence[Gap] = ()
+        self.audit_gaps: Sequence[AuditGap] = ()
         #: Damage that was found in the file, which is not replaced yet. Empty: none.
         self._damage = ""
         self._generation = machine.generation
@@ -98,6 +112,16 @@ class History:
         self.problem = ""
         #: True during the pause after a failed write. Queries then do not wait for the pending rows.
         self._is_pausing = False
+        #: The state as of the last turn. A snapshot from the leader replaces this object.
+        self._state = machine.state
+        #: True: the node has not applied a part of the log, and other nodes may have rows of it that the state lacks.
+        self._has_skipped = False
+        self._audit = AuditBacklog(machine.state)
+        #: How many syncs were asked for, and how many of those are done.
+        self._syncs_asked = self._syncs_done = 0
+        #: When the file is trimmed next. It is trimmed earlier if it is too large, unless that has not helped before.
+        self._trim_at_s, self._trimming_helps, self._is_trimmed = 0.0, True, False
+        self._retention_clock: RetentionClock | None = None
         #: Rows that are not written yet.
         self._waiting: list[Unwritten] = []
         #: How many rows were taken from the state so far, and how many of those were written or dropped.
@@ -105,6 +129,8 @@ class History:
         #: Runs that ended up to this time may be missing from both the file and `_waiting`. None: no rows are missing.
         self._behind_to_ms = machine.state.now_ms if file is not None else None
         self._wake, self._progress = asyncio.Event(), asyncio.Event()
+        #: Set while somebody waits for the pending rows.
+        self._hurry = asyncio.Event()
         self._closing = threading.Event()
         self._writer = ThreadPoolExecutor(1, "history")
         self._questions = asyncio.Semaphore(QUESTIONS_MAX)
@@ -122,19 +148,29 @@ class History:
 
     def after_turn(self) -> None:
         """Take the new rows from the state. Called after each turn of the consensus loop."""
-        rows = self._machine.state.unwritten
-        if self._generation != self._machine.generation and rows is not None:
+        state = self._machine.state
+        if (rows := state.unwritten) is None:
+            return
+        if self._generation != self._machine.generation:
             self._generation = self._machine.generation
-            self._behind_to_ms = _applied_ms(rows) or self._machine.state.now_ms
+            self._behind_to_ms = _applied_ms(rows) or state.now_ms
+            if state is not self._state and state.event_log is not None:
+                self._audit.skip_to(state.event_log.audit.floor[0], self._behind_to_ms)
+                self._has_skipped = True
+            self._state = state
             self._wake.set()
         if not rows:
+            self._audit.add((), state)
             return
-        self._waiting += rows
-        self._taken += len(rows)
+        entries = [row for row in rows if type(row) is AuditEntry]
+        self._audit.add(entries, state)
+        others = [row for row in rows if type(row) is not AuditEntry] if entries else rows
+        self._waiting += others
+        self._taken += len(others)
         rows.clear()
         if len(self._waiting) > WAITING_MAX:
             self._settled += len(self._waiting)
-            self._behind_to_ms, self._waiting = self._machine.state.now_ms, []
+            self._behind_to_ms, self._waiting = state.now_ms, []
         self._wake.set()
 
     @property
@@ -145,13 +181,22 @@ class History:
     @property
     def is_written(self) -> bool:
         """True: the file has the rows of all entries that this node has applied."""
-        return not (self.is_behind or self._waiting or self._machine.state.unwritten)
+        return not (self.is_behind or self._waiting or self._audit or self._machine.state.unwritten)
 
     async def flush(self) -> bool:
         """Wait up to SETTLE_S until the rows that are pending now are in the file. Returns whether they are."""
-        taken = self._taken
-        await self._settle(taken)
-        return self._settled >= taken and not self.is_behind
+        self.after_turn()
+        return await self._settle(SETTLE_S)
+
+    async def sync(self) -> None:
+        """Wait until the rows of all applied entries survive a power failure. Give up if the file cannot be written.
+
+        The file then still knows how far it is complete. So rows that are lost nevertheless become a gap.
+        """
+        if self._is_started and not self._closing.is_set():
+            self.after_turn()
+            self._syncs_asked += 1
+            await self._settle(SYNC_S, self._syncs_asked)
 
     @property
     def loss(self) -> Loss | None:
@@ -183,7 +228,7 @@ class History:
             raise Refused("not_ready", f"the history file cannot be read: {self.problem or error}", 0) from None
 
     async def _read(self, file: HistoryFile, question: Question[Answer]) -> Answer:
-        await self._settle(self._taken)
+        await self._settle(SETTLE_S)
         async with self._questions:
             with self._noting_damage(file):
                 return await asyncio.to_thread(file.read, question)
@@ -191,36 +236,35 @@ class History:
     @contextmanager
     def _noting_damage(self, file: HistoryFile) -> Iterator[None]:
         """If the block raises an error that proves damage, let the writing task replace the file."""
-        epoch = file.epoch
+        epoch, was_open = file.epoch, file.is_open
         try:
             yield
         except sqlite3.Error as error:
             # The error of a file that was replaced meanwhile says nothing about the new one.
-            if file.is_open and epoch == file.epoch and not epoch % 2 and (damage := damage_of(error)):
+            if was_open and file.is_open and epoch == file.epoch and not epoch % 2 and (damage := damage_of(error)):
                 self._damage = damage
                 self._wake.set()
             raise
 
-    async def add_copies(self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
-        """Add rows from another node, and replace `gap` by `left`: the parts of the gap that are still missing.
-
-        Raises sqlite3.Error or OSError.
-        """
+    async def fill(self, change: Callable[[HistoryFile], None]) -> None:
+        """Call a function that adds rows from another node to the file. Raises sqlite3.Error or OSError."""
         assert self._file is not None, "a node without a history has no gaps"
         file, loop = self._file, asyncio.get_running_loop()
-        await loop.run_in_executor(self._writer, _check_room, file.path.parent)
         with self._noting_damage(file):
-            await loop.run_in_executor(self._writer, _add_copies, file, rows, gap, left)
+            if await loop.run_in_executor(self._writer, _fill, file, change):
+                self._wake.set()
             await self._read_gaps(file)
 
     async def _read_gaps(self, file: HistoryFile) -> None:
-        self.gaps = await asyncio.get_running_loop().run_in_executor(self._writer, file.read, _all_gaps)
+        loop = asyncio.get_running_loop()
+        self.gaps, self.audit_gaps = await loop.run_in_executor(self._writer, file.read, _all_gaps)
 
     async def close(self) -> None:
-        """Write the last rows, and close the file."""
+        """Write the last rows, and sync and close the file."""
         if self._is_started and self._file is not None:
             self.after_turn()
-            await self._settle(self._taken)
+            self._syncs_asked += 1
+            await self._settle(SETTLE_S, self._syncs_asked)
             self._closing.set()
             self._tasks.cancel()
             await self._tasks.wait()
@@ -228,17 +272,30 @@ class History:
             self._is_started = False
         self._writer.shutdown(wait=False)
 
-    async def _settle(self, taken: int) -> None:
-        """Wait until the first `taken` rows from the state are written. Give up after SETTLE_S, or if a write fails."""
+    async def _settle(self, timeout_s: float, syncs: int = 0) -> bool:
+        """Wait until the pending rows are written, and this many syncs are done. Returns whether they are.
+
+        Gives up after the timeout, or if a write fails.
+        """
+        taken, index = self._taken, self._audit.last_index
+        if syncs:
+            self._wake.set()
+
+        def is_done() -> bool:
+            is_pending = self._settled < taken or self._audit.lacks(index) or self._syncs_done < syncs
+            return not (is_pending or self.is_behind)
+
         with suppress(TimeoutError):
-            async with asyncio.timeout(SETTLE_S):
-                while (self._settled < taken or self.is_behind) and not self._is_pausing:
+            async with asyncio.timeout(timeout_s):
+                while not is_done() and not self._is_pausing:
+                    self._hurry.set()
                     self._progress.clear()
                     await self._progress.wait()
+        return is_done()
 
     async def _keep_checking(self, file: HistoryFile) -> None:
         while True:
-            while self.is_behind:
+            while self.is_behind or not self._is_trimmed:  # the file cannot shrink while it is read
                 self._progress.clear()
                 await self._progress.wait()
             checking = asyncio.get_running_loop().run_in_executor(None, file.check, self._closing.is_set)
@@ -251,28 +308,19 @@ class History:
             await asyncio.sleep(CHECK_EVERY_S)
 
     async def _keep_writing(self, file: HistoryFile) -> None:
-        loop = asyncio.get_running_loop()
-        trimmed_s = loop.time() - TRIM_EVERY_S
-        clock = RetentionClock(file.path.with_name("time"), self._wall_ms(), loop.time())
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(TRIM_EVERY_S):
-                    if not self.is_behind:
-                        await self._wake.wait()
-                        await asyncio.sleep(BATCH_S)
-            self._wake.clear()
+            await self._wait_for_work()
             was_damaged = bool(self._damage)
             try:
-                await self._prepare(file)
+                try:
+                    await self._prepare(file)
+                except NoRoom:
+                    if await self._free_space(file):
+                        continue
+                    raise
                 with self._noting_damage(file):
                     await self._write(file)
-                    if loop.time() - trimmed_s >= TRIM_EVERY_S:
-                        trimmed_s = loop.time()
-                        keep_ms_of = partial(_keep_ms, self._machine.state)
-                        now_ms = await loop.run_in_executor(self._writer, clock.now_ms, self._wall_ms(), trimmed_s)
-                        now_ms = min(now_ms, self._machine.state.now_ms)
-                        await loop.run_in_executor(self._writer, file.trim, now_ms, keep_ms_of)
-                        await self._read_gaps(file)
+                    await self._trim_if_due(file)
             except Exception as error:  # noqa: BLE001 - a node must also work without its history
                 if self._damage and not was_damaged:
                     continue  # replace the file at once; if the new one fails too, pause
@@ -288,10 +336,60 @@ class History:
                 self.problem = ""
                 self._progress.set()
 
+    async def _wait_for_work(self) -> None:
+        """Wait until there are new rows, and then for more of them. Return earlier if the file must be trimmed."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(self._trim_at_s):
+                if not self.is_behind:
+                    await self._wake.wait()
+                    async with asyncio.timeout(BATCH_S):
+                        await self._hurry.wait()
+        self._wake.clear()
+        self._hurry.clear()
+
+    async def _trim_if_due(self, file: HistoryFile) -> None:
+        loop = asyncio.get_running_loop()
+        in_thread, now_s = partial(loop.run_in_executor, self._writer), loop.time()
+        if now_s < self._trim_at_s and not (self._trimming_helps and await in_thread(file.is_too_large)):
+            return
+        self._trim_at_s, self._trimming_helps = now_s + TRIM_EVERY_S, False
+        if self._retention_clock is None:
+            path = file.path.with_name("time")
+            self._retention_clock = await loop.run_in_executor(
+                self._writer, RetentionClock, path, self._wall_ms(), now_s
+            )
+        now_ms = await loop.run_in_executor(self._writer, self._retention_clock.now_ms, self._wall_ms(), now_s)
+        state, must_stop = self._machine.state, _stopper(self._closing)
+        try:
+            await loop.run_in_executor(
+                self._writer, file.trim, min(now_ms, state.now_ms), partial(_keep_ms, state), must_stop
+            )
+        except Unfinished:
+            self._trim_at_s, self._is_trimmed = loop.time() + TRIM_REST_S, False
+        else:
+            self._trimming_helps, self._is_trimmed = not await in_thread(file.is_too_large), True
+        await self._read_gaps(file)
+
+    async def _free_space(self, file: HistoryFile) -> bool:
+        """Trim a file that is too large, although the disk has no room for new rows. Returns whether it has tried."""
+        loop = asyncio.get_running_loop()
+        is_due = self._trimming_helps or not self._is_trimmed
+        if self._damage or not is_due or not await loop.run_in_executor(self._writer, file.is_too_large):
+            return False
+        await self._open(file)
+        await asyncio.sleep(TRIM_REST_S)
+        with self._noting_damage(file):
+            await self._trim_if_due(file)
+        self._wake.set()
+        return True
+
     async def _prepare(self, file: HistoryFile) -> None:
         """Open the file, or replace it if it is damaged. Raises OSError if the disk has no room for it."""
+        await asyncio.get_running_loop().run_in_executor(self._writer, _make_room, file.path)
+        await self._open(file)
+
+    async def _open(self, file: HistoryFile) -> None:
         loop, known = asyncio.get_running_loop(), file.loss
-        await loop.run_in_executor(self._writer, _make_room, file.path)
         if self._damage:
             self._behind_to_ms = written_ms = self._machine.state.now_ms
             await loop.run_in_executor(self._writer, file.replace, Loss(self._wall_ms(), self._damage), written_ms)
@@ -304,22 +402,41 @@ class History:
 
     async def _write(self, file: HistoryFile) -> None:
         """Write the pending rows. If the file lacks earlier rows, first copy those from the ledger in the state."""
-        loop = asyncio.get_running_loop()
+        loop, syncs = asyncio.get_running_loop(), self._syncs_asked
+        await self._write_audit(file, is_forced=self.is_behind or syncs > self._syncs_done)
         while (until_ms := self._behind_to_ms) is not None:
             state = self._machine.state
+            # The ledger lacks the runs of deleted jobs and those from before a restore, even if it looks complete.
+            is_new = not file.through_ms and self._had_file and len(state.seats) > 1
+            if until_ms > file.through_ms and (self._has_skipped or is_new):
+                await loop.run_in_executor(self._writer, file.add_gap, file.through_ms, until_ms)
             if state.rewind is not None and state.rewind not in self._waiting:  # a snapshot may have brought it
                 await loop.run_in_executor(self._writer, _follow_rewind, file, state.rewind)
             await loop.run_in_executor(self._writer, self._catch_up, file, state, tuple(state.ledger), until_ms)
+            await self._write_audit(file, is_forced=True)
             await self._read_gaps(file)
             if self._behind_to_ms == until_ms:
-                self._behind_to_ms = None
-        while self._waiting:
+                self._behind_to_ms, self._has_skipped = None, False
+        taken = self._taken
+        while self._settled < taken and self._behind_to_ms is None:
             batch = self._waiting[:ROWS_PER_WRITE_MAX]
             await loop.run_in_executor(self._writer, file.add, batch, _applied_ms(reversed(batch)))
             if self._waiting[: len(batch)] == batch:  # `_waiting` may have overflowed and been cleared meanwhile
                 del self._waiting[: len(batch)]
                 self._settled += len(batch)
             self._progress.set()
+        if syncs > self._syncs_done and self._behind_to_ms is None:
+            await loop.run_in_executor(self._writer, file.sync)
+            self._syncs_done = syncs
+            self._progress.set()
+
+    async def _write_audit(self, file: HistoryFile, *, is_forced: bool) -> None:
+        """Write the pending entries of the audit log. `is_forced`: even if there are none, note how far it is whole."""
+        if self._audit or is_forced:
+            state = self._machine.state
+            batch, now_ms = self._audit.batch(state, file.audit_through), state.now_ms
+            await asyncio.get_running_loop().run_in_executor(self._writer, file.add_audit, batch)
+            self._audit.written(batch, now_ms)
 
     def _catch_up(self, file: HistoryFile, state: ClusterState, uids: Sequence[str], until_ms: int) -> None:
         """Add the rows of the state that are newer than those in the file. Runs in the writer's thread.
@@ -356,15 +473,24 @@ def _follow_rewind(file: HistoryFile, rewind: Rewind) -> None:
         file.add([rewind])
 
 
-def _all_gaps(connection: sqlite3.Connection) -> list[Gap]:
-    return gaps(connection, 0, 1 << 60)
+def _all_gaps(connection: sqlite3.Connection) -> tuple[list[Gap], list[AuditGap]]:
+    return gaps(connection, 0, 1 << 60), audit_gaps(connection)
 
 
-def _add_copies(file: HistoryFile, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
+def _fill(file: HistoryFile, change: Callable[[HistoryFile], None]) -> bool:
+    """Change the file if the disk has room. Returns whether the file is too large then."""
+    _check_room(file.path.parent)
     if not file.is_open:
         raise OSError("the history file is not open")
-    file.add(rows)
-    file.settle_gap(gap, left)
+    change(file)
+    return file.is_too_large()
+
+
+def _stopper(closing: threading.Event) -> Callable[[], bool]:
+    """Return a function that says whether the node stops, or TRIM_S have passed since its first call."""
+    monotonic = SystemClock().monotonic
+    began_s = cache(monotonic)
+    return lambda: closing.is_set() or began_s() + TRIM_S < monotonic()
 
 
 def _keep_ms(state: ClusterState, key: str) -> int:
@@ -405,4 +531,4 @@ def _check_room(folder: Path) -> None:
     existing = folder if exists(folder) else folder.parent
     size, _, free = shutil.disk_usage(existing)
     if free < min(FREE_BYTES_MIN, size * FREE_SHARE_MIN):
-        raise OSError(f"no room for the history: {free_space(existing)}")
+        raise NoRoom(f"no room for the history: {free_space(existing)}")

@@ -118,8 +118,8 @@ class NodeDependencies:
     def history_file(self, identity: Identity) -> HistoryFile | None:
         """Return the history file without opening it, or None if this node keeps no history."""
         settings = self.settings
-        path, retention = settings.data_dir / HISTORY, Retention(settings.keep_history_ms, settings.history_bytes_max)
-        is_durable = settings.durability == "fsync"
+        retention = Retention(settings.keep_history_ms, settings.history_bytes_max, settings.keep_audit_ms)
+        path, is_durable = settings.data_dir / HISTORY, settings.durability == "fsync"
         return HistoryFile(path, identity.incarnation, retention, self.clock.monotonic, durable=is_durable)
 
     def fresh_id(self) -> str:

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
 from peercron.core.cluster_state import ClusterState, Resource
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
-from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.formats.api.cluster import Status
 from peercron.formats.api.slice_mode import Slices
 from peercron.formats.wire.worker_messages import OutputPiece
+from peercron.node.history.audit_table import AuditGap
 from peercron.node.history.damage import Loss
-from peercron.node.history.history_file import Answer, Gap, Question
+from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
 from peercron.node.jobs_from_modules import ModuleResult
 from peercron.node.workers.connections import Origin, WorkerConnection
 from peercron.node.workers.output_uploads import OutputKeeper
@@ -32,6 +32,7 @@ class HistoryPort(Protocol):
     problem: str
     #: The periods whose runs may be missing in the file.
     gaps: Sequence[Gap]
+    audit_gaps: Sequence[AuditGap]
 
     @property
     def loss(self) -> Loss | None:
@@ -43,10 +44,14 @@ class HistoryPort(Protocol):
         """Whether some ended runs are still waiting to be written to the history file."""
         ...
 
-    async def add_copies(self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
-        """Fill `gap` with rows from another node. `left` lists the parts of the gap that are still missing afterwards.
+    async def flush(self) -> bool:
+        """Wait a moment until the file has the rows of all applied commands. Returns whether it has."""
+        ...
 
-        Raises sqlite3.Error or OSError if the history file cannot be written.
+    async def fill(self, change: Callable[[HistoryFile], None]) -> None:
+        """Call a function that adds rows from another node to the history file.
+
+        Raises sqlite3.Error or OSError if the file cannot be written.
         """
         ...
 

@@ -21,7 +21,7 @@ from tests.e2e.processes import Cluster, Node, cluster_in
 CPU_PERCENT_MAX = 2.0
 #: After this time, a new cluster has finished its election and its first snapshots. It has also read its history once
 #: more: the first reader after a write leaves a mark in SQLite's file `runs.db-shm`.
-SETTLE_S = 3.0 + history_copier.LOOK_EVERY_S
+SETTLE_S = 3.0 + history_copier.LOOK_EVERY_S * history_copier.READ_LOOKS
 
 
 @dataclass(frozen=True, slots=True)

@@ -440,9 +440,9 @@ async def test_rows_from_another_node_fill_a_part_of_a_gap(member: Member, monke
         values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_bfree=0, f_files=0)
         full.setattr(os, "statvfs", lambda _: values)
         with pytest.raises(OSError, match="no room for the history"):
-            await member.history.add_copies([row(NOW)], gap, left)
+            await member.history.fill(lambda file: file.fill_gap([row(NOW)], gap, left))
     assert (len(await member.rows()), await member.gaps()) == (known, [gap])
-    await member.history.add_copies([row(NOW)], gap, left)
+    await member.history.fill(lambda file: file.fill_gap([row(NOW)], gap, left))
     assert (len(await member.rows()), await member.gaps()) == (known + 1, left)
 
 

@@ -175,7 +175,7 @@ async def test_the_doctor_follows_the_repair(tmp_path: Path, left: tuple[Gap, ..
     await member.rows()
     (gap,) = await member.gaps()
     assert findings() == [("history_incomplete", "warning")]
-    await member.history.add_copies([], gap, left)
+    await member.history.fill(lambda file: file.settle_gap(gap, left))
     assert findings() == [(check, "note")]
     await member.close()
     member = Member(member.state, HistoryFile(file.path, "c-1", file.retention, float))

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, cast
 import click
 
 from peercron.cli.administration.completion import named
+from peercron.cli.instant_options import since_option
+from peercron.cli.monitoring.history.ended_runs import print_missing
 from peercron.cli.name_hints import name_of
 from peercron.cli.options import Options, common, name_and_value, options_of
 from peercron.cli.output import in_zone, print_line, print_message, print_record, to_yaml
@@ -22,9 +24,9 @@ if TYPE_CHECKING:
 PATH = "/v1/events"
 #: --follow prints this many past events before the new ones, unless --last or --from is given.
 LAST_DEFAULT = 10
-#: Event keys that are left out of the details. They have their own columns, except `reason_code`, which only repeats
-#: `reason`.
-_HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code")
+#: Event keys that are left out of the details. They have their own columns, except `reason_code` and `namespace`,
+#: which only repeat `reason` and `name`.
+_HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code", "namespace")
 
 
 @click.command()
@@ -37,6 +39,13 @@ _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code")
     help="Start with the last N events.  [default: all, or 10 with -f]",
 )
 @click.option("--from", "after", metavar="ID", help="Start after the event with this id.")
+@since_option(help="Only events since this time: a duration like 90d, or a local time like '2026-12-28 06:00'.")
+@click.option(
+    "--limit",
+    type=click.IntRange(1),
+    metavar="N",
+    help="Stop after N events. Give the id of the last one as --from to get the next page.",
+)
 @click.option(
     "--kind",
     "kinds",
@@ -51,23 +60,42 @@ _HIDDEN_KEYS = ("id", "at", "kind", "what", "name", "reason_code")
     help="Only events about the job, node or other object with this name.",
 )
 @common()
-def events(following: bool, last: int | None, after: str | None, kinds: tuple[str, ...], name: str) -> None:
+def events(
+    following: bool,
+    last: int | None,
+    after: str | None,
+    since: str | None,
+    limit: int | None,
+    kinds: tuple[str, ...],
+    name: str,
+) -> None:
     """Show what has happened in the cluster.
 
-    Prints one line for each event. A node keeps about the last 10,000 events, and may have fewer after a restart. An
-    event has the same id on all nodes. If a node fails, -f continues with the next node in --addr.
+    Prints one line for each event. A node keeps about the last 10,000 events, and may have fewer after a restart. It
+    keeps the audit log for a year. An event has the same id on all nodes. If a node fails, -f continues with the next
+    node in --addr.
     """
     options = options_of()
     params = {"kind": ",".join(kinds), "name": name} | options.read_params
+    if since is not None:
+        params["since"] = since
     start = {} if after is None else {"from": after}
-    if after is None and (last is not None or following):
-        start = {"last": str(LAST_DEFAULT if last is None else last)}
+    if limit is not None and not following:
+        start["limit"] = str(limit)
+    if after is None and (last is not None or (following and since is None)):
+        start["last"] = str(LAST_DEFAULT if last is None else last)
     rows = _follow(options, params, start) if following else _past(options, params | start)
     options.found_nothing = True
+    printed = 0
     for event in rows:
-        if "kind" in event:  # the other rows are positions of the stream
-            options.found_nothing = False
-            _print_event(options, cast("EventView", event))
+        if "kind" not in event:  # a position of the stream
+            print_missing(event.get("missing", []), options)
+            continue
+        options.found_nothing = False
+        _print_event(options, cast("EventView", event))
+        printed += 1
+        if printed == limit:
+            break
 
 
 def _past(options: Options, params: dict[str, str]) -> Iterator[dict[str, Any]]:

@@ -15,12 +15,13 @@ from peercron.core.commands import COMMANDS, Command
 from peercron.core.commands.alerts import RouteAlerts
 from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.audit import RecordChange
-from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob
+from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, MoveJob, PutJob
 from peercron.core.commands.members import ConfirmDown, DrainMember
 from peercron.core.commands.message_queues import AckItems, ExtendDelivery, NackItems
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.commands.workers import RemoveWorker
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.model.event_log import MOVED_TO
 from peercron.core.model.resources import NOUNS
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import shortened
@@ -28,6 +29,8 @@ from peercron.units import counted
 
 #: The commands that change application data; see `Command.is_data`.
 DATA_CHANGES: Final = frozenset(kind for kind in COMMANDS if kind.is_data)
+#: Matches the part of a name before its slash, unless that is a pattern.
+_NAMESPACE: Final = re.compile(r"[^*?\[ ]+")
 #: Fields that name what a command acts on. The audit log uses the first of them that is not empty.
 _NAMES: Final = (
     "name",
@@ -44,6 +47,14 @@ _NAMES: Final = (
     "file_id",
     "upload",
 )
+#: Each job that a file changes gets an entry, like that of the command that changes one job in this way.
+_JOB_CHANGES: Final = {
+    "created": "put_job",
+    "changed": "put_job",
+    "deleted": "delete_job",
+    "paused": "pause_job",
+    "resumed": "resume_job",
+}
 
 
 def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[], Verdict]) -> Verdict:
@@ -55,17 +66,22 @@ def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[
     if not by:
         return change()
     state.actor = by  # revisions store their author, also on a member that keeps no events
-    if events is not None:
-        events.actor = by
-    what, name = change_of(state, command)
-    verdict = change()
-    state.actor = ""
     if events is None:
+        verdict = change()
+        state.actor = ""
         return verdict
-    events.actor = ""
+    job_events: list[tuple[str, str]] = []
+    events.actor, events.job_events = by, job_events if isinstance(command, ApplyJobs | AdoptJobs) else None
+    what, name = change_of(state, command)
+    namespace = _namespace_of(state, command, name)
+    verdict = change()
+    state.actor = events.actor = ""
+    events.job_events = None
     # A repeated request leaves the index unchanged, and must not get a second audit entry.
     if type(verdict) is Done and state.index != index:
-        events.audit.add(state.index, state.now_ms, what, name, by, is_data=command.is_data)
+        state.record_change(what, name, namespace, by, is_data=command.is_data)
+        for n, (event, key) in enumerate(job_events, 2):
+            state.record_change(_JOB_CHANGES[event], key, key.partition("/")[0], by, n=n)
         state.notify("event", "", "")
     return verdict
 
@@ -98,6 +114,18 @@ def change_of(state: ClusterState, command: Command) -> tuple[str, str]:
     return _snake_case(type(command).__name__), name
 
 
+def _namespace_of(state: ClusterState, command: Command, name: str) -> str:
+    """Return the namespace in which a command acts, or "" if it acts on the cluster. `name` is from `change_of`."""
+    if namespace := getattr(command, "namespace", ""):
+        return str(namespace)
+    for field in ("run_id", "flow_id", "backfill_id", "job_uid"):
+        if uid := getattr(command, field, "").partition("/")[0]:
+            job = state.jobs.get(uid)
+            return (job.key if job is not None else state.deleted_jobs.get(uid, "")).partition("/")[0]
+    namespace, slash, _ = name.partition("/")
+    return namespace if slash and _NAMESPACE.fullmatch(namespace) else ""
+
+
 def _name_in(command: Command) -> str:
     match command:
         case PutJob() | DeclareJob():
@@ -106,7 +134,7 @@ def _name_in(command: Command) -> str:
             others = Counter(NOUNS[type(resource)] for resource in command.resources)
             return ", ".join(counted(n, noun) for noun, n in [("job", len(command.definitions)), *others.items()])
         case MoveJob():
-            return f"{command.key} to {command.namespace}/{command.name}"
+            return f"{command.key}{MOVED_TO}{command.namespace}/{command.name}"
         case RouteAlerts():
             return ", ".join(command.channels)
         case CreateToken():  # its namespace limits the token, and is no part of the name

@@ -7,6 +7,7 @@ An event has the same position on every member, so a watcher can continue at ano
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections.abc import Collection
 from heapq import merge
 from typing import Final
 
@@ -15,6 +16,9 @@ from peercron.core.struct_rows import as_struct
 
 #: Kind of the events in the audit log.
 AUDIT: Final = "audit"
+#: `Event.what` of a moved job in the audit log, and what stands between the two keys in `Event.name`.
+MOVE: Final = "move_job"
+MOVED_TO: Final = " to "
 #: `Event.kind` -> the possible values of `Event.what`.
 KINDS: Final[dict[str, tuple[str, ...]]] = {
     "job": ("created", "changed", "deleted", "paused", "resumed"),
@@ -75,6 +79,17 @@ class Event:
         return self.index, self.n
 
 
+def audit_event(index: int, n: int, at_ms: int, what: str, name: str, namespace: str, by: str) -> Event:
+    """Return an entry of the audit log as an event. The arguments are the fields of `history_rows.AuditEntry`."""
+    facts = (("by", by), ("namespace", namespace)) if namespace else (("by", by),)
+    return Event(index, n, at_ms, AUDIT, what, name, facts)
+
+
+def is_about(event: Event, names: Collection[str]) -> bool:
+    """Return whether an event concerns an object with one of these names. A move concerns both keys of its job."""
+    return event.name in names or (event.what == MOVE and any(key in names for key in event.name.split(MOVED_TO)))
+
+
 class _Events:
     """A list of the events of all commands after the state index `index`.
 
@@ -108,32 +123,31 @@ class _Events:
 
 
 class AuditLog:
-    """The audit log: who changed what.
+    """The newest entries of the audit log: who changed what. The history file keeps older ones.
 
     The log has two lists, so that frequent changes do not evict rare ones. One list has the frequent data changes, such
     as key writes (see `Command.is_data`). The other has the rest, such as changes of jobs or members.
     """
 
     def __init__(self, index: int) -> None:
-        self._changes, self._data_changes = _Events(index), _Events(index)
-        self.parts = self._changes, self._data_changes
+        self.changes, self._data_changes = _Events(index), _Events(index)
+        self.parts = self.changes, self._data_changes
 
     @property
     def floor(self) -> Position:
         """Return the position after which the log is complete, except for data changes such as key writes."""
-        return self._changes.floor
+        return self.changes.floor
 
-    def add(self, index: int, at_ms: int, what: str, name: str, by: str, *, is_data: bool) -> None:
-        """Append the change that a command has made. `index` is the command's index, and `by` is its sender."""
-        event = Event(index, 1, at_ms, AUDIT, what, name, (("by", by),))
-        (self._data_changes if is_data else self._changes).append(event)
+    def add(self, event: Event, *, is_data: bool) -> None:
+        """Append a change that a command has made; see `audit_event`."""
+        (self._data_changes if is_data else self.changes).append(event)
 
     def after(self, position: Position, most: int | None = None) -> list[Event] | None:
         """Return up to `most` changes after this position. Old data changes, such as key writes, may be missing.
 
         Returns None if the position is before `floor`, because then changes of jobs or members may be missing, too.
         """
-        changes = self._changes.after(position, most)
+        changes = self.changes.after(position, most)
         if changes is None:
             return None
         data = self._data_changes.after(max(position, self._data_changes.floor), most) or []
@@ -147,6 +161,8 @@ class EventLog(_Events):
         super().__init__(index)
         #: Sender of the current command, such as "root" or "token alice". Empty: unknown, or the cluster itself.
         self.actor = ""
+        #: (what, key) of each event of a job that the sender's command has caused. None: they are not collected.
+        self.job_events: list[tuple[str, str]] | None = None
         self.audit: AuditLog = AuditLog(index)
 
     @property
@@ -160,3 +176,5 @@ class EventLog(_Events):
         n = newest.n + 1 if newest is not None and newest.index == index else 1
         by = (("by", self.actor),) if self.actor else ()
         self.append(Event(index, n, at_ms, kind, what, name, (*facts.items(), *by)))
+        if self.job_events is not None and kind == "job":
+            self.job_events.append((what, name))

@@ -81,4 +81,18 @@ class JobMove:
     key: str
 
 
-Unwritten = HistoryRow | Incident | JobMove | Rewind
+@as_struct
+class AuditEntry:
+    """A change in the audit log that is no data change. Its fields are those of `model.event_log.Event`."""
+
+    index: int
+    n: int
+    at_ms: int
+    what: str
+    name: str
+    #: Empty: the change concerns the cluster, or several namespaces.
+    namespace: str
+    by: str
+
+
+Unwritten = HistoryRow | Incident | JobMove | Rewind | AuditEntry

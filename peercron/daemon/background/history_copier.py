@@ -1,8 +1,11 @@
-"""Fills gaps in this node's history with copies from other nodes, in the background.
+"""Fills gaps in this node's history and audit log with copies from other nodes, in the background.
 
 A node that joins, or that was far behind, installs a snapshot instead of applying the log. The snapshot has only the
-last runs of each job. So the node's history lacks the earlier runs, and the node fetches them from other nodes. A
-node whose history file was damaged or deleted does the same.
+last runs of each job, and no audit log. So the node fetches the rest from other nodes. A node whose history file was
+damaged or deleted does the same.
+
+A gap is final if all other members lack it too. That may change, for example when one of them is upgraded, or a member
+comes back. So the node asks again when a member joins, restarts or is drained, and now and then.
 """
 
 from __future__ import annotations
@@ -10,68 +13,71 @@ from __future__ import annotations
 import asyncio
 import logging
 import sqlite3
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 import aiohttp
-import msgspec
 
 from peercron.clock import Clock
-from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.members import Member
-from peercron.core.queries.late_founders import joined_members
-from peercron.daemon.background.outgoing_session import url_of
+from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, OtherHistories
 from peercron.errors import Refused
-from peercron.formats.api.credentials import root_credential
 from peercron.formats.api.history import ROWS_PER_COPY_MAX
-from peercron.node.history.history_file import Gap
-from peercron.node.history.queries import gaps
+from peercron.node.history.audit_table import AuditGap, audit_gaps, count_entries
+from peercron.node.history.history_file import Gap, HistoryFile
+from peercron.node.history.queries import count_rows, gaps
+from peercron.node.history.ranges import Range, common, merged, without
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
 
 log = logging.getLogger(__name__)
 
-#: How often this node checks its history for gaps. This check also finds a file that was deleted.
-LOOK_EVERY_S: Final = 5.0
+#: How often this node checks whether it knows of a gap.
+LOOK_EVERY_S: Final = 1.0
+#: After this many checks it reads its file in any case, and so finds a file that was deleted.
+READ_LOOKS: Final = 5
 #: If a check cannot fill all gaps, for example because a node did not answer, the next check is skipped. The number of
-#: skipped checks is doubled after each further failure, up to this maximum.
-RETRY_LOOKS_MAX: Final = 24
+#: skipped checks is doubled after each further failure, up to this maximum. While a member is drained it is READ_LOOKS,
+#: because that member may be about to leave.
+RETRY_LOOKS_MAX: Final = 120
+#: After this many checks, the other members are asked for the final gaps again.
+FINAL_LOOKS: Final = 3_600
 #: Pause between two pages, so that both nodes have time for other work.
-PAUSE_S: Final = 0.05
-PAGE_S_MAX: Final = 30.0
-ALWAYS_MS: Final = 1 << 60
+PAUSE_S: Final = 0.005
+#: How many copies from the gaps of other nodes are remembered, so that they are not repeated.
+COPIES_REMEMBERED_MAX: Final = 10_000
+
+AnyGap = TypeVar("AnyGap", Gap, AuditGap)
 
 
-class CopyPage(msgspec.Struct):
-    """A page of the history for another node, the oldest rows first.
+class Page(NamedTuple, Generic[AnyGap]):
+    """What another node has sent for a gap."""
 
-    `gaps`: periods for which the sender itself may lack runs, each as the values of a `Gap`.
-    `next`: the cursor of the next page, to be sent as the query parameter `after`. Empty: this is the last page.
-    `applied_ms`: the time of the last command that the sender has applied. Release 0.3.0 does not send it.
-    """
-
-    rows: list[HistoryRow]
-    incidents: list[Incident]
-    gaps: list[tuple[int, int, bool]]
+    #: The parts of the gap that it may lack too, and how many rows it has in them nevertheless.
+    lacking: list[AnyGap]
+    held: int
+    #: True: it has given up filling these parts.
+    is_final: bool
+    #: The cursor of the next page, and the instant or index at which that begins. Empty: this is the last page.
     next: str
-    applied_ms: int = ALWAYS_MS
+    next_from: int
+    rows: int
+    #: Replaces a gap by others in a file, and adds the rows.
+    add: Callable[[AnyGap, Sequence[AnyGap], HistoryFile], None]
 
 
-class NotCopied(Exception):
-    """Another node did not send its history. The message says why."""
+class Table(Protocol[AnyGap]):
+    """A part of the history with its own gaps."""
 
-    #: True: some pages were copied before.
-    is_begun = False
+    name: str
 
-
-def overlap(gap: Gap, others: Iterable[Gap]) -> list[Gap]:
-    """Return the parts of a gap that lie in these other gaps.
-
-    >>> overlap(Gap(10, 20), [Gap(5, 12), Gap(18, 30, True), Gap(40, 50)])
-    [Gap(from_ms=10, through_ms=12, final=False), Gap(from_ms=18, through_ms=20, final=False)]
-    """
-    parts = [Gap(max(gap.from_ms, other.from_ms), min(gap.through_ms, other.through_ms)) for other in others]
-    return [part for part in parts if part.from_ms <= part.through_ms]
+    def gaps(self, connection: sqlite3.Connection) -> list[AnyGap]: ...
+    def count(self, connection: sqlite3.Connection, span: Range) -> int: ...
+    def part(self, gap: AnyGap, span: Range) -> AnyGap: ...
+    def settle(self, file: HistoryFile, gap: AnyGap, left: Sequence[AnyGap]) -> None: ...
+    async def page(self, member: Member, gap: AnyGap, after: str | None) -> Page[AnyGap] | None:
+        """Request a page. If `after` is None, only ask what the member lacks. Returns None if it has no such table."""
 
 
 class HistoryCopier:
@@ -80,25 +86,47 @@ class HistoryCopier:
     def __init__(
         self, node: NodePort, clock: Clock, peers: aiohttp.ClientSession, certificates: NodeCertificates | None
     ) -> None:
-        self._node, self._clock, self._peers, self._certificates = node, clock, peers, certificates
+        self._node, self._others = node, OtherHistories(node, clock, peers, certificates)
         #: How many checks are still to be skipped, and how many are skipped after the next failure.
         self._rests, self._next_rests = 0, 1
+        #: The number of the checks so far, and that of the check which asks for final gaps again.
+        self._looks = self._final_look = 0
+        #: The members as of the last check.
+        self._roster: list[tuple[str, int, bool, bool]] = []
+        #: (table, member, range, its rows) of each finished copy from another node's gap.
+        self._copied: set[tuple[str, str, Range, int]] = set()
 
     async def look(self) -> None:
         """Fill the gaps, unless this check must be skipped after a failure."""
+        state, history = self._node.state, self._node.history
+        roster = [(id_, member.session, member.open, id_ in state.drained) for id_, member in state.members.items()]
+        self._looks += 1
+        if roster != self._roster:
+            self._roster, self._rests, self._next_rests, self._final_look = roster, 0, 1, 0
         if self._rests:
             self._rests -= 1
-        elif await self.fill_gaps():
+            return
+        has_gap = not all(gap.final for gap in history.gaps) or not all(gap.final for gap in history.audit_gaps)
+        if not has_gap and self._looks % READ_LOOKS:
+            return
+        again = self._looks >= self._final_look
+        if await self.fill_gaps(final_too=again):
             self._next_rests = 1
+            if again:
+                self._final_look = self._looks + (READ_LOOKS if state.drained else FINAL_LOOKS)
         else:
-            self._rests, self._next_rests = self._next_rests, min(RETRY_LOOKS_MAX, 2 * self._next_rests)
+            most = READ_LOOKS if state.drained else RETRY_LOOKS_MAX
+            self._rests, self._next_rests = self._next_rests, min(most, 2 * self._next_rests)
 
-    async def fill_gaps(self) -> bool:
+    async def fill_gaps(self, *, final_too: bool = False) -> bool:
         """Try to fill all gaps, the newest first. Returns False if something failed and the caller should retry."""
+        audit, runs = _AuditLog(self._node, self._others), _Runs(self._node, self._others)
         try:
-            found = await self._node.history.ask(lambda connection: gaps(connection, 0, ALWAYS_MS))
-            open_gaps = [gap for gap in reversed(found) if not gap.final]
-            return all([await self._fill(gap) for gap in open_gaps])
+            of_audit, of_runs = await self._node.history.ask(lambda found: (audit.gaps(found), runs.gaps(found)))
+            failed: set[str] = set()
+            done = [await self._fill(audit, gap, failed) for gap in reversed(of_audit) if final_too or not gap.final]
+            done += [await self._fill(runs, gap, failed) for gap in reversed(of_runs) if final_too or not gap.final]
+            return all(done)
         except Refused as refused:
             # not_found: this node keeps no history, so it has no gaps. After other refusals, a later try may succeed.
             return refused.code == "not_found"
@@ -106,86 +134,154 @@ class HistoryCopier:
             log.warning("history_not_written", extra={"reason": str(error)})
             return False
 
-    async def _fill(self, gap: Gap) -> bool:
-        """Ask one node after another for the runs of a gap, until nothing is left of the gap.
+    async def _fill(self, table: Table[AnyGap], gap: AnyGap, failed: set[str]) -> bool:
+        """Ask one node after another for the rows of a gap, until nothing is left of the gap.
 
-        Returns False if a part is left, and a node did not send its history.
+        Returns False if a part is left, and a node did not send its history. `failed` collects the ids of such nodes.
         """
-        left, all_asked = [gap], True
-        others = [member for member in joined_members(self._node.state).values() if member.info.name != self._node.name]
-        for member in sorted(others, key=lambda member: not member.open):
-            for part in left:
+        left: list[AnyGap] = [gap]
+        members = self._others.members()
+        for member in members:
+            if member.info.id in failed:
+                continue
+            for part in tuple(left):
                 try:
-                    rest = await self._copy(member, part)
+                    rest: list[AnyGap] = await self._copy(table, member, part)
                 except NotCopied as error:
-                    all_asked = False
-                    log.info("history_not_copied", extra={"peer": member.info.name, "reason": str(error)})
-                    if error.is_begun:
+                    failed.add(member.info.id)
+                    if self._next_rests == 1:
+                        log.info("history_not_copied", extra={"peer": member.info.name, "reason": str(error)})
+                    if part not in await self._node.history.ask(table.gaps):
                         return False  # the file has other gaps now than `left`
-                else:
-                    left = [*(each for each in left if each != part), *rest]
-        if all_asked and left:
-            for part in left:
-                await self._node.history.add_copies([], part, [part._replace(final=True)])
-        return all_asked or not left
+                    break
+                left.remove(part)
+                left += rest
+        if left and (failed or len(self._others.members()) != len(members)):
+            return False
+        for part in left:
+            if not part.final:
+                await self._node.history.fill(partial(table.settle, gap=part, left=[part._replace(final=True)]))
+        return True
 
-    async def _copy(self, member: Member, gap: Gap) -> list[Gap]:
+    async def _copy(self, table: Table[AnyGap], member: Member, gap: AnyGap) -> list[AnyGap]:
         """Copy the rows of a gap from another node. Returns the parts of the gap that the other node cannot fill.
 
         Raises NotCopied if a request to that node fails.
         """
-        lacking = overlap(gap, [Gap(*values) for values in (await self._request_page(member, gap, "", 1)).gaps])
-        if lacking == [gap]:
-            return lacking  # the other node has the same gap
-        after, at, count = "", gap, 0
+        first = await table.page(member, gap, None)
+        if first is None:
+            return [gap]
+        whole: Range = gap[:2]
+        spans = merged(part[:2] for part in first.lacking)
+        if spans != [whole]:
+            await self._copy_pages(table, member, gap, first.lacking, spans)
+            return first.lacking
+        # The other node has the same gap, but perhaps with other rows in it.
+        is_settled = first.is_final or member.info.id in self._node.state.drained
+        copy = table.name, member.info.id, whole, first.held
+        if not (first.held and is_settled) or copy in self._copied:
+            return [gap]
+        if first.held != await self._node.history.ask(partial(table.count, span=whole)):
+            await self._copy_pages(table, member, gap, [gap], spans)
+        if len(self._copied) < COPIES_REMEMBERED_MAX:
+            self._copied.add(copy)
+        return [gap]
+
+    async def _copy_pages(
+        self, table: Table[AnyGap], member: Member, gap: AnyGap, lacking: Sequence[AnyGap], spans: Sequence[Range]
+    ) -> None:
+        """Copy page after page. The gap shrinks with each, until only `lacking` is left. `spans` are its ranges."""
+        after, at, rows = "", gap, 0
         while True:
-            try:
-                page = await self._request_page(member, gap, after, ROWS_PER_COPY_MAX)
-                if overlap(gap, [Gap(*values) for values in page.gaps]) != lacking:
-                    # For example, that node has just lost its file. Then `after` means nothing to it any more.
-                    raise NotCopied("its history has changed during the copy")
-            except NotCopied as error:
-                error.is_begun = bool(after)
-                raise
-            is_last = not page.next
-            rest = lacking if is_last else [Gap(max(at.from_ms, page.rows[-1].ended_ms), gap.through_ms), *lacking]
-            await self._node.history.add_copies([*page.rows, *page.incidents], at, rest)
-            count += len(page.rows)
-            if is_last:
-                log.info("history_copied", extra={"peer": member.info.name, "rows": count})
-                return lacking
-            after, at = page.next, rest[0]
+            page = await table.page(member, gap, after)
+            if page is None or without([part[:2] for part in page.lacking], spans):
+                # For example, that node has just lost its file. Then `after` means nothing to it any more.
+                raise NotCopied("its history has changed during the copy")
+            begin = max(page.next_from, at[0]) if page.next else gap[1] + 1
+            begin = next((first for first, last in spans if first <= begin <= last), begin)
+            rest = [part for part in lacking if at[0] <= part[0] < begin]
+            if page.next:
+                rest.append(at if begin == at[0] else table.part(gap, (begin, gap[1])))
+            await self._node.history.fill(partial(page.add, at, rest))
+            rows += page.rows
+            if not page.next:
+                log.info("history_copied", extra={"peer": member.info.name, "table": table.name, "rows": rows})
+                return
+            after, at = page.next, rest[-1]
             await asyncio.sleep(PAUSE_S)
 
-    async def _request_page(self, member: Member, gap: Gap, after: str, limit: int) -> CopyPage:
-        node, certificates = self._node, self._certificates
-        credential = root_credential(node.credential_key, node.settings.cluster, self._clock.wall_ms())
-        params = {"from": str(gap.from_ms), "to": str(gap.through_ms), "limit": str(limit)}
-        try:
-            async with (
-                asyncio.timeout(PAGE_S_MAX),
-                self._peers.get(
-                    url_of(node, member, "/v1/history/rows"),
-                    params=params | ({"after": after} if after else {}),
-                    headers={"Authorization": f"Bearer {credential}"},
-                    ssl=certificates.current.http_client if certificates else True,
-                ) as response,
-            ):
-                body = await response.read()
-            if response.status == 404:  # an older release, or a node without a history
-                return CopyPage([], [], [gap], "")
-            if response.status != 200:
-                raise NotCopied(f"HTTP status {response.status}")
-            page = msgspec.json.decode(body, type=CopyPage)
-        except (aiohttp.ClientError, OSError, TimeoutError, msgspec.MsgspecError) as error:
-            raise NotCopied(str(error) or type(error).__name__) from None
-        if page.applied_ms < min(gap.through_ms, node.state.now_ms):
+
+class _Runs:
+    """The runs and the incidents; a `Table`."""
+
+    name = "runs"
+
+    def __init__(self, node: NodePort, others: OtherHistories) -> None:
+        self._node, self._others = node, others
+
+    def gaps(self, connection: sqlite3.Connection) -> list[Gap]:
+        return gaps(connection, 0, ALWAYS_MS)
+
+    def count(self, connection: sqlite3.Connection, span: Range) -> int:
+        return count_rows(connection, span)
+
+    def part(self, gap: Gap, span: Range) -> Gap:
+        return Gap(*span)
+
+    def settle(self, file: HistoryFile, gap: Gap, left: Sequence[Gap]) -> None:
+        file.settle_gap(gap, left)
+
+    async def page(self, member: Member, gap: Gap, after: str | None) -> Page[Gap] | None:
+        applied_ms = self._node.state.now_ms
+        page = await self._others.runs(member, gap[:2], 1 if after is None else ROWS_PER_COPY_MAX, after or "")
+        if page is None:
+            return None
+        if page.applied_ms < min(gap.through_ms, applied_ms):
             raise NotCopied("it has not applied the log up to the end of the gap")
-        return page
+
+        def add(at: Gap, left: Sequence[Gap], file: HistoryFile) -> None:
+            file.fill_gap([*page.rows, *page.incidents], at, left, page.dropped)
+
+        lacking = [Gap(*span) for span in common([gap[:2]], [each[:2] for each in page.gaps])]
+        is_final, last_ms = all(each[2] for each in page.gaps), page.rows[-1].ended_ms if page.rows else 0
+        return Page(lacking, page.held, is_final, page.next, last_ms, len(page.rows), add)
 
 
-def copy_page(
-    rows: Sequence[HistoryRow], incidents: Sequence[Incident], lacking: Sequence[Gap], after: str, applied_ms: int
-) -> bytes:
-    """Return the JSON of a page of the history, for another node."""
-    return msgspec.json.encode(CopyPage(list(rows), list(incidents), [(*gap,) for gap in lacking], after, applied_ms))
+class _AuditLog:
+    """The audit log; a `Table`."""
+
+    name = "audit"
+
+    def __init__(self, node: NodePort, others: OtherHistories) -> None:
+        self._node, self._others = node, others
+
+    def gaps(self, connection: sqlite3.Connection) -> list[AuditGap]:
+        return audit_gaps(connection)
+
+    def count(self, connection: sqlite3.Connection, span: Range) -> int:
+        return count_entries(connection, span)
+
+    def part(self, gap: AuditGap, span: Range) -> AuditGap:
+        return AuditGap(*span, gap.until_ms)
+
+    def settle(self, file: HistoryFile, gap: AuditGap, left: Sequence[AuditGap]) -> None:
+        file.fill_audit_gap([], gap, left)
+
+    async def page(self, member: Member, gap: AuditGap, after: str | None) -> Page[AuditGap] | None:
+        applied = self._node.state.index
+        page = await self._others.audit(member, gap[:2], after or "", entries=after is not None)
+        if page is None:
+            return None
+        if page.applied < min(gap.last, applied):
+            raise NotCopied("it has not applied the log up to the end of the gap")
+
+        def add(at: AuditGap, left: Sequence[AuditGap], file: HistoryFile) -> None:
+            file.fill_audit_gap(page.entries, at, left, page.deleted.starts_through_ms)
+
+        theirs = [*page.gaps, AuditGap(0, page.deleted.through, page.deleted.through_ms, final=True)]
+        lacking = []
+        for span in common([gap[:2]], merged(each[:2] for each in theirs)):
+            until_ms = max(each.until_ms for each in theirs if each.first <= span[1] and each.last >= span[0])
+            lacking.append(AuditGap(*span, min(until_ms, gap.until_ms)))
+        is_final, last = all(each.final for each in theirs), page.entries[-1].index if page.entries else 0
+        return Page(lacking, page.held, is_final, page.next, last, len(page.entries), add)

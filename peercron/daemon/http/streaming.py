@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Protocol
 
@@ -29,7 +30,7 @@ class Source(Protocol):
         """The resource whose changes the stream waits for."""
         ...
 
-    def take(self) -> bytes:
+    def take(self) -> bytes | Awaitable[bytes]:
         """Return the next batch of changes, encoded, and advance the position. Return b"" if there are no new changes.
 
         Raises:
@@ -47,7 +48,7 @@ async def stream(request: web.Request, source: Source, content_type: str, *, fol
 
     An error before the first byte becomes an error response. A later error is the last item of the stream.
     """
-    first = source.position() + source.take()
+    first = source.position() + await _take(source)
     response = web.StreamResponse()
     response.content_type = content_type
     await response.prepare(request)
@@ -69,7 +70,7 @@ async def _send_changes(request: web.Request, response: web.StreamResponse, sour
     node, woken = node_of(request), False
     while True:
         authorize_again(request)
-        batch = source.take()
+        batch = await _take(source)
         if batch:
             await response.write(batch)
         elif not follow:
@@ -84,6 +85,11 @@ async def _send_changes(request: web.Request, response: web.StreamResponse, sour
             if node.leader() is None:
                 raise NoLeader("this node has no leader and receives no changes; connect to another node")
             await response.write(source.position())
+
+
+async def _take(source: Source) -> bytes:
+    batch = source.take()
+    return batch if isinstance(batch, bytes) else await batch
 
 
 def _encoded_error(error: PeercronError, *, as_event: bool) -> bytes:

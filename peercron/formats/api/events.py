@@ -9,6 +9,7 @@ from peercron.core.model.event_log import AUDIT, KINDS
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Content, Endpoint, NotJson, Reads
 from peercron.formats.api.field_types import Query, parsed_by
+from peercron.formats.api.history import Since
 from peercron.formats.api.streams import EMBEDDED, LEADER, SSE, EventSent
 from peercron.system.config.fields import nearest
 
@@ -40,6 +41,7 @@ class EventQuery(Query):
     from: continue after the event with this id
     last: start with this many recent events
     name: only events of this object: its name in namespace default, or namespace/name
+    limit: end the response after this many events; continue with the id of the last one as `from`
     """
 
     kind: Annotated[str, Meta(pattern=f"^({_KIND}(,{_KIND})*)?$"), parsed_by(_kinds)] = ""
@@ -47,6 +49,8 @@ class EventQuery(Query):
     after: Annotated[str, Meta(pattern=r"^([0-9]{1,18}(\.[0-9]{1,9})?)?$")] = msgspec.field(default="", name="from")
     last: int | None = None
     name: str = ""
+    since: Since | None = None
+    limit: Annotated[int, Meta(ge=1)] | None = None
 
 
 FOLLOW: Final = Endpoint[EventQuery, NotJson](

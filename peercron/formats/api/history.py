@@ -19,6 +19,8 @@ from peercron.units import parse_duration_ms
 #: Maximum number of rows in a page of the history that another node copies.
 ROWS_PER_COPY_MAX: Final = 2_000
 TEXT_LENGTH_MAX: Final = 500
+#: Larger than the index of each change.
+INDEX_MAX: Final = 10**18 - 1
 
 
 class Span(TypedDict):
@@ -120,6 +122,9 @@ class HistoryCopy(TypedDict):
     gaps: periods in which this node may lack runs, each as [from, to, final]; final is true if no node can fill the gap
     next: to get the next page, send this text as `after`; empty: this is the last page
     applied_ms: time of the last change that this node has applied, in milliseconds since 1970
+    kept_since_ms: this node has deleted the runs before this time because of their age
+    held: number of the rows that this node has in its gaps; only on the first page
+    dropped: jobs that have lost runs to other limits of this node, each as [uid, key, to]; only on the last page
     """
 
     rows: list[dict[str, Any]]
@@ -127,6 +132,28 @@ class HistoryCopy(TypedDict):
     gaps: list[tuple[int, int, bool]]
     next: str
     applied_ms: int
+    kept_since_ms: NotRequired[int]
+    held: NotRequired[Count]
+    dropped: NotRequired[list[tuple[str, str, int]]]
+
+
+class AuditCopy(TypedDict):
+    """A page of a node's audit log for another node. The format of its entries may change with each release.
+
+    gaps: indexes whose entries this node may lack, each as [first, last, latest time, final]
+    next: to get the next page, send this text as `after`; empty: this is the last page
+    applied: index of the last change that this node has applied
+    deleted: what the limits of this node have deleted: all entries up to an index and a time, and those for started
+        runs up to a time
+    held: number of the entries that this node has in its gaps; only on the first page
+    """
+
+    entries: list[dict[str, Any]]
+    gaps: list[tuple[int, int, int, bool]]
+    next: str
+    applied: Count
+    deleted: tuple[int, int, int]
+    held: Count
 
 
 _TROUBLES: Final = (KINDS.keys() - {"node_lost", "no_leader"}) | {"lost", "running", "history", "repeated"}
@@ -373,6 +400,20 @@ class CopyQuery(Query):
     limit: Annotated[int, Meta(ge=1, le=ROWS_PER_COPY_MAX)] = 100
 
 
+class AuditCopyQuery(Query):
+    """Which entries to copy.
+
+    first: index of the first change
+    last: index of the last change
+    entries: 0: only say what this node lacks
+    """
+
+    after: After | None = None
+    first: Annotated[int, Meta(ge=0, le=INDEX_MAX)] = 0
+    last: Annotated[int, Meta(ge=0, le=INDEX_MAX)] = INDEX_MAX
+    entries: bool = True
+
+
 class SearchQuery(Query):
     """Which lines to find.
 
@@ -413,6 +454,9 @@ class ReportQuery(Query):
 
 LIST: Final = Endpoint[HistoryQuery, History]("listHistory", "GET", "/v1/history", Scope.READ, reads=Reads.ONCE)
 COPY: Final = Endpoint[CopyQuery, HistoryCopy]("copyHistory", "GET", "/v1/history/rows", Scope.READ, reads=Reads.ONCE)
+COPY_AUDIT: Final = Endpoint[AuditCopyQuery, AuditCopy](
+    "copyAuditLog", "GET", "/v1/history/audit", Scope.READ, reads=Reads.ONCE
+)
 SEARCH_LOGS: Final = Endpoint[SearchQuery, FoundLines]("searchLogs", "GET", "/v1/logs", Scope.READ, reads=Reads.ONCE)
 WEEKS: Final = Endpoint[WeeksQuery, JobHistory](
     "getJobHistory", "GET", f"{JOB}/history", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}

@@ -7,6 +7,7 @@ from msgspec import UNSET, Meta, UnsetType
 from peercron.core.model.event_log import KINDS
 from peercron.formats.api.endpoint import JSON
 from peercron.formats.api.field_types import Base64, Count, Instant, JsonObject, Number
+from peercron.formats.api.history import MissingTime
 
 NDJSON = "application/x-ndjson"
 SSE = "text/event-stream"
@@ -24,6 +25,7 @@ class EventView(TypedDict):
     kind: kind of the object
     what: what happened to the object
     name: name of the object, such as "default/backup" for a job; an event of a run has the name of the run's job
+    namespace: in the audit log: the namespace of the object; missing: it has none
     """
 
     id: str | None
@@ -39,6 +41,7 @@ class EventView(TypedDict):
     reason_code: NotRequired[str]
     flow: NotRequired[str]
     by: NotRequired[str]
+    namespace: NotRequired[str]
 
 
 class KeyValue(TypedDict):
@@ -60,10 +63,12 @@ class StreamPlace(TypedDict):
     """The position of a stream.
 
     id: send this text as Last-Event-ID to continue from here
+    missing: only in the first item of the audit log: periods for which the stream may lack entries
     """
 
     index: Count
     id: NotRequired[str]
+    missing: NotRequired[list[MissingTime]]
 
 
 class Ending(TypedDict):

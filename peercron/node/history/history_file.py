@@ -13,10 +13,13 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
 from peercron.core.model.event_statistics import label_for
-from peercron.core.model.history_rows import HistoryRow, Incident, JobMove, Unwritten
+from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident, JobMove, Unwritten
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
+from peercron.node.history import audit_table
+from peercron.node.history.audit_table import AuditBatch, AuditGap, Deleted, utf8
+from peercron.node.history.audit_trimming import delete_old_entries
 from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside
 from peercron.node.history.limits import GAPS_MAX, QUESTION_S_MAX
 from peercron.node.history.rewinds import rewind_rows
@@ -28,9 +31,11 @@ from peercron.node.history.schema import (
     add_late_columns,
     connect_for_reading,
     connect_for_writing,
+    transaction,
 )
-from peercron.node.history.trimming import trim_by_age, trim_by_size
-from peercron.system.config.settings import HISTORY_BYTES_MAX, KEEP_HISTORY_MS
+from peercron.node.history.trimming import Unfinished, release_pages, trim_by_age, trim_by_size
+from peercron.system.config.settings import HISTORY_BYTES_MAX, KEEP_AUDIT_MS, KEEP_HISTORY_MS
+from peercron.system.host.atomic_files import make_folders
 from peercron.system.host.file_status import exists
 
 Answer = TypeVar("Answer")
@@ -63,7 +68,7 @@ WHERE started_ms IS NULL AND excluded.started_ms IS NOT NULL
 class Gap(NamedTuple):
     """A period of time. Runs that ended in this period may be missing in the file, or lack their duration.
 
-    `final`: True if no other node has these runs either, so the gap cannot be filled.
+    `final`: True if no other node had these runs when it was last asked.
     """
 
     from_ms: int
@@ -77,6 +82,15 @@ class Retention:
 
     keep_ms: int = KEEP_HISTORY_MS
     bytes_max: int = HISTORY_BYTES_MAX
+    keep_audit_ms: int = KEEP_AUDIT_MS
+
+
+class DroppedRuns(NamedTuple):
+    """The limit of size or the job's own limit has deleted runs of a job up to an instant."""
+
+    uid: str
+    key: str
+    through_ms: int
 
 
 class HistoryFile:
@@ -100,6 +114,8 @@ class HistoryFile:
         self._jobs: dict[tuple[str, str], int] = {}
         #: All runs and slots that ended at or before this instant were written to the file, except those in a `Gap`.
         self.through_ms = 0
+        #: The index up to which the same holds for the entries of the audit log.
+        self.audit_through = 0
         #: The `ClusterState.generation` from which the newest rows come. 0: unknown, because the file is new.
         self.generation = 0
         #: Why this file has replaced an earlier one. None: no history was lost.
@@ -140,6 +156,7 @@ class HistoryFile:
             return False
         add_late_columns(self._connection)
         self.through_ms, self.generation = known["through_ms"], known["generation"]
+        self.audit_through = known.get("audit_through", 0)
         self.loss = Loss(known["lost_ms"], known["lost_why"]) if "lost_why" in known else None
         self._mark_open()
         return True
@@ -158,7 +175,7 @@ class HistoryFile:
         self.loss = loss = loss or self.loss  # an earlier try may have removed the lost file, and then failed
         try:
             remove(self.path)
-            self.path.parent.mkdir(mode=0o700, exist_ok=True)
+            make_folders(self.path.parent, mode=0o700)
             self._connection = connect_for_writing(self.path, durable=self._durable)
             self._connection.executescript(f"BEGIN; {TABLES} PRAGMA user_version = {FORMAT}; COMMIT")
             add_late_columns(self._connection)
@@ -185,11 +202,53 @@ class HistoryFile:
             self._connection.close()
             self._connection = None
         self._jobs.clear()
-        self.through_ms = self.generation = 0
+        self.through_ms = self.audit_through = self.generation = 0
 
     @property
     def is_open(self) -> bool:
-        return self._connection is not None
+        """True: the file is open, and has all its tables."""
+        return bool(self._inodes)
+
+    def is_too_large(self) -> bool:
+        """Return whether the file is larger than its limit. It need not be open."""
+        return exists(self.path) and self.path.stat().st_size > self.retention.bytes_max
+
+    def sync(self) -> None:
+        """Make all rows that were added so far survive a power failure."""
+        connection = self._connected()
+        if self._durable:
+            connection.execute("PRAGMA synchronous = FULL")
+            try:
+                with self._transaction():  # SQLite syncs only for a transaction that changes something
+                    self._note("syncs", audit_table.noted(connection, "syncs") + 1)
+            finally:
+                connection.execute("PRAGMA synchronous = NORMAL")
+
+    def add_audit(self, batch: AuditBatch) -> None:
+        """Add entries of the audit log in one transaction, and a gap if the file lacks the ones before them."""
+        with self._transaction() as connection:
+            audit_table.add_batch(connection, batch)
+        self.audit_through = max(self.audit_through, batch.through)
+
+    def fill_audit_gap(
+        self, entries: Sequence[AuditEntry], gap: AuditGap, left: Sequence[AuditGap], starts_deleted_ms: int = 0
+    ) -> None:
+        """Add another node's entries, and replace a gap by `left`. That node has deleted started runs up to a time."""
+        with self._transaction() as connection:
+            audit_table.add_entries(connection, entries)
+            audit_table.replace_gaps(connection, [gap], left)
+            audit_table.note_deleted(connection, Deleted(starts_through_ms=min(starts_deleted_ms, gap.until_ms)))
+
+    def fill_gap(
+        self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap], dropped: Sequence[DroppedRuns] = ()
+    ) -> None:
+        """Add another node's rows, and replace a gap by `left`. `dropped`: the runs that that node has deleted."""
+        self.add(rows)
+        with self._transaction() as connection:
+            for uid, key, through_ms in dropped:
+                values = min(through_ms, gap.through_ms), self._number_of_job(connection, uid, key)
+                connection.execute("UPDATE jobs SET dropped_ms = MAX(dropped_ms, ?) WHERE id = ?", values)
+            _replace_gaps(connection, [gap], left)
 
     def add(self, rows: Iterable[Unwritten], through_ms: int | None = None) -> None:
         """Add rows in one transaction. A row that is already in the file gets only the details that it lacks.
@@ -212,6 +271,8 @@ class HistoryFile:
                     connection.executemany(_ADD_INCIDENT, incidents)
                     runs, incidents, known_ms = [], [], min(known_ms, row.to_ms)
                     rewind_rows(connection, row)
+                elif isinstance(row, AuditEntry):
+                    audit_table.add_entries(connection, [row])
                 else:
                     runs.append(self._values(connection, row))
             connection.executemany(_ADD_RUN, runs)
@@ -245,18 +306,30 @@ class HistoryFile:
         with self._transaction() as connection:
             _replace_gaps(connection, [gap], left)
 
-    def trim(self, now_ms: int, keep_ms_of: Callable[[str], int] = lambda _key: 0) -> int:
+    def trim(
+        self, now_ms: int, keep_ms_of: Callable[[str], int] = lambda _key: 0, must_stop: Callable[[], bool] = bool
+    ) -> int:
         """Delete rows beyond the limits. Returns how many rows were deleted from the table `runs`.
 
         `keep_ms_of` returns how long the history of a job is kept, given its key. If it returns 0,
-        `retention.keep_ms` applies.
+        `retention.keep_ms` applies. Raises Unfinished if `must_stop` says so after a step, or if a query is in the way.
         """
+
+        def after_step() -> None:
+            if must_stop():
+                raise Unfinished
+
         connection = self._connected()
         keys = connection.execute("SELECT id, key FROM jobs").fetchall()
         own_before_ms = {job: now_ms - keep_ms for job, key in keys if (keep_ms := keep_ms_of(key))}
         try:
-            deleted = trim_by_age(connection, now_ms - self.retention.keep_ms, own_before_ms)
-            return deleted + trim_by_size(connection, self.retention.bytes_max)
+            for _ in delete_old_entries(connection, now_ms - self.retention.keep_audit_ms):
+                after_step()
+            deleted = trim_by_age(connection, now_ms - self.retention.keep_ms, own_before_ms, after_step)
+            deleted += trim_by_size(connection, self.retention.bytes_max, after_step)
+            if deleted or self.is_too_large():
+                release_pages(connection, self.retention.bytes_max, after_step)
+            return deleted
         finally:
             # Forget the cached ids, even after an error: jobs may have been deleted, and SQLite can reuse their ids.
             self._jobs.clear()
@@ -275,10 +348,10 @@ class HistoryFile:
             row.exit_code,
             row.cpu_ms,
             row.peak_bytes,
-            _utf8(row.nodes),
-            _utf8(row.reason),
+            utf8(row.nodes),
+            utf8(row.reason),
             OWN_FLOW if row.flow == row.run_id else row.flow,
-            _utf8(row.last_line),
+            utf8(row.last_line),
             row.token,
             row.revision_number,
             row.is_repeated,
@@ -321,14 +394,11 @@ class HistoryFile:
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         connection = self._connected()
         self._check_inodes()
-        connection.execute("BEGIN IMMEDIATE")
         try:
-            yield connection
-            connection.execute("COMMIT")
+            with transaction(connection):
+                yield connection
         except BaseException:
             self._jobs.clear()  # the rollback may remove jobs that this transaction has added
-            if connection.in_transaction:
-                connection.execute("ROLLBACK")
             raise
 
     # Methods that read. Any thread may call them.
@@ -377,8 +447,3 @@ def _number_of_outcome(row: HistoryRow) -> int:
     if row.outcome == RunState.SKIPPED and label_for(row.reason) in _UNSERVED_LABELS:
         return UNSERVED
     return _NUMBER_OF_OUTCOME[row.outcome]
-
-
-def _utf8(text: str) -> str:
-    """Replace surrogates by question marks, because SQLite cannot store surrogates."""
-    return text if text.isascii() else text.encode("utf-8", "replace").decode()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from peercron.core.limits import JOBS_MAX
+
 #: Maximum number of rows that wait in memory to be written. If there are more, all waiting rows are dropped, and read
 #: again from the ledger later.
 WAITING_MAX: Final = 50_000
@@ -25,3 +27,15 @@ QUESTION_S_MAX: Final = 10.0
 GAPS_MAX: Final = 100
 #: How often a node reads its whole file to find damage. It also does so after its start.
 CHECK_EVERY_S: Final = 86_400.0
+#: Maximum number of entries of the audit log that wait in memory. If there are more, they are dropped, and the file
+#: gets a gap. One file of jobs can make an entry for each job that it deletes, creates and pauses.
+AUDIT_WAITING_MAX: Final = 4 * JOBS_MAX
+#: A page of the audit log has about this many entries, and its query looks at this many at most.
+AUDIT_PAGE_MAX: Final = 500
+AUDIT_SCAN_MAX: Final = 20_000
+#: When the file is too large, the audit log and the incidents keep at most these shares of its limit.
+AUDIT_SHARE_MAX: Final = 0.5
+INCIDENTS_SHARE_MAX: Final = 0.1
+#: One transaction deletes at most this many rows, or gives this many pages back to the file system.
+ROWS_PER_TRIM_MAX: Final = 10_000
+PAGES_PER_TRIM_MAX: Final = 1_000

@@ -12,7 +12,8 @@ from peercron.core.model.history_rows import HistoryRow, Incident, Repeats
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
 from peercron.core.terminal_text import last_shown_line
-from peercron.node.history.history_file import OWN_FLOW, Gap
+from peercron.node.history.history_file import OWN_FLOW, DroppedRuns, Gap
+from peercron.node.history.ranges import Range
 from peercron.node.history.schema import MAY_BE_REPEATED, OUTCOMES, UNSERVED
 
 _COLUMNS: Final = (
@@ -57,6 +58,7 @@ def newest_runs(connection: sqlite3.Connection, window: Window, limit: int, afte
     """Return the rows of this window, the newest first."""
     condition, values = _condition(window)
     if after is not None:
+        values[1] = min(window.until_ms, after.ended_ms)  # SQLite begins to search here, and not at the cursor
         condition += f" AND ({_PLACE}) < (?, ?, ?, ?, ?)"
         values += after
     order = ", ".join(f"{column} DESC" for column in _PLACE.split(", "))
@@ -67,6 +69,7 @@ def oldest_runs(connection: sqlite3.Connection, window: Window, limit: int, afte
     """Return the rows of this window, the oldest first. Nodes copy the history of other nodes in this order."""
     condition, values = _condition(window)
     if after is not None:
+        values[0] = max(window.since_ms, after.ended_ms)  # SQLite begins to search here, and not at the cursor
         condition += f" AND ({_PLACE}) > (?, ?, ?, ?, ?)"
         values += after
     return _page(connection, condition, values, _PLACE, limit)
@@ -201,6 +204,12 @@ def count_outcomes(connection: sqlite3.Connection, since_ms: int, until_ms: int)
     return {RunState.SUCCEEDED.value: total - found.total()} | found
 
 
+def count_rows(connection: sqlite3.Connection, period: Range) -> int:
+    """Count the runs and slots that ended in this period."""
+    (count,) = connection.execute("SELECT COUNT(*) FROM runs WHERE ended_ms BETWEEN ? AND ?", period).fetchone()
+    return int(count)
+
+
 def count_repeats(connection: sqlite3.Connection, since_ms: int, until_ms: int) -> list[Repeats]:
     """Count for each job the runs that ended in this period and began more than once, and those that may have."""
     found = connection.execute(
@@ -270,6 +279,12 @@ def dropped_ms(connection: sqlite3.Connection, since_ms: int, jobs: Collection[s
     query = f"SELECT MAX(dropped_ms) FROM jobs WHERE dropped_ms >= ?{condition}"  # noqa: S608
     (found,) = connection.execute(query, (since_ms, *jobs)).fetchone()
     return found or 0
+
+
+def dropped_runs(connection: sqlite3.Connection, since_ms: int) -> list[DroppedRuns]:
+    """Return the jobs that have lost runs since an instant, as for `dropped_ms`."""
+    found = connection.execute("SELECT uid, key, dropped_ms FROM jobs WHERE dropped_ms >= MAX(?, 1)", (since_ms,))
+    return [DroppedRuns(*values) for values in found]
 
 
 def incidents(connection: sqlite3.Connection, since_ms: int, until_ms: int, limit: int) -> list[Incident]:

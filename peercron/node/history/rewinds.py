@@ -16,6 +16,8 @@ _EACH_TIME: Final = (
     "DELETE FROM runs WHERE ended_ms > :to AND NOT manual AND outcome IN (SELECT value FROM json_each(:no_run))",
     "DELETE FROM incidents WHERE at_ms > :to AND kind <> 'leader'",
     "UPDATE about SET value = MIN(value, :to) WHERE key = 'through_ms'",
+    "UPDATE audit SET at_ms = :to WHERE at_ms > :to AND idx < :index",
+    "UPDATE audit_gaps SET until_ms = :to WHERE until_ms > :to AND last < :index",
 )
 _ONCE: Final = (
     "UPDATE runs SET ended_ms = :to WHERE ended_ms > :to AND started_ms <= :to",
@@ -23,7 +25,7 @@ _ONCE: Final = (
     "UPDATE OR REPLACE incidents SET at_ms = :to WHERE at_ms > :to",
     "UPDATE OR REPLACE gaps SET from_ms = MIN(from_ms, :to), through_ms = :to WHERE through_ms > :to",
     "UPDATE jobs SET dropped_ms = :to WHERE dropped_ms > :to",
-    "UPDATE about SET value = MIN(value, :to) WHERE key IN ('dropped_ms', 'lost_ms')",
+    "UPDATE about SET value = MIN(value, :to) WHERE key IN ('dropped_ms', 'lost_ms') OR key GLOB 'audit_*_ms'",
     "INSERT OR REPLACE INTO about VALUES ('rewind', :index)",
 )
 

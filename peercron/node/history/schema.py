@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
+from peercron.node.history import audit_table
 from peercron.node.history.limits import CACHE_KIB
 
 #: Version of the tables. Raise it when the tables change. A file with another version is replaced by a new one, which
@@ -54,7 +57,9 @@ _LATE_COLUMNS: Final = {"revision_number": "INTEGER NOT NULL DEFAULT 0", "is_rep
 
 
 def add_late_columns(connection: sqlite3.Connection) -> None:
-    """Add the columns and indexes that came after release 0.3.0. FORMAT stays, because it can still use the file."""
+    """Add the tables, columns and indexes that came after release 0.3.0. FORMAT stays: it can still use the file."""
+    for table in audit_table.TABLES:
+        connection.execute(table)
     for name, declaration in _LATE_COLUMNS.items():
         if not connection.execute("SELECT 1 FROM pragma_table_info('runs') WHERE name = ?", (name,)).fetchone():
             connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {declaration}")
@@ -65,7 +70,8 @@ def connect_for_writing(path: Path, *, durable: bool) -> sqlite3.Connection:
     """Open the only connection that writes to the file. Any thread may use the connection, but only one at a time.
 
     Writes do not wait for the disk. SQLite syncs only before it moves its write-ahead log into the file. So a power
-    failure can lose the newest rows, but damages nothing. Without `durable`, SQLite never syncs.
+    failure can lose the newest rows, but damages nothing. `HistoryFile.sync` saves them before the node drops the log
+    entries from which they came. Without `durable`, SQLite never syncs.
     """
     path.touch(mode=0o600)  # SQLite gives its other files the same mode
     connection = sqlite3.connect(path, timeout=5, isolation_level=None, check_same_thread=False)
@@ -79,6 +85,19 @@ def connect_for_writing(path: Path, *, durable: bool) -> sqlite3.Connection:
         connection.close()
         raise
     return connection
+
+
+@contextmanager
+def transaction(connection: sqlite3.Connection) -> Iterator[None]:
+    """Commit the statements of the block together, or none of them."""
+    connection.execute("BEGIN IMMEDIATE")
+    try:
+        yield
+        connection.execute("COMMIT")
+    except BaseException:
+        if connection.in_transaction:
+            connection.execute("ROLLBACK")
+        raise
 
 
 def connect_for_reading(path: Path) -> sqlite3.Connection:

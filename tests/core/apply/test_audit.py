@@ -21,7 +21,7 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.commands.workers import RemoveOfflineWorkers
 from peercron.core.limits import EVENTS_KEPT
-from peercron.core.model.event_log import SLACK, Event, EventLog
+from peercron.core.model.event_log import SLACK, Event, EventLog, audit_event
 from tests.core.builders import NOW, cluster, definition
 
 
@@ -51,7 +51,7 @@ def test_each_change_of_a_caller_is_recorded_once(state: ClusterState) -> None:
     assert propose(state, 13, SetPool("db", 3), by="")
     assert [(event.what, event.name, dict(event.facts)) for event in audit(state)] == [
         ("set_pool", "db", {"by": "token ops"}),
-        ("put_key", "x/k", {"by": "run 8/1"}),
+        ("put_key", "x/k", {"by": "run 8/1", "namespace": "x"}),
     ]
     assert state.event_log is not None
     callers = [dict(event.facts).get("by") for event in state.event_log.last(2)]
@@ -63,7 +63,7 @@ def test_changes_of_data_do_not_displace_other_changes(state: ClusterState) -> N
     log = state.event_log
     assert log is not None
     for index in range(EVENTS_KEPT + SLACK):
-        log.audit.add(state.index + index + 1, 0, "put_key", "x/k", "run 8/1", is_data=True)
+        log.audit.add(audit_event(state.index + index + 1, 1, 0, "put_key", "x/k", "x", "run 8/1"), is_data=True)
     first, second = log.audit.after(log.audit.floor, 2) or []
     assert (first.what, second.what) == ("set_pool", "put_key")
     assert second.index > first.index + 1

@@ -19,7 +19,7 @@ from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import RunJob
 from peercron.core.model import event_log as events_module
-from peercron.core.model.event_log import END_OF_COMMAND, KINDS, Event, EventLog
+from peercron.core.model.event_log import END_OF_COMMAND, KINDS, Event, EventLog, audit_event
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
@@ -199,10 +199,10 @@ def test_the_audit_log_keeps_changes_of_data_apart_from_others(monkeypatch: pyte
     monkeypatch.setattr(events_module, "EVENTS_KEPT", 4)
     monkeypatch.setattr(events_module, "SLACK", 2)
     log = events_module.AuditLog(0)
-    log.add(1, NOW, "put_job", "default/job", "token ops", is_data=False)
+    log.add(audit_event(1, 1, NOW, "put_job", "default/job", "", "token ops"), is_data=False)
     for index in range(2, 9):
-        log.add(index, NOW, "put_key", f"default/k{index}", "root", is_data=True)
-    log.add(9, NOW, "delete_job", "default/job", "root", is_data=False)
+        log.add(audit_event(index, 1, NOW, "put_key", f"default/k{index}", "", "root"), is_data=True)
+    log.add(audit_event(9, 1, NOW, "delete_job", "default/job", "", "root"), is_data=False)
     found = log.after(log.floor)
     assert found is not None
     assert found[0] == events_module.Event(1, 1, NOW, "audit", "put_job", "default/job", (("by", "token ops"),))

@@ -6,7 +6,8 @@ import pytest
 
 from peercron.core.model.history_rows import Incident
 from peercron.daemon.background import history_copier
-from peercron.daemon.background.history_copier import ALWAYS_MS, HistoryCopier
+from peercron.daemon.background.history_copier import HistoryCopier
+from peercron.daemon.background.history_pages import ALWAYS_MS, CopyPage
 from peercron.daemon.overview.activity_report import report_since
 from peercron.node.history.damage import Loss
 from peercron.node.history.history_file import Gap
@@ -103,9 +104,9 @@ async def test_a_node_that_lacks_the_newest_runs_does_not_close_a_gap(
     await gaps_of(joined)
     joined.node.history.file.add_gap(0, END)
     if flaw == "lags":
-        page = history_copier.copy_page
         monkeypatch.setattr(
-            "peercron.daemon.http.routes.monitoring.history.copy_page", lambda *given: page(*given[:-1], 1)
+            "peercron.daemon.http.routes.monitoring.history.CopyPage",
+            lambda **given: CopyPage(**given | {"applied_ms": 1}),
         )
     else:
         other.node.history.problem = "database or disk is full"
@@ -133,13 +134,13 @@ async def test_a_node_that_loses_its_file_during_the_copy_does_not_close_the_gap
     await gaps_of(joined)
     other.node.history.file.add([row(MONDAY + n * MINUTE) for n in range(30)])
     joined.node.history.file.add_gap(0, END)
-    add = joined.node.history.add_copies
+    add = joined.node.history.fill
 
     async def add_and_lose(*given) -> None:
         await add(*given)
         other.node.history.file.replace(Loss(END, "was deleted"), END)
 
-    monkeypatch.setattr(joined.node.history, "add_copies", add_and_lose)
+    monkeypatch.setattr(joined.node.history, "fill", add_and_lose)
     assert not await copier(joined).fill_gaps()
     assert await gaps_of(joined) == [Gap(row(MONDAY + 6 * MINUTE).ended_ms, END)]
 

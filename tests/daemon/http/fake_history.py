@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
-from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.queries.history_rows import known_rows
-from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question, Retention
+from peercron.node.history.history_file import Answer, HistoryFile, Question, Retention
 from tests.open_resources import AFTER_TEST
 
 
@@ -24,11 +23,13 @@ class FakeHistory:
         )
         AFTER_TEST.callback(self.file.close)
 
-    is_behind, gaps, loss = False, (), None
+    is_behind, gaps, audit_gaps, loss = False, (), (), None
 
-    async def add_copies(self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap]) -> None:
-        self.file.add(rows)
-        self.file.settle_gap(gap, left)
+    async def flush(self) -> bool:
+        return True
+
+    async def fill(self, change: Callable[[HistoryFile], None]) -> None:
+        change(self.file)
 
     async def ask(self, question: Question[Answer]) -> Answer:
         if not self.file.is_open:

@@ -162,9 +162,7 @@ def _take_name(state: ClusterState, command: OpenWorkerSession) -> None:
 def _record_join(state: ClusterState, worker: Worker) -> None:
     name = worker.info.name
     state.record_event("worker", "joined", name, group=worker.group, token=worker.token_name)
-    if state.event_log is not None:
-        by = f"token {worker.token_name}"
-        state.event_log.audit.add(state.index, state.now_ms, "add_worker", name, by, is_data=worker.ephemeral)
+    state.record_change("add_worker", name, "", f"token {worker.token_name}", is_data=worker.ephemeral)
 
 
 def _token(state: ClusterState, command: OpenWorkerSession) -> Token | None:

@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import cast
 
 import msgspec
 from aiohttp import web
 
 from peercron.core.cluster_state import Resource
-from peercron.core.model.event_log import AUDIT, END_OF_COMMAND, AuditLog, Event, EventLog, Position
+from peercron.core.model.event_log import AUDIT, END_OF_COMMAND, AuditLog, Event, EventLog, Position, is_about
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.history_periods import start_ms
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import DEFAULT_NAMESPACE, fresh_state
 from peercron.daemon.http.streaming import stream
-from peercron.errors import Compacted
+from peercron.errors import Compacted, Refused
 from peercron.formats.api import events as api
-from peercron.formats.api.streams import LEADER, SSE, EventView
+from peercron.formats.api.history import MissingTime
+from peercron.formats.api.streams import LEADER, SSE, EventView, StreamPlace
+from peercron.node.audit_queries import Hole, OldEntries, find_holes, read_entries
+from peercron.node.history.audit_table import AuditFilter, position_before
 from peercron.views import json_rows
 
 #: Maximum number of events in a batch, so that a client that is far behind does not block the event loop.
@@ -36,27 +41,42 @@ async def events(request: web.Request, query: api.EventQuery) -> web.StreamRespo
     The stream starts now. With Last-Event-ID (or ?from=ID), it continues after that event, at any node.
     ?kind=run,job and ?name= select events. With ?last=N, the stream starts with the last N of the selected events.
     With ?follow=0, the stream ends after the events that exist already, and by default it starts at the oldest one.
+    So does ?since=, which leaves out earlier events. With ?limit=N, the stream does not wait, and ends after N events.
 
-    ?kind=audit returns the audit log, which says who changed what. This kind cannot be combined with others.
+    ?kind=audit returns the audit log, which says who changed what. This kind cannot be combined with others. If the
+    stream may lack entries, its first "index" event has `missing`.
 
     An "index" event has the position of the stream. An "error" event ends the stream. If some of the requested events
     have been dropped, the code of the error is `compacted`, and the error's `index` says where to continue.
     """
-    state, follow = await fresh_state(request), query.follow == "1"
-    source = _EventSource(request, frozenset(filter(None, query.kind.split(","))), query.name)
-    source.start(query, (state.index, END_OF_COMMAND) if follow else source.event_log.floor)
+    state, follow = await fresh_state(request), query.follow == "1" and query.limit is None
+    source = _EventSource(request, query)
+    await source.start(query, (state.index, END_OF_COMMAND) if follow and query.since is None else None)
     return await stream(request, source, SSE, follow=follow)
 
 
 class _EventSource:
-    """The events for one client; a `Source` for `stream`."""
+    """The events for one client; a `Source` for `stream`.
 
-    def __init__(self, request: web.Request, kinds: frozenset[str], name: str) -> None:
+    They come from the event log. Entries of the audit log from before its floor come from the history file.
+    """
+
+    def __init__(self, request: web.Request, query: api.EventQuery) -> None:
         self._request, self._node = request, node_of(request)
-        self._kinds = kinds
-        self._names = frozenset({name, f"{DEFAULT_NAMESPACE}/{name}"}) if name else frozenset()
+        self._kinds = frozenset(filter(None, query.kind.split(",")))
+        names = {query.name, f"{DEFAULT_NAMESPACE}/{query.name}"} if query.name else ()
+        self._filter = AuditFilter(start_ms(request, query.since) if query.since else 0, frozenset(names))
+        #: How many events may still be sent. None: any number.
+        self._left = query.limit
         self._position: Position = (0, 0)
         self._leader = self._node.leader()
+        #: What the history file lacks up to the position `_checked`, and whether it can be read.
+        self._holes: list[Hole] = []
+        self._checked: Position = (0, 0)
+        self._has_file = False
+        #: The stream skips holes up to this position, because its first item has named them. A later one ends it.
+        self._named: Position = (0, 0)
+        self._missing: list[MissingTime] = []
 
     @property
     def event_log(self) -> EventLog | AuditLog:
@@ -68,55 +88,106 @@ class _EventSource:
     def resource(self) -> Resource:
         return "event", "", ""
 
-    def start(self, query: api.EventQuery, default: Position) -> None:
-        """Start the stream at the position given by Last-Event-ID, ?from= or ?last=, or else at `default`."""
+    async def start(self, query: api.EventQuery, default: Position | None) -> None:
+        """Start the stream at Last-Event-ID, ?from= or ?last=, or else at `default`. None: at the oldest event."""
         given = [_read_id(text) for text in (self._request.headers.get("Last-Event-ID"), query.after) if text]
+        oldest = (0, END_OF_COMMAND) if AUDIT in self._kinds else self.event_log.floor
         if given:
             self._position = given[0]
         elif query.last is not None:
-            self._position = self._before_last(query.last)
+            self._position = await self._before_last(query.last) or oldest
         else:
-            self._position = default
+            self._position = default or oldest
+        if AUDIT in self._kinds and self._position < self.event_log.floor:
+            await self._check_file()
+            self._missing = [hole.view for hole in self._holes_ahead() if hole.is_minor or not given]
+            self._named = (0, 0) if given else self._checked
 
-    def take(self) -> bytes:
+    async def take(self) -> bytes:
         encoded = self._leader_change()
-        while batch := self._next_batch():
-            encoded += b"".join([_encoded_event(event) for event in batch if self._is_selected(event)])
+        while self._left != 0 and (batch := await self._next_batch()) is not None:
+            selected = [event for event in batch if self._is_selected(event)][: self._left]
+            if self._left is not None:
+                self._left -= len(selected)
+                self._position = self._position if self._left else selected[-1].position
+            encoded += b"".join(map(_encoded_event, selected))
             if encoded:
                 break
         return encoded
 
     def position(self) -> bytes:
         index, number = self._position
-        id_ = str(index) if number == END_OF_COMMAND else f"{index}.{number}"
-        return f'event: index\nid: {id_}\ndata: {{"index":{index},"id":"{id_}"}}\n\n'.encode()
+        place: StreamPlace = {"index": index, "id": str(index) if number == END_OF_COMMAND else f"{index}.{number}"}
+        if self._missing:
+            place["missing"], self._missing = self._missing, []
+        return b"event: index\nid: %b\ndata: %b\n\n" % (place["id"].encode(), msgspec.json.encode(place))
 
-    def _next_batch(self) -> list[Event]:
+    async def _next_batch(self) -> list[Event] | None:
+        """Return the next events, and move the position behind them. None: there are no more."""
         batch = self.event_log.after(self._position, BATCH_MAX)
+        if batch is None and AUDIT in self._kinds:
+            return await self._next_from_file()
         if batch is None:
-            index = self.event_log.floor[0]
-            raise Compacted(index, f"some of the requested events have been dropped; continue after index {index}")
+            raise _compacted(self.event_log.floor[0], "some of the requested events have been dropped")
         # If the batch is empty, the client has all events up to this node's index. A client that has read from a faster
         # node may even be further ahead, so never move its position back.
         self._position = batch[-1].position if batch else max(self._position, (self._node.state.index, END_OF_COMMAND))
-        return batch
+        return batch or None
 
-    def _before_last(self, count: int) -> Position:
-        """Return the position before the last `count` selected events."""
+    async def _next_from_file(self) -> list[Event]:
+        if self._position >= self._checked:
+            await self._check_file()
+        through = self._checked
+        for hole in self._holes_ahead():
+            if not hole.is_minor and hole.last > self._named[0]:
+                if hole.after <= self._position:
+                    raise _compacted(hole.last, hole.view["why"])
+                through = min(through, hole.after)
+        page = OldEntries([], None)
+        if self._has_file:
+            page = await read_entries(self._node, self._position, through, self._filter)
+        self._position = page.rest[0] if page.rest else through
+        return page.events
+
+    async def _check_file(self) -> None:
+        self._checked = self.event_log.floor
+        self._holes, self._has_file = await find_holes(self._node, self._checked[0], self._filter.since_ms)
+
+    def _holes_ahead(self) -> list[Hole]:
+        return [hole for hole in self._holes if (hole.last, END_OF_COMMAND) > self._position]
+
+    async def _before_last(self, count: int) -> Position | None:
+        """Return the position before the last `count` selected events. None: there are fewer."""
         floor = self.event_log.floor
         kept = [event for event in self.event_log.after(floor) or () if self._is_selected(event)]
-        return kept[-count - 1].position if count < len(kept) else floor
+        if count <= len(kept):
+            return kept[-count - 1].position if count < len(kept) else floor
+        count -= len(kept)
+        rest = ((0, END_OF_COMMAND), floor) if AUDIT in self._kinds and floor[0] else None
+        with suppress(Refused):  # the first item of the stream then says that the file cannot be read
+            while rest is not None:
+                older, rest = await read_entries(self._node, *rest, self._filter, newest_first=True)
+                if count <= len(older):
+                    return position_before(older[count - 1].position)
+                count -= len(older)
+        return None
 
     def _is_selected(self, event: Event) -> bool:
-        return (not self._kinds or event.kind in self._kinds) and (not self._names or event.name in self._names)
+        names = self._filter.names
+        is_wanted = (not self._kinds or event.kind in self._kinds) and event.at_ms >= self._filter.since_ms
+        return is_wanted and (not names or is_about(event, names))
 
     def _leader_change(self) -> bytes:
         """Return an event if the leader has changed since the last call and the client wants such events, else b''."""
         before, self._leader = self._leader, self._node.leader()
-        if before == self._leader or (self._kinds and LEADER not in self._kinds) or self._names:
+        if before == self._leader or (self._kinds and LEADER not in self._kinds) or self._filter.names:
             return b""
         event = {"id": None, "at": json_rows.instant(self._node.state.now_ms), "kind": LEADER, "what": "changed"}
         return b"data: %b\n\n" % msgspec.json.encode(event | {"name": self._leader or "", "before": before or ""})
+
+
+def _compacted(index: int, why: str) -> Compacted:
+    return Compacted(index, f"{why}; continue after index {index}")
 
 
 def event_view(event: Event) -> EventView:

@@ -6,15 +6,17 @@ import re
 import sqlite3
 from typing import Final
 
+import msgspec
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.event_log import END_OF_COMMAND
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
 from peercron.core.queries.history_rows import marks_of_node, row_of_run
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import attempts_of, find_run
-from peercron.daemon.background.history_copier import ALWAYS_MS, copy_page
+from peercron.daemon.background.history_pages import ALWAYS_MS, AuditCopyPage, CopyPage
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms, start_ms
@@ -30,22 +32,29 @@ from peercron.formats.api import history as api
 from peercron.formats.api.parameters import instant_ms
 from peercron.formats.api.runs import states_of
 from peercron.node.cooperative_iteration import iterate_cooperatively
-from peercron.node.history.history_file import Gap
+from peercron.node.history.audit_table import AuditFilter, AuditPage, audit_gaps, count_entries, deleted, read_page
+from peercron.node.history.history_file import Gap, Question
 from peercron.node.history.queries import (
     Page,
     Place,
     Window,
+    count_rows,
+    dropped_runs,
     gaps,
     incidents,
     newest_runs,
     oldest_runs,
     too_old_ms,
 )
+from peercron.node.history.ranges import common
 from peercron.node.history_queries import missing
 from peercron.views.history import history_view
 from peercron.views.json_rows import instant
 
 _PLACE: Final = re.compile(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
+_POSITION: Final = re.compile(r"([0-9]{1,18})~([0-9]{1,9})")
+#: A page for another node has at most this many incidents.
+INCIDENTS_PER_COPY_MAX: Final = 20_000
 #: The first page has at most this many incidents of the cluster.
 INCIDENTS_MAX: Final = 1_000
 
@@ -107,21 +116,63 @@ async def copy_rows(request: web.Request, query: api.CopyQuery) -> web.Response:
 
     `gaps` lists the periods for which this node itself may lack runs. Works without a leader.
     """
-    history, after = node_of(request).history, _read_place(query.after)
+    after = _read_place(query.after)
     window = Window(instant_ms(query.since), instant_ms(query.until, ALWAYS_MS))
     applied_ms = node_of(request).state.now_ms
-    if history.is_behind or history.problem:
-        raise Refused("not_ready", "the history of this node is not up to date yet; try again later")
 
     def question(connection: sqlite3.Connection) -> bytes:
         page = oldest_runs(connection, window, query.limit, after)
         span = (window.since_ms, window.until_ms)
-        happened = incidents(connection, *span, INCIDENTS_MAX) if after is None else []
-        lacking = gaps(connection, *span)
-        if window.since_ms < (kept_since_ms := too_old_ms(connection)):
+        of_page = after.ended_ms if after else window.since_ms, page.next.ended_ms if page.next else window.until_ms
+        lacking, kept_since_ms = gaps(connection, *span), too_old_ms(connection)
+        in_gaps = [] if after else common([span], [gap[:2] for gap in lacking])
+        if window.since_ms < kept_since_ms:
             lacking.append(Gap(0, kept_since_ms - 1, final=True))
-        return copy_page(page.rows, happened, lacking, _place_text(page.next), applied_ms)
+        copy = CopyPage(
+            rows=page.rows,
+            incidents=incidents(connection, *of_page, INCIDENTS_PER_COPY_MAX),
+            gaps=[(*gap,) for gap in lacking],
+            next=_place_text(page.next),
+            applied_ms=applied_ms,
+            kept_since_ms=kept_since_ms,
+            held=sum(count_rows(connection, period) for period in in_gaps),
+            dropped=[] if page.next else dropped_runs(connection, window.since_ms),
+        )
+        return msgspec.json.encode(copy)
 
+    return await _copy(request, question)
+
+
+@serves_response(api.COPY_AUDIT)
+async def copy_audit_log(request: web.Request, query: api.AuditCopyQuery) -> web.Response:
+    """Return the entries of this node's audit log, the oldest first, so that another node can copy them.
+
+    Changes of data are left out. Works without a leader. People and programs read `/v1/events?kind=audit`.
+    """
+    found = _POSITION.fullmatch(query.after or "")
+    if query.after and found is None:
+        raise BadRequest("query.after", f"{query.after!r:.80}: must be the `next` of the previous page")
+    after = (int(found[1]), int(found[2])) if found else (query.first, 0)
+    applied = node_of(request).state.index
+
+    def question(connection: sqlite3.Connection) -> bytes:
+        page = AuditPage([], None)
+        if query.entries:
+            page = read_page(connection, after, (query.last, END_OF_COMMAND), AuditFilter())
+        lacking = [gap for gap in audit_gaps(connection) if gap.last >= query.first and gap.first <= query.last]
+        in_gaps = [] if found else common([(query.first, query.last)], [gap[:2] for gap in lacking])
+        held = sum(count_entries(connection, indexes) for indexes in in_gaps)
+        cursor = "~".join(map(str, page.rest[0])) if page.rest else ""
+        return msgspec.json.encode(AuditCopyPage(page.entries, lacking, cursor, applied, deleted(connection), held))
+
+    return await _copy(request, question)
+
+
+async def _copy(request: web.Request, question: Question[bytes]) -> web.Response:
+    """Answer another node, but only from a file that has all that this node has applied, or a gap for it."""
+    history = node_of(request).history
+    if history.is_behind or history.problem or not await history.flush():
+        raise Refused("not_ready", "the history of this node is not up to date yet; try again later")
     return encoded_response(await history.ask(question))
 
 

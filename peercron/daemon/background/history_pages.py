@@ -1,0 +1,104 @@
+"""Asks another node for pages of its history: of its runs, and of its audit log."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, TypeVar
+
+import aiohttp
+import msgspec
+
+from peercron.clock import Clock
+from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident
+from peercron.core.model.members import Member
+from peercron.core.queries.late_founders import joined_members
+from peercron.daemon.background.outgoing_session import url_of
+from peercron.formats.api.credentials import root_credential
+from peercron.formats.api.history import COPY, COPY_AUDIT
+from peercron.node.history.audit_table import AuditGap, Deleted
+from peercron.node.history.history_file import DroppedRuns
+from peercron.node.history.ranges import Range
+from peercron.node.port import NodePort
+from peercron.system.net.tls.certificates import NodeCertificates
+
+PAGE_S_MAX: Final = 30.0
+ALWAYS_MS: Final = 1 << 60
+
+_Page = TypeVar("_Page")
+
+
+class CopyPage(msgspec.Struct):
+    """A page of runs, the oldest first; see `api.history.HistoryCopy`. Older releases omit the fields with defaults."""
+
+    rows: list[HistoryRow]
+    incidents: list[Incident]
+    gaps: list[tuple[int, int, bool]]
+    next: str
+    applied_ms: int = ALWAYS_MS
+    kept_since_ms: int = 0
+    held: int = 0
+    dropped: list[DroppedRuns] = []
+
+
+class AuditCopyPage(msgspec.Struct):
+    """A page of the audit log, the oldest entries first; see `api.history.AuditCopy`."""
+
+    entries: list[AuditEntry]
+    gaps: list[AuditGap]
+    next: str
+    applied: int
+    deleted: Deleted
+    held: int
+
+
+class NotCopied(Exception):
+    """Another node did not send its history. The message says why."""
+
+
+class NotReady(NotCopied):
+    """Another node has answered, but its history is not up to date."""
+
+
+class OtherHistories:
+    """The histories of the other members. A request raises NotCopied, and returns None if the member has no such."""
+
+    def __init__(
+        self, node: NodePort, clock: Clock, peers: aiohttp.ClientSession, certificates: NodeCertificates | None
+    ) -> None:
+        self._node, self._clock, self._peers, self._certificates = node, clock, peers, certificates
+
+    def members(self) -> list[Member]:
+        """Return the other members, those with an open session first."""
+        others = [member for member in joined_members(self._node.state).values() if member.info.name != self._node.name]
+        return sorted(others, key=lambda member: not member.open)
+
+    async def runs(self, member: Member, period: Range, limit: int, after: str = "") -> CopyPage | None:
+        params = {"from": str(period[0]), "limit": str(limit), "after": after}
+        params["to"] = str(period[1]) if period[1] < ALWAYS_MS else ""
+        return await self._get(member, COPY.path, params, CopyPage)
+
+    async def audit(self, member: Member, indexes: Range, after: str = "", *, entries: bool) -> AuditCopyPage | None:
+        params = {"first": str(indexes[0]), "last": str(indexes[1]), "entries": str(int(entries)), "after": after}
+        return await self._get(member, COPY_AUDIT.path, params, AuditCopyPage)
+
+    async def _get(self, member: Member, path: str, params: dict[str, str], kind: type[_Page]) -> _Page | None:
+        node, certificates = self._node, self._certificates
+        credential = root_credential(node.credential_key, node.settings.cluster, self._clock.wall_ms())
+        try:
+            async with (
+                asyncio.timeout(PAGE_S_MAX),
+                self._peers.get(
+                    url_of(node, member, path),
+                    params={name: value for name, value in params.items() if value},
+                    headers={"Authorization": f"Bearer {credential}"},
+                    ssl=certificates.current.http_client if certificates else True,
+                ) as response,
+            ):
+                body = await response.read()
+            if response.status == 404:  # an older release, or a node without a history
+                return None
+            if response.status != 200:
+                raise (NotReady if b'"not_ready"' in body else NotCopied)(f"HTTP status {response.status}")
+            return msgspec.json.decode(body, type=kind)
+        except (aiohttp.ClientError, OSError, TimeoutError, msgspec.MsgspecError) as error:
+            raise NotCopied(str(error) or type(error).__name__) from None
