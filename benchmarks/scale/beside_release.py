@@ -10,6 +10,8 @@ death      After SIGKILL: writes and new slots, the takeover of a standby, and t
            between two new clusters, because a node that has hung before has a longer lease.
 start      A run on all workers of `benchmarks.scale.workers`. Each checkout runs its own voters and workers, one
            checkout after the other. The last run has a long script, and gives the size of a snapshot.
+burst      The processor time of three voters for 3,000 commands that are due at once. Outputs are synced and copied
+           after their runs, so it is also given with the next 40 s. Each trial has new clusters, in alternating order.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ import time
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from statistics import mean, median
 
@@ -40,9 +43,13 @@ from benchmarks.support.cluster import (
 )
 from benchmarks.support.process_usage import core_percents, cpu_s
 from benchmarks.support.report import markdown_table
+from benchmarks.throughput import job_burst
+from benchmarks.throughput.command_start_latency import cpu_seconds
 from benchmarks.throughput.slot_lag import FrequentJobs
 
-PARTS = ("idle", "failover", "death", "start")
+PARTS = ("idle", "failover", "death", "start", "burst")
+BURST_JOBS = 3_000
+AFTER_BURST_S = 40.0
 SETTLE_S = 3.0
 IDLE_S = 20.0
 PACE_S = 0.002
@@ -127,6 +134,21 @@ async def measure_start(folder: Path, checkout: Path, samples: Samples, *, size:
         samples[f"snapshot file with {size:,} live parts of a 30 KB script, MB"].append(len(snapshot) / 1e6)
 
 
+async def measure_burst(folder: Path, checkout: Path, samples: Samples) -> None:
+    async with plain_clusters(folder, [checkout]) as (cluster,):
+        leader, due_s = await wait_until_ready(cluster), time.time() + 2 + BURST_JOBS * job_burst.CREATE_S_PER_JOB
+        await job_burst.create_jobs(leader, BURST_JOBS, "command", 0, datetime.fromtimestamp(due_s, UTC))
+        if time.time() > due_s:
+            raise BenchmarkFailed("creating the jobs took too long")
+        await asyncio.sleep(due_s - time.time())
+        roots = [node.process.pid for node in cluster.nodes if node.process]
+        before_s = cpu_seconds(roots)
+        await job_burst.attempts_when_done(leader, BURST_JOBS)
+        samples[f"{BURST_JOBS:,} commands, CPU s"].append(cpu_seconds(roots) - before_s)
+        await asyncio.sleep(AFTER_BURST_S)
+        samples[f"the same with the next {AFTER_BURST_S:g} s, CPU s"].append(cpu_seconds(roots) - before_s)
+
+
 async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
     checkouts, parts = [options.checkout.resolve(), THIS_CHECKOUT], options.only or PARTS
     columns = [Samples(list) for _ in checkouts]
@@ -142,6 +164,9 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
     if "start" in parts:
         for at, (checkout, samples) in enumerate(zip(checkouts, columns, strict=True)):
             await measure_start(folder / f"fleet-{at}", checkout, samples, size=options.workers, runs=options.runs)
+    for trial in range(options.runs if "burst" in parts else 0):
+        for at in (trial % 2, 1 - trial % 2):
+            await measure_burst(folder / f"burst-{trial}-{at}", checkouts[at], columns[at])
     return columns
 
 
@@ -154,7 +179,9 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("checkout", type=Path, help="the folder with the other checkout, release 0.4.0 or later")
     parser.add_argument("--only", choices=PARTS, action="append", help="repeatable (all)")
     parser.add_argument("--workers", type=int, default=2_000, metavar="N", help="number of workers (2,000)")
-    parser.add_argument("--runs", type=int, default=3, metavar="N", help="number of timed runs on all workers (3)")
+    parser.add_argument(
+        "--runs", type=int, default=3, metavar="N", help="number of runs on all workers, and of bursts (3)"
+    )
     parser.add_argument("--trials", type=int, default=10, metavar="N", help="number of failovers of each kind (10)")
     options, load = parser.parse_args(arguments), os.getloadavg()[0]
     if not (options.checkout / "peercron" / "__main__.py").is_file():  # Python would take the installed code instead
