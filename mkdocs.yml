@@ -77,6 +77,7 @@ nav:
       - dashboard.md
       - monitoring.md
       - troubleshooting.md
+      - backups.md
       - recovery.md
       - upgrade.md
   - Move here:

@@ -48,7 +48,7 @@ class Backup:
 
 def backup_folder(data_dir: Path, backup_dir: Path | None) -> Path:
     """Return the folder of a node with these settings."""
-    return backup_dir or data_dir / FOLDER
+    return (backup_dir or data_dir / FOLDER).absolute()
 
 
 def origin_of(incarnation: str) -> str:

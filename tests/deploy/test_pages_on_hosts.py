@@ -106,7 +106,7 @@ def test_production_gives_a_closed_cluster_with_alerts_metrics_and_backups(site:
         assert "<ops@example.org>" in log.read_text()
         wait_for(lambda: " /ping/peercron " in log.read_text(), "a call to the watcher", 90)
     for name in "abc":
-        site.host(name).run("peercron snapshot inspect /backup/hourly.snapshot")
+        site.host(name).wait_for(f"peercron snapshot inspect /srv/backup/*-{name}-*.snapshot")
     site.host("a").run("test -s /var/lib/peercron/first.token")
     for header in ("", '-H "Authorization: Bearer $(cat /var/lib/peercron/first.token)"'):
         curl = f"curl -s --cacert /root/work/peercron-ca.pem -o /dev/null -w '%{{http_code}}' {header}"

@@ -13,6 +13,7 @@ _DAY = r"(?:\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?(?:\d{4}-\d\d-\d\d[T ])?"
 _DURATION = r"\d+(?:\.\d+)? ?(?:ms|s|min|m|h|d)(?![a-z])"
 _VARYING = re.compile(
     "|".join((
+        r"\b\d{8}T\d{6}Z-[\w.-]+\.snapshot\b",
         rf"{_DAY}\d\d:\d\d(?::\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:\d\d)?|(?= UTC))",
         r"(?:\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? )?\d{4}-\d\d-\d\d \d\d:\d\d",
         RUN_ID.pattern,

@@ -94,6 +94,8 @@ def print_list(options: Options, listing: Listing) -> None:
     if options.for_people and rows:
         example = shlex.quote(rows[0]["file"]) if len(rows) == 1 else "BACKUP"
         print_data_line(f"to restore one: peercron snapshot restore {example} --force")
+    elif options.for_people and not listing.problems:
+        print_data_line("no backups found; a member saves its first one once the cluster has jobs or other data")
 
 
 @contextmanager

@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 
 Result = TypeVar("Result")
 
-LOOK_EVERY_S: Final = 5.0
+LOOK_EVERY_S: Final = 2.0
 #: The pause after a backup. For a new member it begins at PAUSE_S_MIN and doubles, because a cluster is set up then.
 PAUSE_S_MAX: Final = 3_600.0
 #: Also the pause after a failure, and after a comparison that has found no change.
