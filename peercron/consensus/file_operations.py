@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
+from peercron.system.host.atomic_files import make_folders, sync_folder
 from peercron.system.host.full_disk_errors import raise_disk_full
 
 #: The space of a large removed file is freed in steps of this many bytes.
@@ -23,6 +24,8 @@ NO_DESCRIPTOR: Final = frozenset({errno.EMFILE, errno.ENFILE})
 #: Errors caused by a temporary lack of resources, not by a faulty disk. If `publish` raises one of them, it has changed
 #: nothing and can be called again.
 TRANSIENT_ERRORS: Final = NO_DESCRIPTOR | {errno.ENOMEM, errno.EAGAIN}
+#: The name of a file ends with this until the file is published.
+UNFINISHED: Final = ".new"
 
 T = TypeVar("T")
 
@@ -56,7 +59,8 @@ class FolderDisk:
 
     Args:
         folder: created if it does not exist.
-        durable: if False (--durability memory), do not wait for the disk.
+        durable: if False (--durability memory), `sync` waits only for UNFINISHED files. So a power failure can lose
+            what was appended to a file, but never what it had when it was published.
 
     Its methods raise DiskFull, which is an OSError, if the disk is full.
     """
@@ -66,7 +70,8 @@ class FolderDisk:
         self._durable = durable
         self._open: dict[str, int] = {}
         self._spares: list[int] = []
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._has_removed = False
+        make_folders(folder, mode=0o700)
         self._refill_spares()
 
     def names(self) -> list[str]:
@@ -96,15 +101,14 @@ class FolderDisk:
         fd = self._fd(name)
         if os.fstat(fd).st_nlink == 0:  # the file was deleted, so all writes to it are lost
             raise FileNotFoundError(errno.ENOENT, "the file was removed while this node wrote it", name)
-        if self._durable:
+        if self._durable or name.endswith(UNFINISHED):
             with raise_disk_full(self._folder):
                 os.fdatasync(fd)
 
     def truncate(self, name: str, size: int) -> None:
         fd = self._fd(name)
         os.ftruncate(fd, size)
-        if self._durable:
-            os.fsync(fd)
+        os.fsync(fd)
 
     def publish(self, name: str, final: str) -> None:
         # Open the folder before the rename. If no file descriptor is free, this fails before anything has changed.
@@ -113,8 +117,8 @@ class FolderDisk:
             with raise_disk_full(self._folder):
                 os.rename(self._folder / name, self._folder / final)
             self._renamed(name, final)
-            if self._durable:
-                os.fsync(folder)
+            os.fsync(folder)
+            self._has_removed = False
         finally:
             os.close(folder)
             self._refill_spares()
@@ -136,6 +140,7 @@ class FolderDisk:
         if fd is None:
             fd = self._opened(lambda: os.open(self._folder / name, os.O_WRONLY | os.O_CLOEXEC))
         os.unlink(self._folder / name)
+        self._has_removed = True
         if os.fstat(fd).st_size <= FREED_AT_ONCE:
             os.close(fd)
             return
@@ -149,6 +154,10 @@ class FolderDisk:
             os.close(fd)
         self._open.clear()
         self._spares.clear()
+        if self._has_removed:  # a deleted log must not come back beside a new identity
+            self._has_removed = False
+            with suppress(FileNotFoundError):
+                sync_folder(self._folder)
 
     def _fd(self, name: str) -> int:
         fd = self._open.get(name)

@@ -9,6 +9,9 @@ writes one frame, and waits until the disk has it. So only the last frame can be
 Each snapshot begins a new segment, which repeats the part of the log that is still needed. So the older segments can be
 removed as soon as the snapshot is durable, and nothing is rewritten in place.
 
+With --durability memory, `flush` waits for the disk only if it writes a term, a vote, a cut or a configuration. A power
+failure can then tear any later frame. The file UNSYNCED_MARK tells the next start to cut the journal there.
+
 The checksum is the CRC-32 of zlib, because CRC-32C would need another package.
 """
 
@@ -21,9 +24,18 @@ from typing import Any, Final, overload
 import msgpack
 
 from peercron.consensus.file_operations import Disk
-from peercron.consensus.journal_frames import HEADER, MAGIC, frame, frame_at, has_frame_after, split_records
-from peercron.consensus.log_entry import NO_OP, Entry
+from peercron.consensus.journal_frames import (
+    HEADER,
+    MAGIC,
+    frame,
+    frame_at,
+    has_flipped_bit,
+    has_frame_after,
+    split_records,
+)
+from peercron.consensus.log_entry import CONFIGURATION, NO_OP, Entry
 from peercron.errors import TooOld
+from peercron.system.host.machine import boot_id
 
 FORMAT: Final = 2
 #: Each snapshot begins a new segment. The last entries that the snapshot covers are copied into this segment, for
@@ -32,16 +44,19 @@ TAIL_ENTRIES_MAX: Final = 2_000
 #: Once the copied entries (see TAIL_ENTRIES_MAX) add up to this many bytes, no more are copied.
 TAIL_BYTES_MAX: Final = 1 << 20
 #: Name of a file that marks the journal as incomplete. It is created before a partly written last frame is cut off, and
-#: removed once the journal itself holds an _INCOMPLETE record.
+#: removed once the journal itself holds an INCOMPLETE record.
 INCOMPLETE_MARK: Final = "wal-in-doubt"
+#: Name of a file that exists while the newest segment may end with unsynced frames. It has the id of the boot.
+UNSYNCED_MARK: Final = "unsynced"
 #: The newest segment is copied in parts of this many bytes when the journal is opened.
 COPIED_AT_ONCE: Final = 1 << 20
 
-_SEGMENT, _ENTRY, _CUT, _TERM, _INCOMPLETE = range(5)
+#: The kinds of records. The first field of a record is its kind.
+SEGMENT, ENTRY, CUT, TERM, INCOMPLETE = range(5)
 
 
 class JournalDamaged(Exception):
-    """The journal is unreadable. Restore the data directory, or remove the member and let it join again."""
+    """The journal is unreadable. `peercron recover` replaces it."""
 
 
 class Journal:
@@ -51,15 +66,25 @@ class Journal:
         disk: where the segments are.
         first_entry: the first entry of a new log: the configuration for a founder, BLANK for a member that joins.
         tail_entries: maximum number of entries that stay in the log although a snapshot covers them.
+        durable: False if the `sync` of the disk does not wait for appended frames.
+        is_alone: no other member may have the entries. A flipped bit in the last frame is then damage, not a torn tail.
 
     Raises:
         JournalDamaged: a frame is unreadable and is not a torn tail, or entries are missing.
         TooOld: a newer version wrote the journal.
     """
 
-    def __init__(self, disk: Disk, first_entry: Entry = (NO_OP, 1, 0), *, tail_entries: int = TAIL_ENTRIES_MAX) -> None:
-        self._disk, self._first_entry = disk, first_entry
-        self._tail_entries = tail_entries
+    def __init__(
+        self,
+        disk: Disk,
+        first_entry: Entry = (NO_OP, 1, 0),
+        *,
+        tail_entries: int = TAIL_ENTRIES_MAX,
+        durable: bool = True,
+        is_alone: bool = False,
+    ) -> None:
+        self._disk, self._first_entry, self._durable = disk, first_entry, durable
+        self._tail_entries, self._is_alone = tail_entries, is_alone
         self._entries: list[Entry] = []
         self._pending: list[tuple[Any, ...]] = []
         self._term = 0
@@ -77,7 +102,14 @@ class Journal:
         self.incomplete = False
         #: Size of the newest segment in bytes. It decides when a snapshot is due.
         self.bytes = 0
+        #: True: the previous process did not sync all frames. And: the machine has restarted since then.
+        self._was_unsynced = self._has_rebooted = False
         self._recover()
+        self._is_marked = not durable
+        if self._is_marked:
+            self._create_mark(UNSYNCED_MARK, boot_id().encode())
+        elif UNSYNCED_MARK in disk.names():
+            disk.remove(UNSYNCED_MARK)
 
     # Methods that pysyncobj calls, under the names that it expects.
 
@@ -85,13 +117,13 @@ class Journal:
         if self._entries:
             assert idx == self._entries[-1][1] + 1, f"entry {idx} after {self._entries[-1][1]}"
         self._entries.append((command, idx, term))
-        self._pending.append((_ENTRY, idx, term, command))
+        self._pending.append((ENTRY, idx, term, command))
 
     def deleteEntriesFrom(self, position: int) -> None:  # noqa: N802 - pysyncobj's name
         cut = self._entries[position][1]
         assert cut > self._commit, f"entry {cut} is committed (commit index {self._commit})"
         del self._entries[position:]
-        self._pending.append((_CUT, cut))
+        self._pending.append((CUT, cut))
 
     def deleteEntriesTo(self, position: int) -> None:  # noqa: N802
         raise AssertionError("pysyncobj must not compact the log; see begin_segment")
@@ -122,7 +154,7 @@ class Journal:
     def setCurrentTerm(self, term: int, vote: str | None) -> None:  # noqa: N802
         if (term, vote) != (self._term, self._vote):
             self._term, self._vote = term, vote
-            self._pending.append((_TERM, term, vote))
+            self._pending.append((TERM, term, vote))
 
     def getCurrentTerm(self) -> int:  # noqa: N802
         return self._term
@@ -162,7 +194,7 @@ class Journal:
         """
         if self.incomplete:
             self.incomplete = False
-            self._pending.append((_INCOMPLETE, False))
+            self._pending.append((INCOMPLETE, False))
 
     def flush(self) -> None:
         """Write the collected records as one frame, and wait until the disk has it.
@@ -181,6 +213,8 @@ class Journal:
                     self._disk.truncate(name, self.bytes)
                 raise
             self._disk.sync(name)
+            if not self._durable and any(map(_must_outlive_power, self._pending)):
+                self._write_through()
             self._pending = []
 
     def begin_segment(self, index: int, term: int) -> None:
@@ -193,6 +227,8 @@ class Journal:
         """
         kept = self.term_at(index) == term
         tail = self._entries[self._tail_position(index) :] if kept else [(NO_OP, index, term)]
+        if not self._durable:
+            self._write_through()  # the old segment is needed until the snapshot is durable
         self._create_segment(tail)
         self._pending = []  # the new segment repeats the records that are still needed
         if not kept:
@@ -208,9 +244,18 @@ class Journal:
             del self._entries[:position]
 
     def close(self) -> None:
+        if self._is_marked:
+            self._is_marked = False
+            with suppress(OSError):  # the mark then stays, as after a crash
+                self._write_through()
+                self._disk.remove(UNSYNCED_MARK)
         self._disk.close()
 
     # Writing segments.
+
+    def _write_through(self) -> None:
+        """Wait until the disk has the newest segment, even if its `sync` does not wait. Nothing is cut off."""
+        self._disk.truncate(self._segments[-1], self.bytes)
 
     def _tail_position(self, index: int) -> int:
         position = index - self._entries[0][1]
@@ -226,8 +271,8 @@ class Journal:
         name = f"wal-{number:016d}.log"
         command, index, term = tail[0]
         records: list[tuple[Any, ...]] = [
-            (_SEGMENT, FORMAT, index, term, command, self._term, self._vote, self.incomplete),
-            *((_ENTRY, i, t, c) for c, i, t in tail[1:]),
+            (SEGMENT, FORMAT, index, term, command, self._term, self._vote, self.incomplete),
+            *((ENTRY, i, t, c) for c, i, t in tail[1:]),
         ]
         if name + ".new" in self._disk.names():
             self._disk.remove(name + ".new")  # left over from a call that a disk error has interrupted
@@ -263,14 +308,21 @@ class Journal:
             self._entries = [self._first_entry]
             self._create_segment(self._entries)
             return
+        if UNSYNCED_MARK in self._disk.names():
+            self._was_unsynced = True
+            self._has_rebooted = not boot_id() or self._disk.read(UNSYNCED_MARK) != boot_id().encode()
         for name in self._segments:
             self._replay(name, newest=name == self._segments[-1])
         self._write_again(self._segments[-1])
         self._commit = self._entries[0][1]
+        if self._has_rebooted:  # whole frames may be missing, of which no torn one tells
+            self._create_incomplete_mark()
         if INCOMPLETE_MARK in self._disk.names():
             self.incomplete = True
-            self._pending.append((_INCOMPLETE, True))
+            self._pending.append((INCOMPLETE, True))
             self.flush()
+            if self._was_unsynced:
+                self._write_through()
             self._disk.remove(INCOMPLETE_MARK)
 
     def _write_again(self, name: str) -> None:
@@ -302,7 +354,10 @@ class Journal:
         self.bytes = offset
 
     def _cut_tail(self, name: str, raw: bytes, offset: int, *, newest: bool) -> None:
-        if not newest or offset == 0 or has_frame_after(raw, offset + 1):
+        # Pages that have not reached the disk read as zeros. A killed process leaves no such hole.
+        may_have_hole = self._was_unsynced and (self._has_rebooted or raw.find(bytes(HEADER.size), offset) >= 0)
+        is_last = may_have_hole or not has_frame_after(raw, offset + 1)
+        if not newest or offset == 0 or not is_last or (self._is_alone and has_flipped_bit(raw[offset:])):
             raise JournalDamaged(f"{name} is unreadable at byte {offset} of {len(raw)}")
         self._create_incomplete_mark()
         self._disk.truncate(name, offset)
@@ -313,28 +368,33 @@ class Journal:
 
         If this process is killed right after the cut, the next start still knows that the journal is incomplete.
         """
-        unfinished = INCOMPLETE_MARK + ".new"
-        self._disk.append(unfinished, MAGIC)
+        self._create_mark(INCOMPLETE_MARK, MAGIC)
+
+    def _create_mark(self, name: str, content: bytes) -> None:
+        unfinished = f"{name}.new"
+        if unfinished in self._disk.names():
+            self._disk.remove(unfinished)
+        self._disk.append(unfinished, content)
         self._disk.sync(unfinished)
-        self._disk.publish(unfinished, INCOMPLETE_MARK)
+        self._disk.publish(unfinished, name)
 
     def _redo(self, name: str, record: tuple[Any, ...]) -> None:
         kind = record[0]
-        if kind == _ENTRY:
+        if kind == ENTRY:
             _, index, term, command = record
             if index != self._entries[-1][1] + 1:
                 raise JournalDamaged(f"{name}: entry {index} follows entry {self._entries[-1][1]}")
             self._entries.append((command, index, term))
-        elif kind == _CUT:
+        elif kind == CUT:
             position = record[1] - self._entries[0][1]
             if position < 1:
                 raise JournalDamaged(f"{name}: a record cuts off the whole log, from entry {record[1]} on")
             del self._entries[position:]
-        elif kind == _TERM:
+        elif kind == TERM:
             self._term, self._vote = record[1], record[2]
-        elif kind == _INCOMPLETE:
+        elif kind == INCOMPLETE:
             self.incomplete = record[1]
-        elif kind == _SEGMENT:
+        elif kind == SEGMENT:
             self._redo_segment(name, record)
         else:
             raise TooOld(f"{name} holds a record of kind {kind}, which this version does not know")
@@ -351,3 +411,8 @@ class Journal:
         else:
             self._entries = [(command, index, term)]
         self._segment_base = index
+
+
+def _must_outlive_power(record: tuple[Any, ...]) -> bool:
+    """Return whether the loss of a record could give a term two leaders, or leave the members without one."""
+    return record[0] != ENTRY or record[3][:1] == CONFIGURATION

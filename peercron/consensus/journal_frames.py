@@ -14,6 +14,9 @@ FRAME_BYTES_MAX: Final = 64 << 20
 #: A new segment repeats the part of the log that is still needed, which may be large. So this part is split into frames
 #: of about this size.
 SEGMENT_FRAME_BYTES: Final = 1 << 20
+#: `has_flipped_bit` searches payloads up to this length. In longer ones, a torn frame would match too often by chance.
+SEARCHED_BYTES_MAX: Final = 64 << 10
+_POLYNOMIAL: Final = 0xEDB88320
 
 
 def frame(payload: bytes) -> bytes:
@@ -44,6 +47,26 @@ def has_frame_after(raw: bytes, offset: int) -> bool:
         if frame_at(raw, offset) is not None:
             return True
         offset += 1
+    return False
+
+
+def has_flipped_bit(raw: bytes) -> bool:
+    """Return whether these bytes differ from a whole frame by one bit, in a way that a torn write does not explain."""
+    payload = raw[HEADER.size :]
+    if not payload:
+        return False
+    expected = HEADER.pack(MAGIC, len(payload), zlib.crc32(payload))
+    difference = int.from_bytes(expected) ^ int.from_bytes(raw[: HEADER.size])
+    if difference.bit_count() == 1:
+        return True
+    if difference >> 32 or len(payload) > SEARCHED_BYTES_MAX:  # the last 32 bits are the CRC
+        return False
+    # A CRC is linear: a flipped bit changes it by a value that depends only on the bit's distance from the end.
+    change, zeros = 1, len(payload) - len(payload.rstrip(b"\0"))
+    for distance in range(8 * len(payload)):
+        change = (change >> 1) ^ (_POLYNOMIAL if change & 1 else 0)
+        if change == difference:
+            return distance // 8 >= zeros  # zeros at the end may not have been written
     return False
 
 

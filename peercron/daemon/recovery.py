@@ -10,7 +10,6 @@ all its fencing tokens are larger than those of the old cluster.
 from __future__ import annotations
 
 import hashlib
-import os
 import random
 from dataclasses import replace
 from pathlib import Path
@@ -26,7 +25,11 @@ from peercron.core import rules
 from peercron.core.model.members import Configuration, Role
 from peercron.core.struct_rows import as_struct
 from peercron.errors import DataDirError
-from peercron.node.data_dir import RETIRED, DataDir, Identity, cluster_name
+from peercron.formats.wire.snapshot import SnapshotUnreadable
+from peercron.node.data_dir import IDENTITY, RETIRED, DataDir, Identity, IdentityDamaged, cluster_name
+from peercron.node.data_replacement import finish_replacement, is_being_replaced, restore_owner
+from peercron.node.membership.successor import PREDECESSOR
+from peercron.node.open_data_dir import LOG_LOST, is_log_lost
 from peercron.node.state_machine import StateMachine
 from peercron.system.config.timeouts import PROFILES
 from peercron.system.host.file_status import exists
@@ -36,6 +39,20 @@ ID_DIGITS: Final = 12
 #: Files in the data directory of a running replica. It writes the first, with the cluster's name, while it has no
 #: majority. If it finds the second, it recovers the cluster. Stopping it instead would end its container, and its data.
 MAJORITY_LOST, RECOVERY_REQUESTED = "majority-lost", "recovery-requested"
+#: The errors of data that a node refuses to start from.
+DAMAGE: Final = (JournalDamaged, SnapshotDamaged, SnapshotUnreadable, IdentityDamaged)
+
+
+class DataDamaged(DataDirError):
+    """The data of a member cannot be read. `damaged_data` has the ways out."""
+
+    def __init__(self, path: Path, damage: Exception | str) -> None:
+        super().__init__(f"{path} is damaged: {damage}")
+        self.damage = str(damage)
+
+
+class AwaitsPeers(DataDirError):
+    """The node has given up its data, and gets it from the other members at its next start."""
 
 
 @as_struct
@@ -64,7 +81,8 @@ class SurvivingMember:
         path: the data directory.
 
     Raises:
-        DataDirError: the directory does not belong to a member, its node is still running, or its log is unreadable.
+        DataDirError: the directory does not belong to a member, or its node is still running.
+        DataDamaged: its log or its identity is unreadable.
 
     Example:
         >>> survivor = SurvivingMember(Path("peercron-data/a"))          # doctest: +SKIP
@@ -74,17 +92,21 @@ class SurvivingMember:
     """
 
     def __init__(self, path: Path) -> None:
-        if not exists(path / "identity.json"):
+        if not exists(path / IDENTITY) and not is_being_replaced(path):
             raise DataDirError(f"{path} is not the data directory of a member: it has no identity.json")
         self._data_dir = DataDir(path)
-        self._identity = self._member()
-        disk = self._disk()
         try:
-            self._journal = Journal(disk)
+            finish_replacement(path)
+            self._identity = self._member()
+            disk = self._disk()
+            self._journal = Journal(disk, is_alone=self._identity.founded_alone)
             self._replica = self._open(SnapshotStore(disk))
-        except (JournalDamaged, SnapshotDamaged) as error:
+        except DAMAGE as error:
             self.close()
-            raise DataDirError(f"{path} cannot be read: {error}") from error
+            raise DataDamaged(path, error) from error
+        except BaseException:
+            self.close()
+            raise
 
     @property
     def findings(self) -> Findings:
@@ -113,7 +135,7 @@ class SurvivingMember:
         if self._machine.state.level in rules.DATED_CONFIGURATIONS:  # the level of the newest snapshot
             configuration = replace(configuration, at_ms=now_ms)
         self._data_dir.remove_note(RETIRED)
-        self._data_dir.write(replace(self._identity, cluster=self._next_cluster(configuration.recoveries)))
+        self._data_dir.write(replace(self._identity, cluster=next_cluster(self._identity, configuration.recoveries)))
         journal = self._journal
         term = max(journal.getCurrentTerm(), journal.last[1]) + 1
         journal.setCurrentTerm(term, self._identity.member)
@@ -122,13 +144,14 @@ class SurvivingMember:
         journal.flush()
 
     def close(self) -> None:
-        _restore_owner(self._data_dir.path)
+        restore_owner(self._data_dir.path)
         self._data_dir.close()
 
     def _member(self) -> Identity:
         identity = self._data_dir.read()
         if identity is None or not identity.cluster:
-            self.close()
+            if self._data_dir.read_note(PREDECESSOR) is not None:
+                raise AwaitsPeers(f"{self._data_dir.path} gets its data from the other members when its node starts")
             raise DataDirError(f"{self._data_dir.path} belongs to a node that has not joined a cluster yet")
         return identity
 
@@ -139,7 +162,8 @@ class SurvivingMember:
         """
         folder = self._data_dir.path / "log"
         if not any(folder.glob("wal-*.log")):
-            self.close()
+            if is_log_lost(self._identity):
+                raise JournalDamaged(LOG_LOST)
             raise DataDirError(f"{folder} holds no log, so a new cluster cannot be started from this node")
         return FolderDisk(folder)
 
@@ -158,9 +182,17 @@ class SurvivingMember:
             )
         return Configuration((replace(seat, role=Role.VOTER),), before.recoveries + 1)
 
-    def _next_cluster(self, recoveries: int) -> str:
-        digest = hashlib.sha256(f"{self._identity.cluster}\n{self._identity.member}\n{recoveries}".encode()).hexdigest()
-        return f"{cluster_name(self._identity.cluster)}-{digest[:ID_DIGITS]}"
+
+def next_cluster(identity: Identity, recoveries: int) -> str:
+    """Return the id of the cluster that a recovery makes of this member."""
+    digest = hashlib.sha256(f"{identity.cluster}\n{identity.member}\n{recoveries}".encode()).hexdigest()
+    return f"{cluster_name(identity.cluster)}-{digest[:ID_DIGITS]}"
+
+
+def node_directory(path: Path) -> Path:
+    """Return `path`, or the data directory of the only node in it, as in the `data_dir` of an application."""
+    inner = [] if exists(path / IDENTITY) else [file.parent for file in path.glob(f"*/{IDENTITY}")]
+    return inner[0] if len(inner) == 1 and not is_being_replaced(path) else path
 
 
 def running_replica(path: Path) -> str | None:
@@ -181,16 +213,3 @@ def request_recovery(path: Path) -> None:
         (path / RECOVERY_REQUESTED).touch()
     except OSError as error:
         raise DataDirError(f"{path} cannot be written: {error.strerror}; run this as the user of the node") from error
-
-
-def _restore_owner(folder: Path) -> None:
-    """Chown the root-owned files in the data directory to the directory's owner, so that the node can read them.
-
-    Does nothing if this process does not run as root.
-    """
-    owner = folder.stat()
-    if os.geteuid() != 0 or owner.st_uid == 0:
-        return
-    for path in folder.rglob("*"):
-        if path.lstat().st_uid == 0:
-            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)

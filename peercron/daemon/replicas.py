@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import shlex
 from contextlib import closing, suppress
 from dataclasses import replace
@@ -14,11 +15,15 @@ from peercron.core.model.members import VOTING, Role
 from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, SurvivingMember
 from peercron.errors import ConfigError, Problem
 from peercron.node import Node
+from peercron.node.data_replacement import finish_replacement, is_being_replaced
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Member
 from peercron.node.membership.discovery import find_cluster, listed_addresses, look_at
 from peercron.node.membership.join import join
+from peercron.node.membership.rejoin import prepare_rejoin
+from peercron.node.membership.successor import PREDECESSOR, as_successor
 from peercron.node.membership.survivors import Step, Survivor
+from peercron.node.open_data_dir import DISCARDING, discard_founding
 from peercron.system.config.settings import Settings
 from peercron.system.host.file_status import exists
 from peercron.system.net.tls.certificates import NodeCertificates
@@ -38,6 +43,22 @@ NO_LOG_S: Final = 30.0
 HAND_OVER_S, NO_SUCCESSOR_S = 25.0, 3.0
 #: A former leader goes on calling new replicas for this long, so that an election leaves no gap.
 CALL_ON_S: Final = 5.0
+
+
+def prepare_data_dir(settings: Settings, dependencies: NodeDependencies) -> Settings:
+    """Carry out what an earlier process has decided about the node's data. Return the settings that follow from it."""
+    if is_being_replaced(settings.data_dir):
+        with closing(dependencies.data_dir()):
+            finish_replacement(settings.data_dir)
+    if os.path.lexists(settings.data_dir / DISCARDING):
+        with closing(dependencies.data_dir()) as data_dir:
+            discard_founding(dependencies, data_dir)
+    if settings.rejoin:
+        settings = prepare_rejoin(settings, dependencies)
+    if not os.path.lexists(settings.data_dir / PREDECESSOR):
+        return settings
+    with closing(dependencies.data_dir()) as data_dir:
+        return as_successor(settings, data_dir)
 
 
 async def enter_cluster(dependencies: NodeDependencies, certificates: NodeCertificates | None) -> Settings:

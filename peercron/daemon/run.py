@@ -13,13 +13,12 @@ from functools import partial
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from peercron.clock import SystemClock
-from peercron.consensus.journal import JournalDamaged
 from peercron.consensus.raft import KernelMismatch
-from peercron.consensus.snapshot_store import SnapshotDamaged
 from peercron.core import rules
 from peercron.core.command_result import Refusal
 from peercron.core.model.idempotency import Once
 from peercron.daemon.background.tasks import BackgroundTasks
+from peercron.daemon.damaged_data import advice_for
 from peercron.daemon.disconnect_when_killed import free_memory_last
 from peercron.daemon.http.app import Server, serve
 from peercron.daemon.http.route_table import route_names
@@ -28,7 +27,8 @@ from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.long_turns import LongTurnLog
 from peercron.daemon.own_address import ReadSettings, next_address, wait_for_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
-from peercron.daemon.replicas import Replica, enter_cluster
+from peercron.daemon.recovery import DAMAGE
+from peercron.daemon.replicas import Replica, enter_cluster, prepare_data_dir
 from peercron.daemon.signals import SignalHandlers, Signals
 from peercron.daemon.systemd import SystemdReporter, report_loading
 from peercron.errors import (
@@ -51,13 +51,10 @@ from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.guardian_client.restart import GuardianNotStarted
 from peercron.formats.jobspec.commands import seed_command
-from peercron.formats.wire.snapshot import SnapshotUnreadable
 from peercron.node import Node, NodeApi
-from peercron.node.data_dir import REJOIN_ADVICE
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.join import AddressLost
 from peercron.node.membership.own_membership import FINAL
-from peercron.node.membership.rejoin import prepare_rejoin
 from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.config.own_service import own_steps, require_own_disk
 from peercron.system.config.settings import OPEN_HTTP, Settings
@@ -222,10 +219,10 @@ async def _start_and_run(
         return _exit_disk_full(full) if full is not None else _exit(error, FAILED)
     except (TooOld, KernelMismatch, AddressUnavailable, DataDirInUse) as error:
         return _exit(error, FAILED)
+    except DAMAGE as error:
+        return _exit(DataDirError(f"{settings.data_dir} is damaged: {error}; {advice_for(settings)}"), USAGE)
     except (ConfigError, DataDirError, Refused, PeerRejected) as error:
         return _exit(error, USAGE)
-    except (JournalDamaged, SnapshotDamaged, SnapshotUnreadable) as error:
-        return _exit(DataDirError(f"{settings.data_dir} is damaged: {error}; {REJOIN_ADVICE}"), USAGE)
     if running is None:
         return 0
     process.reporter.api = running.api
@@ -244,8 +241,7 @@ async def _start(
 ) -> RunningNode | None:
     """Start a node, its HTTP server and its background tasks. Return None if a signal arrived before it had joined."""
     dependencies = NodeDependencies(settings, certificates=certificates, attached=host.attached if host else None)
-    if settings.rejoin:
-        settings = dependencies.settings = prepare_rejoin(settings, dependencies)
+    settings = dependencies.settings = prepare_data_dir(settings, dependencies)
     names = settings.peers if settings.expect else ()
     entered = await _unless(stopping, enter_cluster(dependencies, certificates))
     if entered is None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+import logging
 import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
-from typing import Final
+from pathlib import Path
+from typing import Any, Final
 
 from peercron.core.struct_rows import as_struct
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
@@ -25,11 +27,14 @@ RETIRED: Final = "retired"
 EVENTS: Final = "events.json"
 #: This file exists while the state comes from a leader's snapshot and no majority has confirmed it.
 STATE_COPIED: Final = "state-copied"
-#: Advice for users with a damaged data directory.
-REJOIN_ADVICE: Final = (
-    "remove this node with `peercron member remove` at another node, then start it with an empty --data-dir and --join;"
-    " if the cluster has lost its majority, see `peercron recover`"
-)
+#: The file with the identity, and its second copy. The copy is written first, and is read only if the file is damaged.
+IDENTITY, IDENTITY_COPY = "identity.json", "identity.copy"
+
+log = logging.getLogger(__name__)
+
+
+class IdentityDamaged(DataDirError):
+    """Neither copy of the identity is readable."""
 
 
 @as_struct
@@ -55,6 +60,11 @@ class Identity:
         """True: this member founded the cluster, so its log began with the cluster's first entry."""
         return self.member in self.founders
 
+    @property
+    def founded_alone(self) -> bool:
+        """True: this member was the only founder, so there may be no other copy of its log."""
+        return self.founders == (self.member,)
+
 
 def cluster_id(name: str, peers: Sequence[str]) -> str:
     """Return the id of a cluster with these founders. The order of `peers` does not matter."""
@@ -78,6 +88,60 @@ def is_of_copy(opened: int, session: int) -> bool:
         session: number of the newest session that was opened with the directory itself.
     """
     return opened != session and opened // SESSION_STEP >= session // SESSION_STEP
+
+
+def stored_identity(folder: Path) -> Identity | None:
+    """Return the identity in a data directory without locking it; see `DataDir.read`."""
+    return _identity_in(lambda: _intact_text(folder), folder / IDENTITY)
+
+
+def _checksum(document: dict[str, Any]) -> str:
+    fields = [document[key] for key in ("format", "cluster", "member", "incarnation", "address", "founders", "session")]
+    return hashlib.blake2b(json.dumps(fields).encode(), digest_size=8).hexdigest()
+
+
+def _flaw(text: str) -> str:
+    """Return what is wrong with the text of an identity, or "". Releases up to 0.5.0 wrote no checksum."""
+    try:
+        document = json.loads(text)
+        if "checksum" not in document and document["format"] != FORMAT:
+            return ""  # the reader names the format
+        expected = _checksum(document)
+        return "" if document.get("checksum", expected) == expected else "its checksum does not match its content"
+    except KeyError as error:
+        return f"{error} is missing"
+    except (ValueError, TypeError) as error:
+        return str(error)
+
+
+def _intact_text(folder: Path) -> str | None:
+    """Return the text of the identity, or that of its copy if only this is intact. None: the directory is new."""
+    if not exists(folder / IDENTITY):
+        return None
+    text = (folder / IDENTITY).read_text(encoding="utf-8", errors="replace")
+    if _flaw(text) and exists(folder / IDENTITY_COPY):
+        copy = (folder / IDENTITY_COPY).read_text(encoding="utf-8", errors="replace")
+        return text if _flaw(copy) else copy
+    return text
+
+
+def _identity_in(load: Callable[[], str | None], path: Path) -> Identity | None:
+    try:
+        if (text := load()) is None:
+            return None
+        if flaw := _flaw(text):
+            raise ValueError(flaw)
+        data = json.loads(text)
+        if data["format"] > FORMAT:
+            raise TooOld(f"{path} is of format {data['format']}, but this version reads format {FORMAT}")
+        if data["format"] != FORMAT:
+            raise DataDirError(f"{path} has format {data['format']}, but this version reads format {FORMAT}")
+        cluster, member, incarnation, address = (data[k] for k in ("cluster", "member", "incarnation", "address"))
+        return Identity(cluster, member, incarnation, address, tuple(data["founders"]), int(data["session"]))
+    except OSError as error:
+        raise DataDirError(f"{path} is unreadable: {error.strerror}") from error
+    except (ValueError, TypeError) as error:
+        raise IdentityDamaged(f"{path.name} is unreadable: {error}") from error
 
 
 class DataDir(LockedDirectory):
@@ -135,6 +199,8 @@ class DataDir(LockedDirectory):
 
     def next_session(self, identity: Identity) -> Identity:
         """Save the identity with the next session number durably, and return it."""
+        if _flaw(self.read_note(IDENTITY) or "") and self.read_note(IDENTITY_COPY):
+            log.warning("identity_repaired", extra={"reason": f"{self.path / IDENTITY} was damaged, but not its copy"})
         following = replace(identity, session=self.session_after(identity.session))
         self.write(following)
         return following
@@ -145,8 +211,12 @@ class DataDir(LockedDirectory):
         Raises:
             DataDirError: the directory cannot be written. If the disk is full, the subclass DiskFull is raised.
         """
+        self._store(self.identity_text(identity), IDENTITY)
+
+    def identity_text(self, identity: Identity) -> str:
+        """Return the content of the file for an identity."""
         document = {"format": FORMAT, **asdict(identity), "place": self._place(), "machine": self._machine()}
-        self._store(json.dumps(document, indent=1) + "\n", "identity.json")
+        return json.dumps(document | {"checksum": _checksum(document)}, indent=1) + "\n"
 
     def was_moved(self) -> bool:
         """Return whether the directory was copied, or the machine restarted, since the identity was written.
@@ -161,24 +231,10 @@ class DataDir(LockedDirectory):
         """Return the identity; None if the directory is new.
 
         Raises:
-            DataDirError: the file is unreadable.
+            DataDirError: the file is unreadable. The subclass IdentityDamaged: its content is.
             TooOld: a newer release of peercron wrote the file.
         """
-        path = self.path / "identity.json"
-        try:
-            text = self._load()
-            if text is None:
-                return None
-            data = json.loads(text)
-            if data["format"] > FORMAT:
-                raise TooOld(f"{path} is of format {data['format']}, but this version reads format {FORMAT}")
-            if data["format"] != FORMAT:
-                raise DataDirError(f"{path} has format {data['format']}, but this version reads format {FORMAT}")
-            cluster, member, incarnation, address = (data[k] for k in ("cluster", "member", "incarnation", "address"))
-            return Identity(cluster, member, incarnation, address, tuple(data["founders"]), int(data["session"]))
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            why = f"{error} is missing" if isinstance(error, KeyError) else error
-            raise DataDirError(f"{path} is unreadable: {why}; {REJOIN_ADVICE}") from error
+        return _identity_in(self._load, self.path / IDENTITY)
 
     def own_secret(self) -> bytes:
         """Return this node's secret, creating it on the first call. Only users who can read the directory know it.
@@ -188,7 +244,7 @@ class DataDir(LockedDirectory):
         """
         path = self.path / OWN_SECRET
         try:
-            if not exists(path):
+            if not exists(path) or not path.read_bytes().strip(b"\0\n"):  # anybody could guess an empty secret
                 self._store(f"{secrets.token_hex(OWN_SECRET_BYTES)}\n", OWN_SECRET)
             return path.read_bytes().strip()
         except OSError as error:
@@ -196,12 +252,15 @@ class DataDir(LockedDirectory):
 
     def forget(self) -> None:
         """Delete the identity, so that the directory counts as new."""
-        self.remove_note("identity.json")
+        self.remove_note(IDENTITY)
+        self.remove_note(IDENTITY_COPY)
         self.remove_note(EVENTS)
         self.remove_note(STATE_COPIED)
 
     def _load(self) -> str | None:
-        try:
-            return (self.path / "identity.json").read_text(encoding="utf-8")
-        except FileNotFoundError:
-            return None
+        return _intact_text(self.path)
+
+    def _store(self, text: str, name: str) -> None:
+        if name == IDENTITY:
+            super()._store(text, IDENTITY_COPY)
+        super()._store(text, name)

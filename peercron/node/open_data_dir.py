@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import logging
+from typing import Final
 
 from peercron.consensus.configurations import founding
-from peercron.consensus.journal import Journal
+from peercron.consensus.journal import Journal, JournalDamaged
 from peercron.consensus.log_entry import BLANK
 from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
@@ -15,12 +16,17 @@ from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.errors import DataDirError
 from peercron.node.data_dir import DataDir, Identity, cluster_id
 from peercron.node.injected_dependencies import NodeDependencies
+from peercron.node.membership.rejoin import delete_log
 from peercron.node.state_machine import StateMachine
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import peer_names
 from peercron.version import __version__
 
 log = logging.getLogger(__name__)
+
+#: This file exists while `discard_founding` works.
+DISCARDING: Final = "discarding"
+LOG_LOST: Final = "the files of its log are missing"
 
 
 def identify(settings: Settings, dependencies: NodeDependencies, data_dir: DataDir) -> Identity:
@@ -53,15 +59,18 @@ def _accept_corrected_founders(settings: Settings, dependencies: NodeDependencie
         return
     if not never_took_part(dependencies, known.member):
         return
-    disk = dependencies.disk()
-    try:
-        for name in disk.names():
-            disk.remove(name)
-    finally:
-        disk.close()
+    discard_founding(dependencies, data_dir)
     data_dir.found(settings.cluster, settings.self_address, settings.peers, dependencies.fresh_id)
     reason = f"this node never had a leader in the cluster of {', '.join(known.founders)}"
     log.info("founded_again", extra={"peers": ",".join(settings.peers), "reason": reason})
+
+
+def discard_founding(dependencies: NodeDependencies, data_dir: DataDir) -> None:
+    """Make the directory of a founder that never took part new. After a crash, the next start must call this again."""
+    data_dir.write_note(DISCARDING, "")
+    delete_log(dependencies)
+    data_dir.forget()
+    data_dir.remove_note(DISCARDING)
 
 
 def never_took_part(dependencies: NodeDependencies, member: str) -> bool:
@@ -79,6 +88,14 @@ def never_took_part(dependencies: NodeDependencies, member: str) -> bool:
         disk.close()
 
 
+def is_log_lost(identity: Identity) -> bool:
+    """Return whether this member must not begin a new log if it has none.
+
+    The only founder would lead an empty cluster under the old id. Any other member waits for the log of its peers.
+    """
+    return identity.founded_alone and identity.session > 0
+
+
 def open_replica(dependencies: NodeDependencies, identity: Identity, machine: StateMachine) -> Replica:
     """Open the log and the snapshots in the data directory and return the consensus that uses them.
 
@@ -88,8 +105,14 @@ def open_replica(dependencies: NodeDependencies, identity: Identity, machine: St
         TooOld: a newer version wrote the data.
     """
     disk = dependencies.disk()
+    if is_log_lost(identity) and not any(name.startswith("wal-") for name in disk.names()):
+        disk.close()
+        raise JournalDamaged(LOG_LOST)
     first_entry = founding(founders(identity.founders)) if identity.founded else BLANK
-    journal = Journal(disk, first_entry, tail_entries=dependencies.tail_entries)
+    is_durable = dependencies.settings.durability == "fsync"
+    journal = Journal(
+        disk, first_entry, tail_entries=dependencies.tail_entries, durable=is_durable, is_alone=identity.founded_alone
+    )
     storage, now_s = LogStorage(journal, SnapshotStore(disk)), dependencies.clock.monotonic()
     timers = dependencies.settings.timers
     replica = Replica(identity.member, storage, machine, timers, dependencies.rng, now_s)

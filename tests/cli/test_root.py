@@ -208,7 +208,7 @@ def test_damaged_data_are_reported_with_advice(tmp_path: Path, monkeypatch: pyte
     result = CliRunner().invoke(cli, args)
     assert result.exit_code == 2, "systemd would restart the node after any other exit code"
     assert f"{data_dir} is damaged: wal-1.log is unreadable" in result.stderr
-    assert "`peercron member remove`" in result.stderr
+    assert f"run `peercron recover --data-dir {data_dir}`" in result.stderr
 
 
 def no_room(*_: object) -> None:

@@ -155,20 +155,24 @@ def test_files_can_be_read_again_and_again_while_connections_take_all_descriptor
 
 
 @pytest.mark.parametrize(
-    ("durable", "waited"), [(True, ["fdatasync", "fsync", "fsync"]), (False, [])], ids=["disk", "memory"]
+    ("durable", "waited"),
+    [(True, ["fdatasync", "fsync", "fsync", "fdatasync"]), (False, ["fdatasync", "fsync", "fsync"])],
+    ids=["disk", "memory"],
 )
-def test_only_a_durable_log_waits_for_the_disk(
+def test_only_a_durable_log_waits_for_appends_to_a_published_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, durable: bool, waited: list[str]
 ) -> None:
     disk = FolderDisk(tmp_path / "log", durable=durable)
     seen: list[str] = []
     for name in ("fdatasync", "fsync"):
         monkeypatch.setattr(os, name, lambda _, name=name: seen.append(name))
-    disk.append("new", b"12345")
-    disk.sync("new")
-    disk.truncate("new", 3)
-    disk.publish("new", "final")
-    assert (seen, disk.read("final"), disk.size("final")) == (waited, b"123", 3)
+    disk.append("final.new", b"12345")
+    disk.sync("final.new")
+    disk.truncate("final.new", 3)
+    disk.publish("final.new", "final")
+    disk.append("final", b"4")
+    disk.sync("final")
+    assert (seen, disk.read("final"), disk.size("final")) == (waited, b"1234", 4)
     disk.close()
 
 

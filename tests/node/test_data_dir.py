@@ -12,7 +12,16 @@ from pathlib import Path
 import pytest
 
 from peercron.errors import ConfigError, DataDirError, TooOld
-from peercron.node.data_dir import OWN_SECRET, RETIRED, SESSION_STEP, DataDir, cluster_id, cluster_name, is_of_copy
+from peercron.node.data_dir import (
+    OWN_SECRET,
+    RETIRED,
+    SESSION_STEP,
+    DataDir,
+    IdentityDamaged,
+    cluster_id,
+    cluster_name,
+    is_of_copy,
+)
 from peercron.system.host import locked_directory
 
 PEERS = ("a:1", "b:1", "c:1")
@@ -171,9 +180,7 @@ def test_a_node_that_has_joined_keeps_its_identity(data: DataDir) -> None:
 def test_an_unreadable_identity_is_never_replaced(data: DataDir, tmp_path: Path, text: str) -> None:
     (tmp_path / "identity.json").write_text(text)
     for use in (lambda: data.identify("x", "a:1", PEERS, random_ids().__next__), lambda: data.newcomer("a:1", str)):
-        with pytest.raises(
-            DataDirError, match=r"is unreadable: .*remove this node with `peercron member remove` at another node"
-        ):
+        with pytest.raises(IdentityDamaged, match="is unreadable: "):
             use()
     assert (tmp_path / "identity.json").read_text() == text
 
@@ -248,3 +255,28 @@ def test_a_reboot_changes_the_place_and_a_copy_also_the_machine(tmp_path: Path, 
     assert original.machine() == ""
     original.close()
     copy.close()
+
+
+def test_the_copy_of_the_identity_serves_after_any_damage_to_the_file(data: DataDir, tmp_path: Path) -> None:
+    identity = data.next_session(data.identify("x", "a:1", PEERS, random_ids().__next__))
+    file = tmp_path / "identity.json"
+    whole = file.read_bytes()
+    flipped = [(int.from_bytes(whole) ^ 1 << bit).to_bytes(len(whole)) for bit in range(8 * len(whole))]
+    for damaged in (b"", bytes(len(whole)), *flipped):
+        file.write_bytes(damaged)
+        assert data.read() == identity, damaged
+        data.was_moved()
+
+
+def test_a_forgotten_identity_does_not_come_back_from_its_copy(data: DataDir, tmp_path: Path) -> None:
+    data.identify("x", "a:1", PEERS, random_ids().__next__)
+    (tmp_path / "identity.json").unlink()
+    assert data.read() is None
+
+
+@pytest.mark.parametrize("content", [b"", bytes(65)])
+def test_small_files_without_content_stop_nothing(data: DataDir, tmp_path: Path, content: bytes) -> None:
+    for name in (OWN_SECRET, RETIRED):
+        (tmp_path / name).write_bytes(content)
+    data.identify("x", "a:1", PEERS, random_ids().__next__)
+    assert len(bytes.fromhex(data.own_secret().decode())) == 32

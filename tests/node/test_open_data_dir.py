@@ -11,6 +11,7 @@ import pytest
 from peercron.consensus.configurations import founding
 from peercron.consensus.journal import Journal
 from peercron.consensus.log_entry import BLANK
+from peercron.daemon.replicas import prepare_data_dir
 from peercron.errors import DataDirError
 from peercron.node.data_dir import DataDir, Identity, cluster_id
 from peercron.node.injected_dependencies import NodeDependencies
@@ -120,3 +121,16 @@ def test_peers_that_have_no_effect_any_more_are_named_in_the_log(
     assert caplog.records == []
     start(tmp_path, WRONG)
     assert [record.message for record in caplog.records] == ["peers_not_needed"]
+
+
+def test_a_founder_that_crashes_while_it_discards_its_log_founds_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = start(tmp_path, WRONG)
+    monkeypatch.setattr(DataDir, "forget", lambda _: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        start(tmp_path, RIGHT)
+    monkeypatch.undo()
+    settings = load({"peers": ",".join(before.founders), "self": before.address, "data_dir": str(tmp_path)}, {})
+    prepare_data_dir(settings, NodeDependencies(settings))
+    assert start(tmp_path, RIGHT).founders != before.founders

@@ -20,8 +20,8 @@ from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Answer, Bootstrap, Found, Join, Member, Waiting
 from peercron.node.membership.non_member_requests import ask_member, read
-from peercron.node.membership.rejoin import CLUSTER_SEEN, delete_log
-from peercron.node.open_data_dir import never_took_part
+from peercron.node.membership.rejoin import CLUSTER_SEEN
+from peercron.node.open_data_dir import discard_founding, never_took_part
 from peercron.system.config.settings import Settings
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
@@ -141,8 +141,7 @@ def _is_member(dependencies: NodeDependencies) -> bool:
             return False
         if not identity.founded or not never_took_part(dependencies, identity.member):
             return True
-        delete_log(dependencies)
-        data_dir.forget()
+        discard_founding(dependencies, data_dir)
         return False
     finally:
         data_dir.close()

@@ -158,7 +158,7 @@ class SliceJournal:
         """Write the collected records to disk. If this raises OSError, they are kept for the next call."""
         if not self._pending and not self._must_rewrite:
             return
-        rewrites = self._must_rewrite
+        rewrites = self._must_rewrite or not self._bytes  # a rewrite also makes the name of a new file durable
         rewrites = rewrites or (self._bytes > REWRITE_BYTES and self._bytes > REWRITE_FACTOR * self._size())
         self._must_rewrite = True  # if this call fails, the next one rewrites the file
         if rewrites:

@@ -20,6 +20,8 @@ _EMPTY: Final = re.compile(r"empty (--data-dir|data director)")
 _JOIN: Final = re.compile(r"start it with --join")
 _TOKEN: Final = re.compile(r"start (the worker|each worker) with(:| a token)")
 _RECOVER: Final = re.compile(r"peercron recover\b(?! --(force|data))")
+#: The advice of a node with damaged data has its whole command.
+_DAMAGED: Final = re.compile(r" is damaged: .*run `(peercron recover .*)`")
 _IN_USE: Final = re.compile(r"is in use by another peercron node")
 _RESTART: Final = re.compile(
     r"(^|[;,:] |\b(then|and|or) )restart\b"
@@ -76,6 +78,11 @@ def service_steps(advice: str, service: Installation, *, of_command: bool = Fals
     """
     if "sudo " in advice:
         return []
+    if damaged := _DAMAGED.search(advice):
+        command, unit = f"sudo {damaged[1]}", service.unit
+        if "--from-peers" not in command:
+            return [f"under the service, to see what can be saved: {command}"]
+        return [f"under the service, to get the data: {command} && sudo systemctl restart {unit}"]
     advice = _ABOUT_A_RUN.sub("", advice)
     steps = _steps(advice, service, names_settings=not of_command or bool(_SETTING.search(advice)))
     return [f"under the service, {purpose}: {command}" for purpose, command in steps]

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from peercron.errors import DataDirError, DataDirInUse
-from peercron.system.host.atomic_files import write_atomically
+from peercron.system.host.atomic_files import make_folders, write_atomically
 from peercron.system.host.file_status import exists
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.machine import machine_identity
@@ -39,7 +39,7 @@ class LockedDirectory:
     def __init__(self, path: Path) -> None:
         self.path = path
         try:
-            path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_folders(path, mode=0o700)
             self._lock = open_lock(path / "lock")
             _take_lock(self._lock)
         except BlockingIOError:
@@ -67,9 +67,12 @@ class LockedDirectory:
         return (session // SESSION_STEP + 1) * SESSION_STEP + self._random_below(SESSION_STEP)
 
     def read_note(self, name: str) -> str | None:
-        """Return the content of a small file in the directory; None if there is no such file."""
+        """Return the content of a small file in the directory; None if there is no such file.
+
+        Zeros count as no content, and damaged characters are replaced.
+        """
         try:
-            return (self.path / name).read_text(encoding="utf-8")
+            return (self.path / name).read_text(encoding="utf-8", errors="replace").strip("\0")
         except FileNotFoundError:
             return None
 

@@ -1,4 +1,4 @@
-"""Tells this machine from its clones, in a way that a reboot does not change."""
+"""Tells this machine from its clones, in a way that a reboot does not change, and one boot from the next."""
 
 from __future__ import annotations
 
@@ -17,6 +17,11 @@ def machine_identity(root: Path = Path("/")) -> str:
     devices = [link.parent for link in root.glob("sys/class/net/*/device")]
     addresses = {_read(each / "address") for each in devices if _read(each / "addr_assign_type") == PERMANENT} - {""}
     return " ".join([machine_id, *sorted(addresses)]) if machine_id and addresses else ""
+
+
+def boot_id() -> str:
+    """Return the random id that the kernel has made at this boot, or "" if it is unknown."""
+    return _read(Path("/proc/sys/kernel/random/boot_id"))
 
 
 def _read(path: Path) -> str:

@@ -241,7 +241,7 @@ def test_a_file_is_not_rewritten_while_most_of_it_is_needed(disk: SimDisk, monke
         journal.end("1", entry(n, output_tail="x" * 300))
         journal.flush()
     assert written.count("sync") == 220
-    assert "publish" not in written
+    assert written.count("publish") == 1, "only the first flush, which makes the name of the file durable"
 
 
 def test_a_journal_without_changes_writes_nothing(disk: SimDisk) -> None:
@@ -283,6 +283,7 @@ def test_a_failed_sync_loses_nothing(disk: SimDisk) -> None:
 def test_a_restart_writes_again_what_a_failed_sync_left_in_the_page_cache(disk: SimDisk) -> None:
     journal = SliceJournal(disk)
     journal.set_plan("1", 3, some_plan())
+    journal.flush()
     journal.end("1", entry(1))
     disk.sync_fails = True
     with pytest.raises(OSError, match="Input/output error"):

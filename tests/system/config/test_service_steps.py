@@ -6,7 +6,6 @@ import pytest
 
 from peercron.core.reasons import coded, words
 from peercron.daemon.run import HALT_ADVICE, RESTART_ADVICE
-from peercron.node.data_dir import REJOIN_ADVICE
 from peercron.system.config.service_steps import Installation, service_steps, steps_of_finding
 
 INSTALL = "sudo peercron service install"
@@ -42,11 +41,19 @@ def test_an_advice_gets_its_command(advice, command):
 
 def test_a_node_joins_anew_with_its_own_folder_and_keeps_the_old_data():
     aside = "sudo systemctl stop peercron && sudo mv -T --backup=numbered '/srv/a b' '/srv/a b'.old"
-    assert commands(REJOIN_ADVICE) == [
+    assert commands("start it with an empty --data-dir and --join; or see `peercron recover`") == [
         f"{aside} && {INSTALL} --peers '' --join MEMBER --self c:7400 --data-dir '/srv/a b'",
         "sudo systemctl stop peercron && sudo peercron recover --data-dir '/srv/a b'",
     ]
     assert "--join a:7400 " in commands("start the node with an empty --data-dir and --join a:7400")[0]
+
+
+def test_damaged_data_get_the_command_of_their_advice():
+    peers, alone = "peercron recover --from-peers --data-dir /d", "peercron recover --data-dir /d --backup-dir '/a b'"
+    assert commands(f"/d is damaged: x; run `{peers}`, then start this node again") == [
+        f"sudo {peers} && sudo systemctl restart peercron"
+    ]
+    assert commands(f"/d is damaged: x; to see what can be saved, run `{alone}`") == [f"sudo {alone}"]
 
 
 def test_a_worker_gets_its_own_unit():

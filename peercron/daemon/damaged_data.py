@@ -1,0 +1,303 @@
+"""The ways out of damaged data: the intact part of the log, the newest intact backup, or the other members.
+
+The first two make the node the only member of a new cluster, as `recovery` does with a whole log. The damaged files are
+kept; see `node.data_replacement`. History, outputs and backups stay in use, because the node keeps its incarnation.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shlex
+import sqlite3
+from collections.abc import Iterable, Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from peercron.client.backup_files import PIECE_BYTES, Backup, backup_folder, list_backups, origin_of, verify
+from peercron.consensus.configurations import decode, encode, founding
+from peercron.consensus.damaged_log import DamagedLog
+from peercron.consensus.file_operations import FolderDisk
+from peercron.consensus.journal import Journal
+from peercron.consensus.log_entry import BATCH, CONFIGURATION, NO_OP, Entry
+from peercron.consensus.snapshot_store import SnapshotStore, split_header, with_header
+from peercron.core import rules
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands import Proposal
+from peercron.core.commands.snapshot_restore import AdoptSnapshot
+from peercron.core.model.members import Configuration, Role, Seat
+from peercron.daemon.recovery import next_cluster
+from peercron.errors import DataDirError, SnapshotDamaged, SnapshotTooNew, TooOld
+from peercron.formats.wire import snapshot
+from peercron.formats.wire.codec import UnknownRow, unpack_proposal
+from peercron.formats.wire.snapshot_file import SnapshotFileReader, decompress_chunk
+from peercron.formats.wire.untyped_msgpack import unpack
+from peercron.node.data_dir import (
+    IDENTITY,
+    IDENTITY_COPY,
+    DataDir,
+    Identity,
+    IdentityDamaged,
+    cluster_name,
+    stored_identity,
+)
+from peercron.node.data_replacement import replacement, restore_owner
+from peercron.node.history.schema import connect_for_reading
+from peercron.node.injected_dependencies import HISTORY
+from peercron.node.membership.rejoin import CLUSTER_SEEN
+from peercron.node.membership.successor import PREDECESSOR, Predecessor, predecessor_text
+from peercron.node.open_data_dir import founders
+from peercron.node.state_machine import StateMachine
+from peercron.system.config.settings import Settings
+from peercron.system.host.atomic_files import make_folders, write_atomically
+from peercron.system.host.file_status import exists
+
+#: An unreadable frame may have held a restore. So a recovery skips this many generations beyond all that it can find.
+SKIPPED_GENERATIONS: Final = 2
+_CLUSTER_NAME: Final = re.compile(r'"cluster": "([\w.-]+)-[0-9a-f]{12}"')
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A state that the node can go on from."""
+
+    state: ClusterState
+    #: The log had at least this many later entries.
+    lost_entries: int
+    #: True: it had no others.
+    is_loss_known: bool
+    #: None: the state comes from the log.
+    backup: Backup | None = None
+
+
+class Remains:
+    """What can still be read of the member in a data directory. It needs no lock, and applies no entry."""
+
+    def __init__(self, path: Path) -> None:
+        self.identity: Identity | None = None
+        with suppress(IdentityDamaged):
+            self.identity = stored_identity(path)
+        is_founder = self.identity is not None and self.identity.founded
+        first = founding(founders(self.identity.founders)) if self.identity and is_founder else None
+        self.disk = FolderDisk(path / "log")
+        self.log = DamagedLog(self.disk, first)
+        #: The newest readable list of the members, and its index in the log.
+        self.configured_at, self.configuration = self.log.configuration() or (0, Configuration())
+
+    @property
+    def seat(self) -> Seat | None:
+        if self.identity is not None:
+            return self.configuration.seat(self.identity.member)
+        return self.configuration.seats[0] if len(self.configuration.seats) == 1 else None
+
+    @property
+    def others(self) -> tuple[Seat, ...]:
+        return tuple(seat for seat in self.configuration.seats if seat != self.seat)
+
+    @property
+    def was_alone(self) -> bool:
+        """Whether the member was the only voter, so that no other one can have led its cluster."""
+        if self.seat is None or self.configuration.voters != (self.seat.id,):
+            return False
+        # The change that added other members may be unreadable. Their proposals then tell of them.
+        part = self.log.intact_part(was_alone=False)
+        later = self.log.entries_after(max(self.configured_at, part.last_index if part else 0))
+        return all(self.configuration.seat(proposal.member) for proposal in _proposals(later))
+
+
+def advice_for(settings: Settings) -> str:
+    """Return the way out for the damaged data of a node with these settings."""
+    folder = ["--data-dir", str(settings.data_dir.absolute())]
+    try:
+        remains = Remains(settings.data_dir)
+        with closing(remains.disk):
+            has_peers, voters = not remains.was_alone, len(remains.configuration.voters)
+        if not voters:  # no list of the members is readable
+            has_peers = bool({*settings.peers, *settings.join} - {settings.self_address})
+    except (OSError, DataDirError, TooOld):
+        has_peers, voters = False, 0
+    if has_peers:
+        command = shlex.join(["peercron", "recover", "--from-peers", *folder])
+        first = "; the other voter has no majority alone, so it first needs --force-new-cluster" * (voters == 2)
+        return f"to get the data from the other members, run `{command}`, then start this node again{first}"
+    backups = ["--backup-dir", str(settings.backup_dir.absolute())] if settings.backup_dir else []
+    return f"to see what can be saved, run `{shlex.join(['peercron', 'recover', *folder, *backups])}`"
+
+
+class DamagedMember:
+    """The data directory of a stopped node, locked for this process.
+
+    Args:
+        path: the data directory.
+        backup_dir: the node's setting of this name.
+        name: the name of the cluster, in case no file tells it any more.
+
+    Raises:
+        DataDirError: the node is running.
+        OSError: a file cannot be read.
+    """
+
+    def __init__(self, path: Path, backup_dir: Path | None = None, name: str | None = None) -> None:
+        self._data_dir = DataDir(path)
+        try:
+            self.remains = remains = Remains(path)
+            self.backup_folder = backup_folder(path, backup_dir)
+            self._backups = list_backups(self.backup_folder)
+            self._about = _about_history(path / HISTORY)
+        except BaseException:
+            self._unlock()
+            raise
+        known = remains.identity
+        self._incarnation = known.incarnation if known else str(self._about.get("owner") or secrets.token_hex(8))
+        self._own_backups = [each for each in self._backups if each.origin == origin_of(self._incarnation)]
+        #: The name of the cluster.
+        self.cluster = (cluster_name(known.cluster) if known else "") or self._guessed_name() or name or "peercron"
+        knows_no_change = remains.configured_at <= 1 and remains.log.intact_part(was_alone=True) is None
+        if knows_no_change and (offer := self.from_backup()) is not None:
+            remains.configuration = Configuration(tuple(offer.state.seats.values()), offer.state.recoveries)
+
+    def close(self) -> None:
+        self.remains.disk.close()
+        self._unlock()
+
+    def from_log(self) -> Offer | None:
+        """Return the intact part of the log, or None if there is none."""
+        log = self.remains.log
+        if (part := log.intact_part(was_alone=self.remains.was_alone)) is None:
+            return None
+        machine = StateMachine("")
+        if part.snapshot is not None:
+            try:
+                machine.restore(split_header(log.store.contents(part.snapshot))[1])
+            except snapshot.SnapshotUnreadable:
+                return None
+        for command, index, _ in part.entries:
+            if command[:1] == CONFIGURATION:
+                machine.configured(decode(command))
+            elif command[:1] == BATCH:
+                machine.apply(index, *unpack(command[len(BATCH) :])[1:])
+        return Offer(machine.state, log.last_index - part.last_index, is_loss_known=not log.has_unreadable_end)
+
+    def from_backup(self) -> Offer | None:
+        """Return the newest intact backup of this data directory, or None. Other clusters may share the folder."""
+        for backup in self._own_backups:
+            with suppress(OSError, SnapshotDamaged, SnapshotTooNew, snapshot.SnapshotUnreadable):
+                verify(backup.path)
+                state = snapshot.read_snapshot(_contents(backup.path))
+                lost = sum(at_ms > state.now_ms for at_ms in _times(self.remains.log.entries_after(0)))
+                return Offer(state, lost, is_loss_known=False, backup=backup)
+        return None
+
+    @property
+    def last_change_ms(self) -> int | None:
+        """The time of the newest readable entry."""
+        return max(_times(self.remains.log.entries_after(0)), default=None)
+
+    def go_on_from(self, offer: Offer, now_ms: int) -> Path:
+        """Make the node the only member of a new cluster with this state. Return the folder with the damaged files."""
+        state, log = offer.state, self.remains.log
+        identity, seat = self._member_of(state)
+        alone = Configuration((replace(seat, role=Role.VOTER),), state.recoveries)
+        recoveries = max(state.recoveries, self.remains.configuration.recoveries) + 1
+        at_ms = now_ms if state.level in rules.DATED_CONFIGURATIONS else 0
+        state.generation = self._last_generation(offer) + SKIPPED_GENERATIONS  # the recovery begins the next one
+        index, term = max(log.last_index, 1) + 1, log.term + 1
+        with replacement(self._data_dir.path, now_ms) as new, closing(FolderDisk(new / "log")) as disk:
+            writer = SnapshotStore(disk).writer(index, term)
+            writer.write(with_header(encode(alone)))
+            for block in snapshot.blocks(snapshot.freeze(state)):
+                writer.write(block)
+            writer.finish()
+            journal = Journal(disk, (NO_OP, index, term))
+            journal.setCurrentTerm(term, identity.member)
+            journal.add(encode(replace(alone, recoveries=recoveries, at_ms=at_ms)), index + 1, term)
+            journal.mark_complete()
+            journal.flush()
+            self._write_identity(new, replace(identity, cluster=next_cluster(identity, recoveries)))
+        return new.parent
+
+    def give_up_data(self, now_ms: int) -> Path:
+        """Make the node join as a new member at its next start. Return the folder with the damaged files."""
+        known, seat = self.remains.identity, self.remains.seat
+        peers = (*(each.address for each in self.remains.others), *(known.founders if known else ()))
+        old = Predecessor(peers=tuple(dict.fromkeys(peers)))
+        if seat is not None:
+            old = Predecessor(seat.name, (seat.becomes if seat.role is Role.LEARNER else seat.role).value, old.peers)
+        identity = Identity("", secrets.token_hex(8), self._incarnation, known.address if known else "", (), 0)
+        with replacement(self._data_dir.path, now_ms) as new:
+            for folder in ("log", "slices"):
+                make_folders(new / folder, mode=0o700)
+            write_atomically(new / PREDECESSOR, predecessor_text(old).encode(), durable=True)
+            write_atomically(new / CLUSTER_SEEN, b"", durable=True)
+            self._write_identity(new, identity)
+        return new.parent
+
+    def _member_of(self, state: ClusterState) -> tuple[Identity, Seat]:
+        """Return the identity and the seat of this node. A lost identity is made again from the state."""
+        known, seat = self.remains.identity, self.remains.seat
+        if known is not None and known.cluster:
+            if (seat := state.seats.get(known.member) or seat) is not None:
+                return known, seat
+        else:
+            own = [id_ for id_, each in state.members.items() if each.info.incarnation == self._incarnation]
+            if (seat := seat or next((state.seats[each] for each in own if each in state.seats), None)) is not None:
+                row = state.members.get(seat.id)
+                session = self._data_dir.session_after(row.session if row else 0)
+                cluster = f"{self.cluster}-{secrets.token_hex(6)}"
+                return Identity(cluster, seat.id, self._incarnation, seat.address, (), session), seat
+        raise DataDirError(
+            f"no readable list of members in {self._data_dir.path} has this node; "
+            "start a new cluster in another data directory, and use `peercron snapshot restore` there"
+        )
+
+    def _last_generation(self, offer: Offer) -> int:
+        """Return a generation that is at least that of the lost entries, as far as any file tells."""
+        named = [each.header.generation for each in self._backups if each.header.cluster == self.cluster]
+        known = max(offer.state.generation, int(self._about.get("generation", 0)), *named)
+        # Each restore and each recovery among the lost entries has begun a further one.
+        log = self.remains.log
+        lost = log.entries_after(log.last_index - offer.lost_entries if offer.backup is None else 0)
+        restores = sum(isinstance(proposal.command, AdoptSnapshot) for proposal in _proposals(lost))
+        return known + restores + max(0, self.remains.configuration.recoveries - offer.state.recoveries)
+
+    def _guessed_name(self) -> str:
+        for name in (IDENTITY, IDENTITY_COPY):
+            if found := _CLUSTER_NAME.search(self._data_dir.read_note(name) or ""):
+                return found[1]
+        return self._own_backups[0].header.cluster if self._own_backups else ""
+
+    def _write_identity(self, folder: Path, identity: Identity) -> None:
+        for name in (IDENTITY, IDENTITY_COPY):
+            write_atomically(folder / name, self._data_dir.identity_text(identity).encode(), durable=True)
+
+    def _unlock(self) -> None:
+        restore_owner(self._data_dir.path)
+        self._data_dir.close()
+
+
+def _proposals(entries: Iterable[Entry]) -> Iterator[Proposal]:
+    for command, _, _ in entries:
+        for payload in unpack(command[len(BATCH) :])[2] if command[:1] == BATCH else ():
+            with suppress(UnknownRow, ValueError, TypeError):  # the state machine skips these too, or stops at them
+                yield unpack_proposal(payload)
+
+
+def _times(entries: Iterable[Entry]) -> Iterator[int]:
+    return (unpack(command[len(BATCH) :])[1] for command, _, _ in entries if command[:1] == BATCH)
+
+
+def _contents(path: Path) -> Iterator[bytes]:
+    reader = SnapshotFileReader()
+    with path.open("rb") as file:
+        while piece := file.read(PIECE_BYTES):
+            yield from map(decompress_chunk, reader.feed(piece))
+
+
+def _about_history(path: Path) -> dict[str, Any]:
+    """Return what the history file says about itself, such as its owner and its generation."""
+    if exists(path):
+        with suppress(sqlite3.Error), closing(connect_for_reading(path)) as connection:
+            return dict(connection.execute("SELECT key, value FROM about"))
+    return {}

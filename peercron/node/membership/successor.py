@@ -1,0 +1,59 @@
+"""Lets a node whose data was given up (`peercron recover --from-peers`) join in the place of its old member.
+
+The old member has forgotten its votes and its log, so it must never take part again. The node asks under a new id, and
+the cluster removes the old member at its address first.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+import msgspec
+
+from peercron.errors import ConfigError, Problem
+from peercron.node.data_dir import DataDir
+from peercron.system.config.settings import Settings
+
+#: Name of the file in the data directory that describes the old member. It exists until the node has joined.
+PREDECESSOR: Final = "predecessor.json"
+
+
+class Predecessor(msgspec.Struct, frozen=True):
+    """The old member, as far as its data could be read."""
+
+    name: str = ""
+    role: str = ""
+    #: The addresses of the other members.
+    peers: tuple[str, ...] = ()
+
+
+def predecessor_text(predecessor: Predecessor) -> str:
+    return msgspec.json.encode(predecessor).decode()
+
+
+def as_successor(settings: Settings, data_dir: DataDir) -> Settings:
+    """Return settings that make the node join in the place of its old member, if it has yet to do so.
+
+    Raises:
+        ConfigError: the node knows no other member.
+    """
+    if (text := data_dir.read_note(PREDECESSOR)) is None:
+        return settings
+    if (identity := data_dir.read()) is None or identity.cluster:
+        data_dir.remove_note(PREDECESSOR)
+        return settings
+    try:
+        old = msgspec.json.decode(text, type=Predecessor)
+    except msgspec.DecodeError:
+        old = Predecessor()
+    if old.name and not settings.name_given:
+        settings = replace(settings, name=old.name, name_given=True)
+    settings = replace(settings, role=settings.role or old.role, rejoin=True)
+    if settings.expect:  # DNS has the other members
+        return settings
+    known = dict.fromkeys((*old.peers, *settings.peers, *settings.join))
+    if not (others := tuple(address for address in known if address != settings.self_address)):
+        what = "this node must get its data from another member, but knows none; give its address instead of --peers"
+        raise ConfigError([Problem("--join", what)])
+    return replace(settings, peers=(), join=others)

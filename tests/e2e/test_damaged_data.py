@@ -1,0 +1,155 @@
+"""A node with a flipped bit in its data names a command, and that command brings it back."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.processes import PEERCRON, START_S, Cluster, Node, running, wait_for
+
+WAN = ("--profile", "wan")
+
+
+def peercron(command: str) -> subprocess.CompletedProcess[str]:
+    words = [*PEERCRON, *shlex.split(command)[1:]]
+    return subprocess.run(words, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL, check=False)
+
+
+def flip(file: Path, at: bytes) -> None:
+    raw = bytearray(file.read_bytes())
+    raw[raw.index(at)] ^= 1
+    file.write_bytes(raw)
+
+
+def newest(node: Node, pattern: str) -> Path:
+    return max(node.data_dir.glob(f"log/{pattern}"))
+
+
+def named_command(node: Node) -> str:
+    """Start a damaged node, and return the command in its last words."""
+    node.spawn()
+    assert node.process is not None
+    assert node.process.wait(START_S) == 2
+    return re.findall(r"`(peercron recover[^`]*)`", node.log_text())[-1]
+
+
+def put(cluster: Cluster, key: str) -> int:
+    return int(cluster.request("PUT", f"/v1/state/pay/{key}", b'"value"')["revision"])
+
+
+def keys(node: Node, *names: str) -> list[str]:
+    return [name for name in names if node.request("GET", f"/v1/state/pay/{name}")[0] == 200]
+
+
+def runs_in_history(node: Node) -> list[str]:
+    return [run["id"] for run in node.get("/v1/history?job=once")["runs"]]
+
+
+def run_once(cluster: Cluster) -> str:
+    cluster.add_job({"name": "once", "shell": "echo hello"})
+    cluster.request("POST", "/v1/jobs/once:run", {})
+    return str(wait_for(lambda: [run for run in cluster.runs("once") if run["state"] == "succeeded"], "a run")[0]["id"])
+
+
+@pytest.mark.parametrize("damaged", ["second", pytest.param("third", marks=pytest.mark.exhaustive)])
+def test_a_lone_node_goes_on_from_the_intact_part_of_its_log(tmp_path: Path, damaged: str) -> None:
+    with running(Cluster(tmp_path, size=1)) as cluster:
+        (node,), names = cluster.nodes, ["first", "second", "third"]
+        lost_revision = max(put(cluster, name) for name in names)
+        node.kill()
+        flip(segment := newest(node, "wal-*.log"), damaged.encode())
+        content = segment.read_bytes()
+
+        shown = peercron(named_command(node))
+        assert shown.returncode == 0, shown.stderr
+        assert re.search(r"--from-log +keeps 0 jobs, . keys?.*\n +loses all changes after \d{4}-", shown.stdout)
+        command = shown.stderr.partition("run: ")[2].splitlines()[0]
+        assert peercron(command).returncode == 2, "it acts only when it is told the name of the cluster"
+        assert segment.read_bytes() == content
+        assert peercron(f"{command} --confirm peercron").returncode == 0
+
+        cluster.start()
+        assert keys(node, *names) == names[: names.index(damaged)]
+        assert put(cluster, "fourth") > lost_revision
+        assert [file.read_bytes() for file in node.data_dir.glob(f"damaged-*/log/{segment.name}")] == [content]
+
+
+def test_a_lone_node_goes_on_from_its_backup(tmp_path: Path) -> None:
+    with running(Cluster(tmp_path, size=1, flags=("--backup-dir", str(tmp_path / "kept")))) as cluster:
+        (node,) = cluster.nodes
+        put(cluster, "first")
+        run_once(cluster)
+        save_backup(node, tmp_path / "kept")
+        put(cluster, "second")
+        node.stop()
+        for file in node.data_dir.glob("log/*"):
+            flip(file, b"n1")
+
+        command = named_command(node)
+        offers = json.loads(peercron(f"{command} -o json").stdout)
+        assert (offers["from_log"], offers["from_backup"]["jobs"], offers["from_peers"]) == (None, 1, False)
+        assert peercron(f"{command} --from-backup --confirm peercron").returncode == 0
+        cluster.start()
+        assert keys(node, "first", "second") == ["first"]
+        cluster.request("POST", "/v1/jobs/once:run", {})
+        wait_for(lambda: [run["state"] for run in cluster.runs("once")] == ["succeeded"] * 2, "a second run")
+
+
+def save_backup(node: Node, folder: Path) -> None:
+    """Save a snapshot under the name that the node would give its next backup."""
+    from peercron.client.backup_files import backup_name, origin_of
+
+    origin = origin_of(json.loads((node.data_dir / "identity.json").read_text())["incarnation"])
+    folder.mkdir(exist_ok=True)
+    file = folder / backup_name(0, node.name, origin)
+    assert peercron(f"peercron snapshot save {file} --addr {node.host}:{node.http_port}").returncode == 0
+
+
+@pytest.mark.parametrize("damage", [lambda file: flip(file, b"127"), lambda file: file.write_bytes(b"")])
+def test_a_node_with_a_damaged_identity_starts(tmp_path: Path, damage: Callable[[Path], object]) -> None:
+    with running(Cluster(tmp_path, size=1)) as cluster:
+        (node,) = cluster.nodes
+        put(cluster, "first")
+        node.stop()
+        damage(node.data_dir / "identity.json")
+        node.spawn()
+        node.wait_ready(20)
+        assert keys(node, "first") == ["first"]
+        assert "identity_repaired" in node.log_text()
+
+
+def test_one_command_replaces_the_data_of_a_member_from_its_peers(tmp_path: Path) -> None:
+    with running(Cluster(tmp_path, flags=WAN)) as cluster:
+        node, other, third = cluster.nodes
+        put(cluster, "first")
+        run_id = run_once(cluster)
+        wait_for(lambda: run_id in runs_in_history(node), "the history")
+        old_id = json.loads((node.data_dir / "identity.json").read_text())["member"]
+        history = (node.data_dir / "history/runs.db").stat().st_ino
+        node.kill()
+        flip(newest(node, "wal-*.log"), b"first")
+        put(cluster, "second")
+
+        command = named_command(node)
+        result = peercron(command)
+        assert result.returncode == 0, result.stderr
+        for _ in range(2):  # its unchanged command line has --peers, and serves later starts too
+            cluster.start()
+            wait_for(lambda: other.status()["voters"] == 3, "three voters")
+            assert keys(node, "first", "second") == ["first", "second"]
+            assert run_id in runs_in_history(node)
+            node.stop()
+        cluster.start()
+        members = {member["name"]: member["id"] for member in other.status()["members"]}
+        assert members.keys() == {"n1", "n2", "n3"}
+        assert members["n1"] != old_id, "a member that has forgotten its votes must not come back"
+        assert (node.data_dir / "history/runs.db").stat().st_ino == history
+        assert list(node.data_dir.glob("damaged-*/log/wal-*.log"))
+        third.stop()
+        put(cluster, "third")
