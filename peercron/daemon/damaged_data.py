@@ -192,8 +192,8 @@ class DamagedMember:
 
     @property
     def last_change_ms(self) -> int | None:
-        """The time of the newest readable entry."""
-        return max(_times(self.remains.log.entries_after(0)), default=None)
+        """The time of the newest readable entry, or of the newest one in the history."""
+        return max(0, int(self._about.get("through_ms", 0)), *_times(self.remains.log.entries_after(0))) or None
 
     def go_on_from(self, offer: Offer, now_ms: int) -> Path:
         """Make the node the only member of a new cluster with this state. Return the folder with the damaged files."""

@@ -256,7 +256,7 @@ def _offer_text(row: Mapping[str, Any] | None) -> str:
     if row["lost_entries"]:
         loss = f"loses {after}: {'at least ' * row['may_lose_more']}{entries}"
     else:
-        loss = f"loses {after}, if there were any" if row["may_lose_more"] else "loses nothing"
+        loss = f"loses {after}; their number is unknown" if row["may_lose_more"] else "loses nothing"
     return "\n".join(filter(None, (row["file"], has, loss)))
 
 
