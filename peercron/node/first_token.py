@@ -84,7 +84,7 @@ def first_token(
         with suppress(OSError):  # the user may have taken the file away
             _renew_pin(path, pin)
         return None
-    if note is None:
+    if note is None or not (note.isascii() and note.isdigit()):  # a power failure can leave it empty
         note = str(now_ms)
         data_dir.write_note(NOTE, note)
     token = founding_token(secret, cluster_name(identity.cluster))

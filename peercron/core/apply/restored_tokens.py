@@ -37,7 +37,9 @@ def tokens_after_restore(state: ClusterState, snapshot: ClusterState) -> dict[by
 
 
 def _may_be_own(state: ClusterState, snapshot: ClusterState) -> bool:
-    """Return whether the snapshot has a member that the cluster still has, or that it has removed."""
+    """Return whether the snapshot shares a token or a member with the cluster, or has a member that it has removed."""
+    if any(token.name != FIRST_TOKEN and digest in snapshot.tokens for digest, token in state.tokens.items()):
+        return True
     incarnations = {member.info.incarnation for member in state.members.values()} - {""}
     if any(member.info.incarnation in incarnations for member in snapshot.members.values()):
         return True

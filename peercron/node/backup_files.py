@@ -1,3 +1,0 @@
-"""Moved to `client.backup_files`."""
-
-from peercron.client.backup_files import *  # noqa: F403
