@@ -53,6 +53,8 @@ class OutputReader:
         self._asks_for_short_form = False
         #: True: no source has sent a part of the output. Bytes that were dropped for its size do not count.
         self.is_incomplete = False
+        #: True: such a part is lost, or may be. Otherwise it is out of reach, or was removed for a limit.
+        self.has_loss = False
 
     def query(self) -> dict[str, str]:
         self._asked_at = offset_to_ask(self._offset) if self._asks_for_short_form else self._offset
@@ -89,6 +91,7 @@ class OutputReader:
         for part in parts:
             if isinstance(part, Note):
                 self._offset, self.is_incomplete = part.offset, True
+                self.has_loss |= bool(part.loss)
                 whole.append(part)
             elif part.data:
                 whole += [Note(part.offset, gap_note(part.offset - self._offset))] if part.offset > self._offset else []

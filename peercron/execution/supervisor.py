@@ -19,6 +19,7 @@ from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
 from peercron.execution.outputs.forwarder import OutputForwarder
 from peercron.execution.outputs.pruner import OutputPruner
+from peercron.execution.outputs.syncer import OutputSyncer
 from peercron.execution.process_attempts import CommandAttempts, file_stem
 from peercron.system.host.file_status import is_file
 from peercron.system.telemetry.job_lines import Origin
@@ -94,6 +95,7 @@ class Supervisor:
         self._closing = False
         self._forwarder = OutputForwarder(config.data_dir, config.job_log, clock) if config.job_log else None
         self._pruner = OutputPruner(self._outputs, config.output_bytes_max)
+        self._syncer = OutputSyncer(self._outputs)
 
     @property
     def running(self) -> dict[tuple[str, int], AttemptSpec]:
@@ -124,6 +126,7 @@ class Supervisor:
         if self._forwarder is not None:
             self._forwarder.start()
         self._pruner.prune_soon()
+        self._syncer.start()
 
     def launch(self, spec: AttemptSpec, lost_after_s: float = 0.0) -> None:
         """Start an attempt, unless it runs already or has ended. `lost_after_s`: see `extend`."""
@@ -135,7 +138,8 @@ class Supervisor:
             spec = replace(spec, output_bytes_max=self._output_bytes_max)
         self._running[key] = spec
         self._forward(spec)
-        self._pruner.add(_output_name(*key))
+        self._pruner.add(name := _output_name(*key))
+        self._syncer.add(name)
         if spec.until is None:  # an attempt with its own deadlines belongs to no session
             self._unforgotten.add(key)
             if lost_after_s:
@@ -290,6 +294,7 @@ class Supervisor:
         await self._commands.detach(grace_s, self._wait_until)
         await asyncio.sleep(0)  # `_handle_result` has scheduled the last reports
         await self._stop_forwarding()
+        await self._syncer.close()
         await self._pruner.close()
 
     async def close(self, grace_s: float) -> None:
@@ -309,6 +314,7 @@ class Supervisor:
         await self._stop_forwarding()
         if self.application is not None:
             await self.application.failures.close()
+        await self._syncer.close()
         await self._pruner.close()
 
     async def _leave_application(self, grace_s: float, *, restarts: bool) -> None:
@@ -353,7 +359,8 @@ class Supervisor:
         self._running[key], self._extended[key] = spec, lost_after_s
         self._unforgotten.add(key)
         self._adopted.add(key)
-        self._pruner.add(_output_name(*key))
+        self._pruner.add(name := _output_name(*key))
+        self._syncer.add(name)
         self._forward(spec)
 
     def _forward(self, spec: AttemptSpec) -> None:
@@ -446,7 +453,8 @@ class Supervisor:
             self._on_finished(result)
         except Exception:
             log.exception("internal error at the end of run %s, fencing token %d", result.run_id, result.token)
-        self._pruner.end(_output_name(*key))
+        self._pruner.end(name := _output_name(*key))
+        self._syncer.end(name, was_interrupted=key in self._adopted and result.outcome is AttemptState.LOST)
 
 
 def _output_name(run_id: str, token: int) -> str:

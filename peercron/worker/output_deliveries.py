@@ -16,9 +16,10 @@ from peercron.core.command_result import Refused, Verdict
 from peercron.core.model.runs import AttemptState
 from peercron.errors import ProposalError
 from peercron.execution.interfaces import AttemptResult, Executor
+from peercron.execution.outputs.checksums import add_checksums, lacks_checksum, text_to_mail
 from peercron.execution.outputs.copies import make_copy
-from peercron.execution.outputs.short_form import short_form
 from peercron.execution.reconciler.interfaces import Key
+from peercron.formats.outputs.losses import Incomplete
 from peercron.formats.outputs.packing import for_release_0_4
 from peercron.formats.wire.worker_messages import Spec, UploadOutput
 from peercron.system.config.worker_settings import WorkerSettings
@@ -107,11 +108,14 @@ class OutputDeliveries:
         self._mails = _Repeater(self._due_mails, self._mail, MAIL_PAUSES_S, rng)
         #: Uid of a job -> when its last mail has failed, and why. The oldest comes first.
         self._mail_failures: dict[str, tuple[float, str]] = {}
-        self.loops = (self._uploads.run, self._mails.run)
+        self.loops = (self._uploads.run, self._mails.run, self.unsent.keep_syncing)
+        #: The attempts of earlier starts, unless this one has adopted them.
+        self._earlier: set[Key] = set()
 
     def load(self) -> None:
         """Take over the duties of earlier starts."""
         self.unsent.load()
+        self._earlier = set(self.unsent.all)
 
     def launching(self, message: Spec) -> None:
         spec = message.spec
@@ -124,6 +128,8 @@ class OutputDeliveries:
         unsent = self.unsent.all.get((result.run_id, result.token))
         if unsent is None:
             return
+        if result.outcome is not AttemptState.LOST:
+            self._earlier.discard(unsent.key)
         if self._executor.log_path(*unsent.key) is None:
             self.unsent.drop(unsent.key)
         elif result.outcome is AttemptState.SUCCEEDED and not unsent.upload_success:
@@ -167,6 +173,8 @@ class OutputDeliveries:
         """Return the output in a form. If there is none, drop its duties and return None."""
         if (path := self._executor.log_path(*unsent.key)) is not None:
             with suppress(FileNotFoundError):
+                if unsent.key in self._earlier:
+                    await asyncio.to_thread(_mark_if_interrupted, path)
                 return await asyncio.to_thread(read, path)
         self.unsent.drop(unsent.key)
         return None
@@ -174,7 +182,13 @@ class OutputDeliveries:
     async def _upload(self, unsent: Unsent, tried_s: float) -> bool:
         if self._session.problem:
             return False
-        if (data := await self._read(unsent, make_copy)) is None:
+        try:
+            if (data := await self._read(unsent, make_copy)) is None:
+                return True
+        except Incomplete as error:
+            log.warning("output_damaged", extra={"run": unsent.run_id, "reason": str(error)})
+            unsent.upload = False
+            self.unsent.save(unsent)
             return True
         verdict = await self._send(unsent, data)
         # A voter of release 0.4 refuses more than the short form.
@@ -204,7 +218,7 @@ class OutputDeliveries:
         return verdict
 
     async def _mail(self, unsent: Unsent, tried_s: float) -> bool:
-        if (output := await self._read(unsent, short_form)) is None:
+        if (output := await self._read(unsent, text_to_mail)) is None:
             return True
         # Most workers never send mail, and these modules would add to the memory of each.
         from peercron.alerts import output_mail
@@ -221,6 +235,13 @@ class OutputDeliveries:
         unsent.mailto, unsent.deferred = "" if tried.is_done else unsent.mailto, sorted(tried.deferred)
         self.unsent.save(unsent)
         return tried.is_done
+
+
+def _mark_if_interrupted(path: Path) -> None:
+    """Do now what the executor does soon after its start, so that the copy says that its end is unknown."""
+    with suppress(OSError):
+        if lacks_checksum(path):
+            add_checksums(path, was_interrupted=True)
 
 
 def _piece(key: Key, offset: int, data: bytes, number: int, *, is_last: bool) -> UploadOutput:

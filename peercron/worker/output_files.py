@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -12,10 +13,12 @@ from peercron.clock import Clock
 from peercron.core.model.policies import KEEP_AS_NODE
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.interfaces import Executor
+from peercron.execution.outputs.checksums import check_end, checked
 from peercron.execution.outputs.retention import prune, remove_expired
 from peercron.execution.outputs.short_form import end_of, read_any_piece, short_form
 from peercron.execution.process_attempts import file_stem
-from peercron.formats.outputs.pieces import TIME_RECORD
+from peercron.formats.outputs.losses import Incomplete, Loss
+from peercron.formats.outputs.pieces import TIME_RECORD, Piece
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.retention_clock import RetentionClock
@@ -47,7 +50,22 @@ def _read(path: Path, request: ReadOutput, offset: int) -> OutputPiece:
     piece = read_any_piece(path, offset, bytes_max)
     if len(piece.times) > OUTPUT_PIECE_BYTES_MAX:  # each byte can have a time, and the message must not be too long
         piece = read_any_piece(path, offset, bytes_max := OUTPUT_PIECE_BYTES_MAX // TIME_RECORD.size)
-    return OutputPiece(request.number, piece.data, end_of(path, piece, bytes_max), piece.offset, piece.times)
+    size = end_of(path, piece, bytes_max)
+    try:
+        piece = checked(path, piece) if piece.data else piece
+        check_end(path, size)
+    except Incomplete as error:
+        if error.loss is Loss.CERTAIN:
+            raise
+        # A size that the pieces never reach tells the voter that the end is unknown.
+        size, piece = size + 1, _trusted(path, piece)
+    return OutputPiece(request.number, piece.data, size, piece.offset, piece.times)
+
+
+def _trusted(path: Path, piece: Piece) -> Piece:
+    with suppress(Incomplete):
+        return checked(path, piece)
+    return Piece(piece.offset, b"")
 
 
 async def keep_removing(folder: Path, settings: WorkerSettings, executor: Executor, clock: Clock) -> None:

@@ -14,6 +14,7 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.cluster.cluster_pause import replaced_pause
+from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.instant_options import GivenTime, Time, instant_text, now, until_option
 from peercron.cli.jobs.add import add
 from peercron.cli.jobs.edit import edit
@@ -276,8 +277,8 @@ def runs(name: str, count: int) -> None:
 @click.option("-f", "--follow", is_flag=True, help="Follow the newest run and all later runs, until Ctrl-C.")
 @click.option("--times", is_flag=True, help="Print the time at which each line was written before it.")
 @common()
-def logs(name: str, follow: bool, times: bool) -> None:
-    """Print the output of the job's newest run."""
+def logs(name: str, follow: bool, times: bool) -> int:
+    """Print the output of the job's newest run. It exits with 5 if a part of the output is lost."""
     from peercron.cli.jobs.run_output import follow_job, print_output
 
     options = options_of()
@@ -285,9 +286,9 @@ def logs(name: str, follow: bool, times: bool) -> None:
         follow_job(options, job_path(name, "/runs"), times=times)
     page: RunList = options.get(job_path(name, "/runs"), limit=1)
     if newest := page["runs"]:
-        print_output(options, newest[0]["id"], times=times)
-    else:
-        click.echo(f'job "{name}" has not run yet', err=True)
+        return OK if print_output(options, newest[0]["id"], times=times) else DEGRADED
+    click.echo(f'job "{name}" has not run yet', err=True)
+    return OK
 
 
 @job.command("run", cls=CommandWithParams)

@@ -107,7 +107,9 @@ def _patiently(options: Options, path: str, params: dict[str, object]) -> Answer
 def print_output(
     options: Options, run_id: str, *, follow: bool = False, attempt: int | None = None, times: bool = False
 ) -> bool:
-    """Print the output of a run to stdout, byte for byte. Returns whether all of it was in reach.
+    """Print the output of a run to stdout, byte for byte. Returns False if a part of it is lost.
+
+    With `follow`, a part that is out of reach counts too.
 
     With `follow` and without `attempt`, later attempts are printed too. If the run has failed and has no output, print
     the reason for the failure to stderr.
@@ -117,18 +119,19 @@ def print_output(
     number = attempt or (started["attempts"][-1]["n"] if started and started["attempts"] else 0)
     reader = OutputReader(number, follow=follow)
     has_printed = _print_attempt(options, run_id, reader, follow=follow, times=times)
+    is_complete = not (reader.is_incomplete if follow else reader.has_loss)
     if attempt is not None:
-        return not reader.is_incomplete
+        return is_complete
     if started and started["finished_at"] is None:
         run, is_whole = _print_until_ended(options, run_id, times=times, printed=number)
     elif has_printed:
-        return not reader.is_incomplete
+        return is_complete
     else:
         run = options.get(run_path(run_id))
         is_whole = _print_shards(options, run, follow=follow, times=times)
     if options.for_people and not has_printed:
         _print_failure(run)
-    return is_whole and not reader.is_incomplete
+    return is_whole and is_complete
 
 
 def print_selected(options: Options, run_id: str, print_one: Callable[[str], int]) -> int:
@@ -171,7 +174,7 @@ def _print_attempt(options: Options, run_id: str, reader: OutputReader, *, follo
     if stamped:
         sys.stdout.buffer.write(stamped.end())
         sys.stdout.buffer.flush()
-    if follow and reader.is_incomplete:
+    if reader.has_loss or (follow and reader.is_incomplete):
         print_line(f"the output of run {run_id} is incomplete: a line in it says what is missing, and why", err=True)
     return has_printed
 

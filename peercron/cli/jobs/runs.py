@@ -244,7 +244,7 @@ def _attempt(attempt: AttemptView) -> str:
 @click.option("--times", is_flag=True, help="Print the time at which each line was written before it.")
 @common()
 def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep: str | None, times: bool) -> int:
-    """Print the output of a run.
+    """Print the output of a run. It exits with 5 if a part of the output is lost.
 
     Exit codes with --lines or --grep: 0 found, 3 not found, 5 a part of the output is out of reach.
 
@@ -256,7 +256,7 @@ def logs(run_id: str, follow: bool, attempt: int | None, lines: str | None, grep
 
     if lines is None and grep is None:
         is_whole = print_output(options_of(), run_id, follow=follow, attempt=attempt, times=times)
-        return OK if is_whole or not follow else DEGRADED
+        return OK if is_whole else DEGRADED
     if follow:
         raise click.UsageError("--follow cannot be combined with --lines or --grep")
     numbers = line_range("1-" if lines is None else lines)

@@ -21,7 +21,7 @@ from peercron.core.names import short_name
 from peercron.daemon.background.errands import OutputMail
 from peercron.daemon.background.relay import Relay
 from peercron.node.port import NodePort
-from peercron.system.host.atomic_files import write_atomically
+from peercron.system.host.atomic_files import sync_folder, write_atomically
 from peercron.units import span
 from peercron.views.doctor.finding import Finding, warning
 
@@ -64,8 +64,8 @@ class OutputMailer:
         Returns the status by name. True: the mail was sent or given up. False: the mail must be tried again.
         Outputs that the file does not list are left out.
         """
-        with suppress(FileNotFoundError):
-            lines = self._path.read_text(encoding="ascii", errors="replace").splitlines()
+        with suppress(FileNotFoundError):  # a power cut can leave zeros in place of the last lines
+            lines = self._path.read_text(encoding="ascii", errors="replace").replace("\0", "\n").split()
             self._lines = {line[1:]: line[:1] for line in lines}
             self._forget_all_but(names)
         return {name: mark == MAILED for name, mark in self._lines.items()}
@@ -73,7 +73,8 @@ class OutputMailer:
     def _forget_all_but(self, names: Collection[str]) -> None:
         self._lines, self._new_lines = {name: mark for name, mark in self._lines.items() if name in names}, 0
         self._deferred = {name: left for name, left in self._deferred.items() if name in names}
-        write_atomically(self._path, "".join([f"{mark}{name}\n" for name, mark in self._lines.items()]).encode())
+        text = "".join([f"{mark}{name}\n" for name, mark in self._lines.items()])
+        write_atomically(self._path, text.encode(), durable=True)
 
     def _note(self, name: str, mark: str) -> None:
         """Record in the file whether an output was mailed (MAILED) or still waits (WAITS)."""
@@ -88,8 +89,17 @@ class OutputMailer:
             flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
             with open(os.open(self._path, flags, 0o600), "a", encoding="ascii") as file:
                 file.write(f"{mark}{name}\n")
+                file.flush()
+                os.fsync(file.fileno())
+            if self._new_lines == 1:  # the file may be new
+                sync_folder(self._path.parent)
         except OSError as error:  # harmless: after a restart, the node may send this mail again, with the same id
             log.info("mailed_output_not_noted", extra={"reason": str(error)})
+
+    def is_wanted(self, run_id: str) -> bool:
+        """Return whether the job of a run has its outputs mailed."""
+        job = self._node.state.jobs.get(run_id.partition("/")[0])
+        return job is not None and bool(job.definition.mailto)
 
     async def mail(self, name: str, run_id: str, token: int, output: bytes, tried_s: float) -> bool:
         """Mail an output if its job asks for that. Returns False if the output must be mailed later.

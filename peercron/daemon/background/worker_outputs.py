@@ -1,11 +1,12 @@
-"""Passes an output that a worker has uploaded to this voter on to the member that keeps its copy."""
+"""Passes an output that a worker has uploaded to this voter on to the member that keeps its first copy."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 
-from peercron.daemon.background.output_sender import TRIED_MAX, OutputSender, keepers
+from peercron.daemon.background.output_keepers import TRIED_MAX, keepers
+from peercron.daemon.background.output_sender import OutputSender
 from peercron.execution.outputs.copies import OutputCopies, check_copy
 from peercron.execution.process_attempts import file_stem
 from peercron.node.port import NodePort
@@ -23,7 +24,7 @@ class WorkerOutputs:
         name = f"{file_stem(run_id, token)}.log"
         for member in keepers(self._node.state, run_id, worker_id)[:TRIED_MAX]:
             is_me = member.info.name == self._node.name
-            if await (self._add(name, data) if is_me else self._sender.put(member, name, data)):
+            if await (self._add(name, data) if is_me else self._sender.requests.put(member, name, data)):
                 return await self._sender.archive(run_id, token, data)
         return False
 
@@ -33,4 +34,5 @@ class WorkerOutputs:
         except OSError as error:
             log.warning("outputs_not_copied", extra={"reason": str(error)})
             return False
+        self._sender.replicator.note_copy(name, "")
         return True

@@ -72,6 +72,9 @@ export function bottomNote(log, lastVisible) {
     const label = ended ? "Go to end" : "Follow";
     return note("bottom", loadingText(lastVisible + 1, total), { sticks: true, step: [label, () => log.goToEnd()] });
   }
+  if (window.hasEnd && window.output?.lost_end) {
+    return note("bottom", `Later lines may be missing: ${window.output.lost_end}`, { sign: icon("warn", "warn") });
+  }
   if (window.hasEnd) return note("bottom", ["End of the output", log.outcome].filter(Boolean).join(" · "));
   const text = full ? "The output has reached its limit. Its last part follows when the attempt ends" : "Following";
   return note("bottom", ended ? "Loading" : text, { sign: icon("live", "live") });

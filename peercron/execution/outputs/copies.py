@@ -2,29 +2,43 @@
 
 from __future__ import annotations
 
+import os
 import re
+import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import islice
 from pathlib import Path
+from typing import NamedTuple
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.core.model.runs import Run
 from peercron.execution.constants import OUTPUT_FILES_MAX
+from peercron.execution.outputs.checksums import checked_pieces
 from peercron.execution.outputs.pieces import size_of
 from peercron.execution.outputs.retention import prune
-from peercron.execution.outputs.short_form import read_any_piece
 from peercron.execution.process_attempts import file_stem
-from peercron.formats.outputs.packing import PIECES_MAX, pack, unpack
+from peercron.formats.outputs.losses import Incomplete, Loss, unknown_end
+from peercron.formats.outputs.packing import PIECES_MAX, has_known_end, pack, unpack
 from peercron.formats.outputs.pieces import Piece
-from peercron.system.host.atomic_files import write_atomically
+from peercron.system.host.atomic_files import atomic_file, make_folders
 from peercron.system.host.file_status import is_file
 
 #: Names of output files, as `file_stem` makes them.
-_NAME = re.compile(r"\d{1,18}-[A-Za-z0-9%._-]{1,180}\.log")
+NAME = re.compile(r"\d{1,18}-[A-Za-z0-9%._~-]{1,180}\.log")
 SUFFIX = ".gz"
 #: The node removes old copies each time it has added this many new ones, or this many bytes.
 PRUNE_EVERY = 100
 PRUNE_EVERY_BYTES = 32 << 20
+
+
+class Extent(NamedTuple):
+    """How much of an output a copy has. The larger one is the better copy."""
+
+    end: int
+    kept_bytes: int
+    is_end_known: bool
 
 
 class OutputCopies:
@@ -39,50 +53,100 @@ class OutputCopies:
         self.folder = data_dir / "output-copies"
         self._bytes_max = bytes_max
         self._added = self._added_bytes = 0
+        self._writing = threading.Lock()
 
     def path(self, run_id: str, token: int) -> Path | None:
         """Return the path of the copy of an attempt's output, or None if there is no copy."""
         path = self.folder / f"{file_stem(run_id, token)}.log{SUFFIX}"
         return path if is_file(path) else None
 
-    def add(self, name: str, data: bytes) -> None:
-        """Store a compressed output under this file name.
+    def add(self, name: str, data: bytes, written_ms: int | None = None) -> None:
+        """Store a compressed output under this file name; see `store_copy`.
 
         Raises ValueError if name or data are wrong, and OSError if the file cannot be written.
         """
-        if _NAME.fullmatch(name) is None:
+        if NAME.fullmatch(name) is None:
             raise ValueError("the name in the URL is not the name of an output")
-        check_copy(data)
-        self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_atomically(self.folder / f"{name}{SUFFIX}", data)
-        self._added += 1
-        self._added_bytes += len(data)
-        if self._added >= PRUNE_EVERY or self._added_bytes >= PRUNE_EVERY_BYTES:
-            self._added = self._added_bytes = 0
-            prune(self.folder, keep=(), files_max=OUTPUT_FILES_MAX, bytes_max=self._bytes_max)
+        extent = check_copy(data)
+        with self._writing:
+            make_folders(self.folder, mode=0o700)
+            store_copy(self.folder / f"{name}{SUFFIX}", data, extent, written_ms=written_ms)
+            self._added += 1
+            self._added_bytes += len(data)
+            if self._added >= PRUNE_EVERY or self._added_bytes >= PRUNE_EVERY_BYTES:
+                self._added = self._added_bytes = 0
+                prune(self.folder, keep=(), files_max=OUTPUT_FILES_MAX, bytes_max=self._bytes_max)
 
 
-def check_copy(data: bytes) -> None:
-    """Raise ValueError unless the bytes are one compressed output, and nothing more."""
-    for _ in unpack(data):
-        pass
+def store_copy(
+    path: Path, data: bytes, extent: Extent, *, written_ms: int | None = None, shared_folder: bool = False
+) -> None:
+    """Write a copy so that it outlives a power cut, unless an intact one has at least as much. Raises OSError.
+
+    `written_ms` is the time of the output's last byte. So an output does not become younger by being copied.
+    """
+    with suppress(OSError, ValueError), path.open("r+b") as present:
+        if check_copy(present.read()) >= extent:
+            os.fsync(present.fileno())  # release 0.5 has not synced it
+            return
+    with atomic_file(path, durable=True, shared_folder=shared_folder) as file:
+        file.write(data)
+        if written_ms is not None:
+            file.flush()
+            os.utime(file.name, ns=(written_ms * 1_000_000,) * 2)
+
+
+def check_copy(data: bytes) -> Extent:
+    """Return how much a copy has. Raises ValueError unless the bytes are one compressed output, and nothing more."""
+    end = kept_bytes = 0
+    for piece in unpack(data):
+        end, kept_bytes = piece.end, kept_bytes + len(piece.data)
+    return Extent(end, kept_bytes, has_known_end(data))
 
 
 def make_copy(path: Path) -> bytes:
-    """Return the packed form of an ended output: its first MiB and its newest, as far as they fit. Raises OSError."""
-    pieces = [read_any_piece(path, 0)]
+    """Return the packed form of an ended output; see `read_for_copy`."""
+    pieces, loss = read_for_copy(path)
+    return pack(pieces, is_end_known=not loss)
+
+
+def read_for_copy(path: Path) -> tuple[list[Piece], Loss]:
+    """Return the first MiB of an ended output and its newest, as far as they fit, and whether the rest is lost.
+
+    Raises Incomplete if nothing is left, and OSError.
+    """
     newest = ((size_of(path) - 1) // OUTPUT_SEGMENT_BYTES - PIECES_MAX + 2) * OUTPUT_SEGMENT_BYTES
-    while len(pieces) < PIECES_MAX and pieces[-1].data:
-        pieces.append(read_any_piece(path, max(newest, pieces[-1].end)))
-    return pack([piece for piece in pieces if piece.data])
+    pieces, loss = list[Piece](), Loss.NONE
+    try:
+        rest = checked_pieces(path)
+        pieces += islice(rest, 1)
+        pieces += islice(checked_pieces(path, newest) if pieces and pieces[0].end < newest else rest, PIECES_MAX)
+    except Incomplete as error:
+        if not pieces:
+            raise
+        loss = error.loss
+    if not pieces:
+        raise Incomplete("its file is empty")
+    return pieces[:PIECES_MAX], loss
 
 
 def read_copy(path: Path, offset: int = 0) -> Iterator[Piece]:
-    """Yield the pieces of a copy from `offset` on. Raises OSError, also if the copy is damaged."""
+    """Yield the pieces of a copy from `offset` on. Raises Incomplete in place of a lost part, and OSError."""
+    data = path.read_bytes()
     try:
-        yield from unpack(path.read_bytes(), offset)
-    except ValueError as error:
-        raise OSError(f"the copy {path.name} is damaged: it {error}") from None
+        extent = check_copy(data)  # first, because the checksum of gzip comes after the last piece
+    except ValueError:
+        raise Incomplete("its copy is damaged") from None
+    if not extent.end:  # release 0.5 has copied the files that a power cut had emptied
+        raise Incomplete("its copy is empty")
+    yield from unpack(data, offset)
+    if not extent.is_end_known:
+        raise unknown_end()
+
+
+def read_checked(path: Path, offset: int = 0) -> Iterator[Piece]:
+    """Yield the pieces of an output or a copy from `offset` on. Raises like `read_copy`."""
+    return read_copy(path, offset) if path.name.endswith(SUFFIX) else checked_pieces(path, offset)
 
 
 def archive_path(archive: Path, run: Run, token: int) -> Path:

@@ -303,7 +303,7 @@ class OutputForwarder:
         if positions == self._saved:
             return
         try:
-            write_atomically(self._positions, json.dumps(positions).encode())
+            write_atomically(self._positions, json.dumps(positions).encode(), durable=True)
         except OSError as error:
             if not self._has_save_failed:
                 reason = error.strerror or str(error)

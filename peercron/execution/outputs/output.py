@@ -21,6 +21,8 @@ _CUT = re.compile(rf"\.\.\. (\d+) bytes before this \.\.\.\n(?:{re.escape(KEPT_M
 _CUT_LINE_BYTES_MAX = len(_CUT_LINE.format(2**63))
 #: A tail should not start in the middle of a line. So up to this many bytes are skipped to reach the next line.
 _PARTIAL_LINE_BYTES_MAX = 256
+#: A tail that `text_tail` has cut is at least this long.
+_FULL_TAIL_BYTES_MIN = OUTPUT_TAIL_BYTES_MAX - _CUT_LINE_BYTES_MAX - _PARTIAL_LINE_BYTES_MAX
 #: The second and later bytes of a UTF-8 character.
 _CONTINUATION = bytes(range(0x80, 0xC0))
 
@@ -145,6 +147,22 @@ def _with_error_line(tail: str, output: str, limit: int) -> str:
     kept = (KEPT_MARK + line).encode(errors="replace")[: limit // 2].decode(errors="ignore") + "\n"
     before, rest = split_tail(shorten_tail(tail, limit - len(kept.encode())))
     return _CUT_LINE.format(before) + kept + rest
+
+
+def ends_at(tail: str, end: int) -> bool | None:
+    """Return whether an output with this tail ends at this offset, or before. None: the tail does not tell.
+
+    >>> ends_at("done", 4), ends_at("done", 3), ends_at("", 3)
+    (True, False, None)
+    """
+    before, text = split_tail(tail)
+    size = before + len(text.encode(errors="replace"))
+    if not text or end >= size:
+        return True if text else None
+    # Each invalid byte may be counted three times. A tail that was shortened may no longer show these bytes.
+    was_shortened = before > 0 and (KEPT_MARK in tail or len(tail.encode(errors="replace")) < _FULL_TAIL_BYTES_MIN)
+    is_vague = was_shortened or "\N{REPLACEMENT CHARACTER}" in text
+    return None if is_vague and end + 2 * OUTPUT_TAIL_BYTES_MAX >= size and end else False
 
 
 def split_tail(tail: str) -> tuple[int, str]:

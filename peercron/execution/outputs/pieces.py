@@ -8,8 +8,14 @@ from contextlib import suppress
 from typing import Final
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
-from peercron.execution.outputs.segments import TIMES_SUFFIX, later_segments, segment_path
-from peercron.formats.outputs.pieces import TIMES_BYTES_MAX, times_within
+from peercron.execution.outputs.segments import (
+    CHECKSUM_BYTES,
+    TIMES_SUFFIX,
+    later_segments,
+    segment_path,
+    without_checksum,
+)
+from peercron.formats.outputs.pieces import TIME_RECORD, TIMES_BYTES_MAX, times_within
 from peercron.formats.outputs.pieces import Piece as Piece
 from peercron.formats.outputs.pieces import Times as Times
 from peercron.formats.outputs.pieces import as_text as as_text
@@ -60,6 +66,11 @@ def size_of(path: str | os.PathLike[str]) -> int:
     raise BlockingIOError("the output is written faster than it can be read")
 
 
+def segments_of(path: str) -> list[int]:
+    """Return the numbers of the segments that an output has, in order. Raises OSError."""
+    return [0, *_later_segments(path)]
+
+
 def _later_segments(path: str) -> list[int]:
     """Like `later_segments`, but a short output needs no listing. Raises FileNotFoundError if there is no output."""
     return later_segments(path) if os.stat(path).st_size >= OUTPUT_SEGMENT_BYTES else []
@@ -68,6 +79,10 @@ def _later_segments(path: str) -> list[int]:
 def _read_times(path: str, offset: int, size: int) -> bytes:
     try:
         with open(segment_path(path, offset // OUTPUT_SEGMENT_BYTES) + TIMES_SUFFIX, "rb") as file:
-            return times_within(file.read(TIMES_BYTES_MAX), offset, size)
+            times = file.read(TIMES_BYTES_MAX + TIME_RECORD.size + CHECKSUM_BYTES)
     except FileNotFoundError:
         return b""
+    times = without_checksum(times)
+    # After a power cut, the last records may be zeros. A true one is not, unless the clock stood at 0.
+    is_cut = len(times) > TIME_RECORD.size and not any(times[-TIME_RECORD.size :])
+    return b"" if is_cut else times_within(times, offset, size)

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from peercron.execution.outputs.copies import SUFFIX, read_copy
+from peercron.execution.outputs.copies import SUFFIX, read_checked
 from peercron.execution.outputs.line_blocks import Block, LineBlocks, folded
-from peercron.execution.outputs.pieces import read_pieces
 from peercron.execution.outputs.segments import parse_name
+from peercron.formats.outputs.losses import Incomplete, Loss
 
 #: Maximum length of a line in the results. A longer line is cut down to the part around the match.
 LINE_CHARS_MAX = 500
@@ -37,11 +37,17 @@ def attempt_of(name: str) -> tuple[int, str]:
     return int(token) if token.isdecimal() and name.endswith(".log") else -1, unquote(run_id)
 
 
-def find_text(folder: Path, text: str, since_s: float, wanted: Callable[[str, int], bool]) -> Iterator[Match]:
+def find_text(
+    folder: Path,
+    text: str,
+    since_s: float,
+    wanted: Callable[[str, int], bool],
+    damaged: Callable[[str], None] = lambda _: None,
+) -> Iterator[Match]:
     """Yield the lines that contain the text in any case, from the newest output to the oldest.
 
     Outputs that were last written before `since_s` are skipped. `wanted` gets run id and token of an attempt, and tells
-    whether to search its output.
+    whether to search its output. `damaged` gets the name of each output whose rest cannot be searched.
     """
     written_s: dict[str, float] = {}
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
@@ -53,18 +59,21 @@ def find_text(folder: Path, text: str, since_s: float, wanted: Callable[[str, in
     for _, name in sorted(((at_s, name) for name, at_s in written_s.items() if at_s >= since_s), reverse=True):
         token, run_id = attempt_of(name)
         if wanted(run_id, token):
-            for line in _lines(_blocks(folder / name), folded(text)):
+            for line in _lines(_blocks(folder / name, damaged), folded(text)):
                 yield Match(run_id, token, line)
 
 
-def _blocks(path: Path) -> Iterator[Block]:
+def _blocks(path: Path, damaged: Callable[[str], None]) -> Iterator[Block]:
     blocks = LineBlocks(0)
-    with suppress(OSError):  # the file was just removed, or the host lost power while it was written
-        for piece in read_copy(path) if path.name.endswith(SUFFIX) else read_pieces(path):
+    try:
+        for piece in read_checked(path):
             if piece.offset != blocks.end:
                 yield from blocks.finish()
                 blocks = LineBlocks(piece.offset)
             yield from blocks.feed(piece.data)
+    except OSError as error:  # or the file was just removed
+        if isinstance(error, Incomplete) and error.loss is Loss.CERTAIN:
+            damaged(path.name.removesuffix(SUFFIX))
     yield from blocks.finish()
 
 

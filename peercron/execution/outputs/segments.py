@@ -20,6 +20,9 @@ from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD
 
 TIMES_SUFFIX: Final = ".times"
+#: The times of an ended output end with a checksum; see `checksums`. Each of its records has these bits.
+CHECKSUM_MARK: Final = 0xFFFFFF << 40
+CHECKSUM_BYTES: Final = 3 * TIME_RECORD.size
 
 _FILE_NAME: Final = re.compile(r"(.*\.log)(?:\.([1-9][0-9]{0,12}))?(\.times)?")
 
@@ -44,6 +47,22 @@ def later_segments(path: str) -> list[int]:
     folder, prefix = os.path.split(f"{path}.")
     endings = (name[len(prefix) :] for name in os.listdir(folder or ".") if name.startswith(prefix))
     return sorted(int(ending) for ending in endings if ending.isascii() and ending.isdecimal())
+
+
+def without_checksum(times: bytes) -> bytes:
+    """Return the whole records of a file of times that are no part of a checksum."""
+    end = len(times) - len(times) % TIME_RECORD.size
+    first = max(0, end - CHECKSUM_BYTES)
+    while end > first and TIME_RECORD.unpack_from(times, end - TIME_RECORD.size)[0] >= CHECKSUM_MARK:
+        end -= TIME_RECORD.size
+    return times[:end]
+
+
+def expects_checksum(times: bytes) -> bool:
+    """Return False only for intact times of release 0.5. Later ones have their first time twice."""
+    size = TIME_RECORD.size
+    first, second = times[size : 2 * size], times[2 * size : 3 * size]
+    return len(first) < size or not any(first) or first == second
 
 
 def remove_segment(path: str, number: int) -> None:
@@ -74,10 +93,12 @@ class SegmentWriter:
             number, inside = divmod(self._size, OUTPUT_SEGMENT_BYTES)
             if not inside:
                 self._begin_segment(number)
-                _write_all(self._times, TIME_RECORD.pack(self._line_feeds))
+                # The time comes twice; see `expects_checksum`.
+                first_time, self._last_ms = TIME_RECORD.pack(now_ms % (1 << TIME_BITS)), now_ms
+                _write_all(self._times, TIME_RECORD.pack(self._line_feeds) + 2 * first_time)
             part, chunk = chunk[: OUTPUT_SEGMENT_BYTES - inside], chunk[OUTPUT_SEGMENT_BYTES - inside :]
             begins_line = self._is_at_line_start or part.find(b"\n", 0, -1) >= 0
-            if not inside or (begins_line and now_ms != self._last_ms):  # first, so that a reader finds each time
+            if begins_line and now_ms != self._last_ms:  # first, so that a reader finds each time
                 _write_all(self._times, TIME_RECORD.pack(inside << TIME_BITS | now_ms % (1 << TIME_BITS)))
                 self._last_ms = now_ms
             _write_all(self._data, part)

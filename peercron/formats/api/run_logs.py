@@ -47,6 +47,7 @@ class LogLines(TypedDict):
     error_line: if the attempt has failed or timed out, the number of the line that says why; else null
     missing: why only the end of the output is known, or nothing of it; the numbers then count the known lines; empty:
         the output is whole
+    lost_end: why the output may have had more lines than are known, as after a power cut; else missing
     """
 
     attempt: Count
@@ -62,6 +63,7 @@ class LogLines(TypedDict):
     full: bool
     error_line: Number | None
     missing: str
+    lost_end: NotRequired[str]
 
 
 class MatchingLine(TypedDict):
@@ -87,6 +89,7 @@ class LogMatches(TypedDict):
     parts: if the output is divided into 200 parts with equally many kept lines, those that have a match; the first is 0
     total: number of the last line that was searched
     missing: why only the end of the output was searched, or nothing of it; empty: the output is whole
+    lost_end: why the output may have had more lines than are known, as after a power cut; else missing
     """
 
     attempt: Count
@@ -96,6 +99,7 @@ class LogMatches(TypedDict):
     parts: list[Count]
     total: Count
     missing: str
+    lost_end: NotRequired[str]
 
 
 class LinesQuery(Query):

@@ -1,5 +1,6 @@
 """Runs: the work for one slot of a job, its attempts, and its outcome."""
 
+import re
 from typing import Annotated, Any, Final, NotRequired, TypedDict, final
 
 from msgspec import Meta
@@ -8,7 +9,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import ANYTHING, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
-from peercron.formats.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, parsed_by
+from peercron.formats.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, must_be, parsed_by
 from peercron.formats.api.parameters import After, Limit, OnlyJob
 from peercron.formats.api.repairs import RepairView
 from peercron.formats.outputs.frames import MEDIA_TYPE
@@ -284,6 +285,50 @@ class OutputKept(TypedDict):
     bytes: Count
 
 
+#: Headers of KEEP_OUTPUT: the name of a member that has the output too, and the Unix time in ms of its last byte.
+HOLDER, WRITTEN = "Peercron-Holder", "Peercron-Written"
+#: One request asks for at most this many outputs.
+CHECKED_NAMES_MAX: Final = 200
+#: The name of an output: its fencing token, and the id of its run as in a URL.
+OUTPUT_NAME: Final = r"[0-9]{1,18}-[A-Za-z0-9%._~-]{1,180}\.log"
+
+
+def _are_output_names(given: object) -> bool:
+    if not isinstance(given, list) or len(given) > CHECKED_NAMES_MAX:
+        return False
+    return all(isinstance(name, str) and re.fullmatch(OUTPUT_NAME, name) for name in given)
+
+
+_OutputNames = Annotated[
+    list[Annotated[str, Meta(pattern=f"^{OUTPUT_NAME}$")]],
+    Meta(max_length=CHECKED_NAMES_MAX),
+    must_be(f"a list of at most {CHECKED_NAMES_MAX} names of outputs", _are_output_names),
+]
+
+
+class OutputsToCheck(JsonObject):
+    """The outputs that a member asks another one for.
+
+    damaged: outputs that the asking member has found damaged; a member that has one makes another copy
+    """
+
+    names: _OutputNames
+    damaged: _OutputNames
+
+
+class OutputsChecked(TypedDict):
+    """What a node has of some outputs.
+
+    checked: the answer covers this many of the first names; ask again for the others
+    whole: the outputs that the node has, as their original or as a copy
+    damaged: those of which it has only a part
+    """
+
+    checked: Count
+    whole: list[str]
+    damaged: list[str]
+
+
 class RunsQuery(Query):
     """Which runs are listed.
 
@@ -374,6 +419,9 @@ KEEP_OUTPUT: Final = Endpoint[NoQuery, OutputKept](
     Scope.ADMIN,
     body=Content(kinds={"application/gzip": ANYTHING}),
     extra_errors=(413,),
+)
+CHECK_OUTPUTS: Final = Endpoint[OutputsToCheck, OutputsChecked](
+    "checkOutputs", "POST", "/v1/outputs:check", Scope.ADMIN, example={"names": ["42-7f%2Fm9.log"], "damaged": []}
 )
 READ_PAYLOAD: Final = Endpoint[NoQuery, NotJson](
     "readRunPayload",

@@ -7,7 +7,7 @@ then the times and the data. A reader skips a kind that it does not know.
 |------|----------------------------------------------------------------------------------------------------------|
 | 1    | A `Piece`. One without data only says that the source is alive.                                          |
 | 2    | A `Note`: output is missing, because no source has sent it. The data is the note, and the offset is that |
-|      | of the next piece.                                                                                       |
+|      | of the next piece. If a part is lost, one byte with the `Loss` stands in the place of the times.         |
 | 3    | The end. A response without it has broken off.                                                           |
 """
 
@@ -17,6 +17,7 @@ import struct
 from typing import Final, NamedTuple
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
+from peercron.formats.outputs.losses import Loss
 from peercron.formats.outputs.pieces import TIMES_BYTES_MAX, Piece, check_piece
 
 MEDIA_TYPE: Final = "application/vnd.peercron.output"
@@ -31,11 +32,13 @@ class Note(NamedTuple):
 
     offset: int
     text: bytes
+    loss: Loss = Loss.NONE
 
 
 def frame_of(part: Piece | Note) -> bytes:
     if isinstance(part, Note):
-        return _HEADER.pack(_NOTE, part.offset, 0, len(part.text)) + part.text
+        loss = bytes([part.loss]) if part.loss else b""
+        return _HEADER.pack(_NOTE, part.offset, len(loss), len(part.text)) + loss + part.text
     return _HEADER.pack(_PIECE, part.offset, len(part.times), len(part.data)) + part.times + part.data
 
 
@@ -70,6 +73,8 @@ class FrameReader:
                 self._offset = piece.end
             elif kind == _NOTE:
                 self._offset = max(self._offset, offset)
-                parts.append(Note(self._offset, piece.data))
+                parts.append(
+                    Note(self._offset, piece.data, Loss(min(piece.times[0], Loss.CERTAIN) if piece.times else 0))
+                )
             self.has_ended = kind == _END
         return parts

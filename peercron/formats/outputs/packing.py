@@ -2,6 +2,7 @@
 
 The offsets and the times are an index in the extra field of the gzip header, which `zcat` and release 0.4 skip. An
 index that is too long for one field begins in empty gzip members. A file without an index has the short form.
+A question mark after the index says that the output may have been longer.
 """
 
 from __future__ import annotations
@@ -34,18 +35,19 @@ _FIXED, _PART_ID = b"\x1f\x8b\x08\x04\0\0\0\0\0\xff", b"Pc"
 _PART_BYTES_MAX: Final = 0xFFFF - 4
 #: The compressed data and the trailer of an empty member.
 _NOTHING: Final = b"\x03\0" + bytes(8)
+_UNKNOWN_END: Final = b"?"
 _LEVEL: Final = 6
 _STEP_BYTES: Final = 64 * 1024
 
 
-def pack(pieces: Sequence[Piece]) -> bytes:
+def pack(pieces: Sequence[Piece], *, is_end_known: bool = True) -> bytes:
     """Return the packed form of at most PIECES_MAX pieces."""
     entries, room = [], TIMES_BYTES_MAX
     for piece in reversed(pieces):
         room -= len(piece.times)
         times = piece.times if room >= 0 else piece.times[:8]  # the first record has the number of the first line
         entries.append(_ENTRY.pack(piece.offset, len(piece.data), len(times)) + times)
-    index = zlib.compress(b"".join(reversed(entries)))
+    index = zlib.compress(b"".join(reversed(entries))) + (b"" if is_end_known else _UNKNOWN_END)
     parts = [index[start : start + _PART_BYTES_MAX] for start in range(0, len(index), _PART_BYTES_MAX)]
     headers = [_HEADER.pack(_FIXED, len(part) + 4, _PART_ID, len(part)) + part for part in parts]
     return _NOTHING.join(headers) + gzip.compress(b"".join(as_text(pieces)), _LEVEL, mtime=0)[len(_FIXED) :]
@@ -54,7 +56,7 @@ def pack(pieces: Sequence[Piece]) -> bytes:
 def unpack(packed: bytes, offset: int = 0) -> Iterator[Piece]:
     """Yield the pieces from `offset` on. Raises ValueError unless the bytes are one packed output, and nothing more."""
     try:
-        index, start = _read_index(packed)
+        index, start, _ = _read_index(packed)
         text = _Text(memoryview(packed)[start:])
         if index is None:
             whole = text.read(SHORT_BYTES_MAX)
@@ -75,6 +77,11 @@ def unpack(packed: bytes, offset: int = 0) -> Iterator[Piece]:
         raise ValueError("must be compressed with gzip") from None
 
 
+def has_known_end(packed: bytes) -> bool:
+    """Return False if the output may have been longer than this valid copy."""
+    return _read_index(packed)[2]
+
+
 def for_release_0_4(packed: bytes) -> bytes:
     """Return the same bytes if release 0.4 takes them, or else the short form of the output, compressed."""
     pieces = list(unpack(packed))
@@ -82,8 +89,8 @@ def for_release_0_4(packed: bytes) -> bytes:
     return packed if is_short and not _read_index(packed)[1] else gzip.compress(shortened(pieces), _LEVEL, mtime=0)
 
 
-def _read_index(packed: bytes) -> tuple[bytes | None, int]:
-    """Return the index, and the position of the member with the text."""
+def _read_index(packed: bytes) -> tuple[bytes | None, int, bool]:
+    """Return the index, the position of the member with the text, and whether the end of the output is known."""
     parts, start = [], 0
     while packed.startswith(_FIXED, start) and packed.startswith(_PART_ID, start + len(_FIXED) + 2):
         size = _HEADER.unpack_from(packed, start)[3]
@@ -93,12 +100,12 @@ def _read_index(packed: bytes) -> tuple[bytes | None, int]:
             break
         start = end + len(_NOTHING)
     if not parts:
-        return None, 0
+        return None, 0, True
     decompressor = zlib.decompressobj()
     index = decompressor.decompress(b"".join(parts), _INDEX_BYTES_MAX + 1)
     if not decompressor.eof:
         raise ValueError("must have a complete index")
-    return index, start
+    return index, start, decompressor.unused_data != _UNKNOWN_END
 
 
 def _entries(index: bytes) -> list[tuple[int, int, bytes]]:

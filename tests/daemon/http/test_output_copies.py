@@ -24,8 +24,10 @@ from peercron.core.model.containers import Container
 from peercron.core.model.members import Role
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.queries.runs import find_run
+from peercron.daemon.background.output_keepers import keepers
+from peercron.daemon.background.output_replicator import RECENT_S
 from peercron.daemon.background.output_retention import OutputRetention
-from peercron.daemon.background.output_sender import LOOK_EVERY_S, RECENT_S, OutputSender, keepers
+from peercron.daemon.background.output_sender import LOOK_EVERY_S, OutputSender
 from peercron.daemon.http.interfaces import OUTPUT_COPIES
 from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem
@@ -343,5 +345,7 @@ def test_the_copy_of_an_output_is_kept_at_another_site_if_possible() -> None:
 async def test_a_member_of_level_4_gets_the_short_form(start_site: StartSite, tmp_path: Path, level: int) -> None:
     owner, _ = await two_sites(start_site, tmp_path)
     other, packed = owner.node.state.members["id-n2"], pack([Piece(n << 20, b"x" * (1 << 20)) for n in range(3)])
-    assert await sender_of(owner).put(replace(other, info=replace(other.info, level=level)), "7-a%2F1.log", packed)
+    assert await sender_of(owner).requests.put(
+        replace(other, info=replace(other.info, level=level)), "7-a%2F1.log", packed
+    )
     assert [len(copy) <= SHORT_BYTES_MAX for copy in copies(tmp_path)] == [level == 4]

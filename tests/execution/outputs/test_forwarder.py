@@ -108,10 +108,10 @@ def test_a_stop_waits_for_a_slow_disk_and_reports_one_that_hangs(node, monkeypat
     is_saving, may_save, thread = threading.Event(), threading.Event(), node.forwarder._thread
     write, join = forwarder.write_atomically, thread.join
 
-    def slow_write(*arguments):
+    def slow_write(*arguments, **options):
         is_saving.set()
         assert may_save.wait(60)
-        write(*arguments)
+        write(*arguments, **options)
 
     def join_without_delay(timeout_s):
         if timeout_s > forwarder.DRAIN_S and not hangs:  # the disk needs longer than DRAIN_S
@@ -135,7 +135,7 @@ def test_a_stop_waits_for_a_slow_disk_and_reports_one_that_hangs(node, monkeypat
 
 def test_a_slow_disk_is_not_waited_for_after_each_read(node, monkeypatch):
     saves = []
-    monkeypatch.setattr(forwarder, "write_atomically", lambda *_: saves.append(node.clock.advance(5.0)))
+    monkeypatch.setattr(forwarder, "write_atomically", lambda *_, **__: saves.append(node.clock.advance(5.0)))
     node.write("a", data_of(numbered(5 * LINES_MAX)))
     for _ in range(5):
         node.forwarder.step()

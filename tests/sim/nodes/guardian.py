@@ -25,6 +25,7 @@ from peercron.execution.constants import LAST_LEASE_S
 from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, ExecutionConfig
 from peercron.execution.outputs.pruner import OutputPruner
+from peercron.execution.outputs.syncer import OutputSyncer
 from peercron.execution.supervisor import Supervisor
 
 if TYPE_CHECKING:
@@ -394,6 +395,16 @@ class NoPruner(OutputPruner):
         pass
 
 
+class NoSyncer(OutputSyncer):
+    """Does nothing: the simulation writes no output files that could be synced."""
+
+    def start(self) -> None:
+        pass
+
+    def end(self, name: str, *, was_interrupted: bool = False) -> None:
+        pass
+
+
 class SimSupervisor(Supervisor):
     """The real supervisor with a simulated guardian. Writes no files."""
 
@@ -410,3 +421,4 @@ class SimSupervisor(Supervisor):
         self.keeper = SimGuardianRestarter(process, self._commands.guardian)
         self._commands.guardian = self.keeper
         self._pruner = NoPruner(config.data_dir, 0)
+        self._syncer = NoSyncer(config.data_dir)

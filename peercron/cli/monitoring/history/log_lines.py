@@ -50,7 +50,7 @@ def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, 
             return DEGRADED
         if numbers.start > page["total"]:
             print_line(f"the output has no line {numbers.start}: it ends at line {page['total']}", err=True)
-            return NOT_FOUND
+            return DEGRADED if _name_lost_end(page) else NOT_FOUND
         rows, gap = [], page.get("gap")
         # A node of release 0.4 sends no numbers and no times.
         numbered = zip(page.get("numbers", count(line)), page.get("times", repeat(None)), page["lines"], strict=False)
@@ -65,7 +65,7 @@ def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, 
         sys.stdout.buffer.write("".join(f"{row}\n" for row in rows).encode())
         attempt = page["attempt"]
         if line >= numbers.stop or line > page["total"]:
-            return OK
+            return DEGRADED if line < numbers.stop and _name_lost_end(page) else OK
 
 
 def print_matches(
@@ -87,7 +87,16 @@ def print_matches(
             return DEGRADED
         if len(matches) < PAGE_LINES:
             break
+    if numbers.stop > page["total"] + 1 and _name_lost_end(page):
+        return DEGRADED
     if line == numbers.start:
         print_line("no line has this text", err=True)
         return NOT_FOUND
     return OK
+
+
+def _name_lost_end(page: LogLines | LogMatches) -> bool:
+    """Say so if the output may have had more lines. Returns whether it may."""
+    if cause := page.get("lost_end"):
+        print_line(f"later lines may be missing: {cause}", err=True)
+    return bool(cause)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 from aiohttp import web
@@ -12,8 +12,10 @@ from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.outputs.sources import Wanted, pause_following, worker_of
 from peercron.daemon.http.outputs.stored import Absent, Missing, is_live, marked_tail, output_path
-from peercron.execution.outputs.copies import SUFFIX, read_copy
+from peercron.execution.outputs.copies import read_checked
 from peercron.execution.outputs.short_form import short_form
+from peercron.formats.outputs.losses import Incomplete, Loss
+from peercron.formats.outputs.pieces import Piece
 from peercron.formats.outputs.short_form import shortened
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX
 
@@ -68,7 +70,17 @@ async def _from_worker(
 
 
 def _read(path: Path, *, has_ended: bool) -> bytes:
-    return shortened(read_copy(path)) if path.suffix == SUFFIX else short_form(path, has_ended=has_ended)
+    if not has_ended:
+        return short_form(path, has_ended=False)
+
+    def pieces() -> Iterator[Piece]:
+        try:
+            yield from read_checked(path)
+        except Incomplete as error:
+            if error.loss is Loss.CERTAIN:
+                raise
+
+    return shortened(pieces())
 
 
 def _tail(request: web.Request, wanted: Wanted) -> bytes:

@@ -18,7 +18,8 @@ from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.interfaces import CERTIFICATES, PEERS, node_of
 from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, ORIGINAL, Absent
-from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader
+from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader, Note
+from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import Piece
 from peercron.formats.outputs.short_form import ShortFormReader
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX
@@ -45,6 +46,8 @@ class Answer(NamedTuple):
     #: The pieces raise OSError or aiohttp.ClientError if the member fails on the way.
     pieces: AsyncIterator[Piece] | Absent
     is_framed: bool = False
+    #: Without pieces: whether the member had a part of the output, and has lost it.
+    loss: Loss = Loss.NONE
 
 
 class Members:
@@ -58,13 +61,15 @@ class Members:
     ) -> None:
         self._request, self._offset, self._responses = request, offset, responses
         consistency = "stale" if is_repeated else request.query.get("consistency", "linearizable")
+        #: The members that `ask_all` has found to have lost the output.
+        self.losses: list[Answer] = []
         self._query = {"attempt": str(attempt), "consistency": consistency}
 
     async def ask(self, member: Member, *, takes_copy: bool = True) -> Answer:
         """Ask one member. Raises NoAnswer."""
         response = await self._get(member, self._offset, takes_copy=takes_copy)
         if (source := response.headers.get(LOG_SOURCE)) in (Absent.SOURCE.value, Absent.FILE.value):
-            return Answer(member, Absent(source))
+            return Answer(member, Absent(source), loss=await self._loss_in(response))
         if response.content_type == MEDIA_TYPE:
             return Answer(member, self._framed(response), is_framed=True)
         return Answer(member, self._of_short_form(member, response))
@@ -78,6 +83,7 @@ class Members:
                 with suppress(NoAnswer):
                     if (answer := await waiting).is_framed or (answer.pieces is Absent.FILE and not takes_copy):
                         return answer
+                    self.losses += [answer] if answer.loss else []
                     if answer.pieces is not Absent.SOURCE and (best is None or best.pieces is Absent.FILE):
                         best = answer
         finally:
@@ -109,11 +115,25 @@ class Members:
             raise NoAnswer(f"returned HTTP status {response.status}")
         return response
 
+    async def _loss_in(self, response: aiohttp.ClientResponse) -> Loss:
+        """Return the loss that a response without a file begins with."""
+        try:
+            if response.content_type == MEDIA_TYPE:
+                async with asyncio.timeout(LOST_ANSWER_S):
+                    await anext(self._framed(response), None)
+        except Incomplete as error:
+            return error.loss
+        except (aiohttp.ClientError, OSError):
+            pass
+        return Loss.NONE
+
     async def _framed(self, response: aiohttp.ClientResponse) -> AsyncIterator[Piece]:
         reader = FrameReader(self._offset)
         try:
             while chunk := await _next_chunk(response):
                 for part in reader.feed(chunk):
+                    if isinstance(part, Note) and part.loss:
+                        raise Incomplete("a member has lost the rest", part.loss)
                     if isinstance(part, Piece) and part.data:
                         yield part
         except ValueError as error:

@@ -10,6 +10,7 @@ from peercron.core.limits import ATTEMPT_OUTPUT_BYTES_MAX, OUTPUT_SEGMENT_BYTES
 from peercron.core.model.runs import Attempt
 from peercron.core.names import is_valid_worker_id
 from peercron.daemon.http.outputs.stored import Absent
+from peercron.formats.outputs.losses import Incomplete, unknown_end
 from peercron.formats.outputs.pieces import Piece, check_piece
 from peercron.formats.outputs.short_form import ShortFormReader
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece
@@ -54,6 +55,8 @@ class WorkerOutput:
             if answer.offset is None:
                 raise ValueError("must have an offset")
             if not answer.data:
+                if (answer.size or 0) > answer.offset:
+                    raise unknown_end()
                 return
             check_piece(piece := Piece(answer.offset, answer.data, answer.times), offset)
             yield piece
@@ -76,6 +79,8 @@ class WorkerOutput:
 
     async def _next(self, offset: int, true_offset: int | None) -> OutputPiece:
         answer = await self._node.read_worker_output(*self._key, offset, true_offset)
-        if answer is None or answer.size is None:
+        if answer is None:
             raise ConnectionAbortedError("the worker has stopped answering")
+        if answer.size is None:
+            raise Incomplete("its worker cannot read it any further")
         return answer

@@ -23,6 +23,7 @@ from peercron.daemon.http.outputs.sources import Wanted, open_output
 from peercron.daemon.http.outputs.stored import Missing, is_cut
 from peercron.execution.outputs.output import split_tail
 from peercron.execution.outputs.pieces import Piece
+from peercron.formats.outputs.losses import Loss
 
 T = TypeVar("T")
 
@@ -48,6 +49,8 @@ class KeptOutput:
     has_ended: bool
     #: Why this is only the end of the output, or nothing of it. Empty: it is all.
     missing: str = ""
+    #: Returns why the output may have been longer than these pieces, or "".
+    lost_end: Callable[[], str] = str
 
     async def load(self, segment: Segment) -> Piece:
         """Fetch the bytes of a segment."""
@@ -82,6 +85,8 @@ class _Known:
     used_s: float = 0.0
     #: True: the index has all that the attempt will ever write.
     is_final: bool = False
+    #: Why the output may have been longer. Empty: it was not.
+    lost_end: str = ""
     updating: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -97,14 +102,17 @@ class RecentOutputs:
     async def read(self, request: web.Request, wanted: Wanted, reader: Callable[[KeptOutput], Awaitable[T]]) -> T:
         """Return what `reader` makes of the output. It is called again if the output changes under it."""
         known = self._known(wanted, request.app[CLOCK].monotonic())
-        output = KeptOutput(known.index, partial(_pieces, request, wanted), _has_ended(wanted))
+        output = KeptOutput(
+            known.index, partial(_pieces, request, wanted, known), _has_ended(wanted), lost_end=lambda: known.lost_end
+        )
         try:
             async with known.updating:
                 if not known.is_final:
+                    known.lost_end = ""
                     await _update(output)
                     # The process of a lost attempt may still write.
                     is_lost = wanted.attempt is not None and wanted.attempt.state is AttemptState.LOST
-                    known.is_final = output.has_ended and not is_lost
+                    known.is_final = output.has_ended and not is_lost and not known.lost_end
             for _ in range(TRIES_MAX):
                 try:
                     return await reader(output)
@@ -158,7 +166,7 @@ async def _update(output: KeptOutput) -> None:
                 index.drop_before(oldest.offset)
 
 
-async def _pieces(request: web.Request, wanted: Wanted, offset: int) -> AsyncGenerator[Piece, None]:
+async def _pieces(request: web.Request, wanted: Wanted, known: _Known, offset: int) -> AsyncGenerator[Piece, None]:
     """Yield the pieces of the files of an output, but never its replicated tail. Raises _OutOfReach."""
     doubtful: Piece | None = None
     try:
@@ -167,7 +175,10 @@ async def _pieces(request: web.Request, wanted: Wanted, offset: int) -> AsyncGen
                 async with asyncio.timeout(CHUNK_S):
                     piece = await anext(opened.pieces, None)
                 if piece is None and opened.missing is not None:
-                    raise _OutOfReach(opened.missing)
+                    has_tail = wanted.attempt is not None and bool(split_tail(wanted.attempt.output_tail)[1])
+                    if opened.missing.loss is not Loss.POSSIBLE or has_tail or not opened.offset:
+                        raise _OutOfReach(opened.missing)
+                    known.lost_end = opened.missing.cause
                 if doubtful is not None:
                     yield doubtful
                 if piece is None:
@@ -192,5 +203,5 @@ def _from_tail(wanted: Wanted, missing: Missing) -> KeptOutput:
     if text := split_tail(attempt.output_tail)[1]:
         index.add(Piece(0, text.encode(errors="replace")))
     has_no_tail = not text and (not has_ended or attempt.state is AttemptState.LOST or is_one_of_many(wanted.run))
-    is_whole = not is_cut(attempt) and not (has_no_tail and missing.elsewhere)
+    is_whole = not is_cut(attempt) and not (has_no_tail and missing.elsewhere) and not (missing.loss and not text)
     return KeptOutput(index, pieces, has_ended, "" if is_whole else missing.cause)

@@ -5,24 +5,26 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final, NamedTuple
 
 import aiohttp
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
+from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt, AttemptState, Run
+from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.workers import worker_named
-from peercron.daemon.background.output_sender import keepers
 from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.disconnects import is_disconnected
-from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.interfaces import BACKGROUND, node_of
 from peercron.daemon.http.outputs.of_members import Members, NoAnswer
 from peercron.daemon.http.outputs.of_workers import WorkerOutput, ran_on_worker
 from peercron.daemon.http.outputs.stored import (
@@ -31,22 +33,23 @@ from peercron.daemon.http.outputs.stored import (
     ORIGINAL,
     Absent,
     Missing,
+    copy_paths,
     file_pieces,
     is_live,
-    output_path,
     rest_from_tail,
 )
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused, RunNotFound
-from peercron.execution.outputs.output import split_tail
+from peercron.execution.outputs.copies import SUFFIX
+from peercron.execution.outputs.holdings import attempt_ends_at
+from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.frames import Note
+from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import Piece
 from peercron.node.history_queries import find_old_run
+from peercron.units import counted
 from peercron.views.history import run_of_row
 
-#: Maximum number of nodes that are asked for a copy of a node's output. For a worker's output, and for old runs that
-#: exist only in the history, all online nodes are asked.
-KEEPERS_ASKED_MAX: Final = 4
 #: The pause between two reads of a followed output, and the pause after a read that has found no source.
 FOLLOW_INTERVAL_S: Final = 0.2
 SEARCH_S: Final = 1.0
@@ -55,6 +58,13 @@ SEARCH_S: Final = 1.0
 LAST_TRIES: Final = 8
 
 _BROKE_OFF: Final = Missing("the output broke off while it was read", elsewhere=True)
+
+
+class _Ended(Exception):
+    """No source has more of an output, although there is more, or may be."""
+
+    def __init__(self, missing: Missing) -> None:
+        self.missing = missing
 
 
 class Wanted(NamedTuple):
@@ -150,7 +160,7 @@ class Opened:
 
     #: The pieces in order, and a note where no source has sent a part. A quiet followed output has empty pieces.
     parts: AsyncGenerator[Piece | Note, None]
-    #: Only the pieces that have data.
+    #: Only the pieces that have data, up to the first part that is lost.
     pieces: AsyncGenerator[Piece, None]
 
     def __init__(self, request: web.Request, wanted: Wanted, offset: int, responses: AsyncExitStack) -> None:
@@ -173,27 +183,67 @@ class Opened:
                 is_told = FORWARDED in self._request.headers and self._search.worker_lacks_file
                 self.source = (Absent.FILE if is_told else Absent.SOURCE).value
             self.parts = self._once(found)
-        self.pieces = (part async for part in self.parts if isinstance(part, Piece) and part.data)
+        self.pieces = self._pieces()
+
+    @property
+    def offset(self) -> int:
+        """The end of the last piece that came from a file."""
+        return self._offset
+
+    async def _pieces(self) -> AsyncGenerator[Piece, None]:
+        async for part in self.parts:
+            if isinstance(part, Note) and part.loss:
+                return
+            if isinstance(part, Piece) and part.data:
+                yield part
 
     async def _once(self, found: AsyncIterator[Piece] | Missing) -> AsyncGenerator[Piece | Note, None]:
-        if isinstance(found, Missing):
-            for part in self._rest(found) if self.missing else ():
-                yield part
-            return
-        async for piece in found:
-            yield piece
+        while True:
+            if not isinstance(found, Missing):
+                try:
+                    async for piece in found:
+                        self._offset = piece.end
+                        yield piece
+                except _Ended as ended:
+                    self.missing = ended.missing
+                else:
+                    return
+            if (missing := self.missing) is None:
+                return
+            if (later := await self._after_damage(missing)) is None:
+                break
+            start, found = later
+            size = counted(start - self._offset, "byte before this is", "bytes before this are")
+            note = f"... {size} missing: {missing.cause} ...\n".encode()
+            yield Note(start, b"\n" + note if self._offset else note, missing.loss)
+            self._offset = start
+        for part in self._rest(missing):
+            yield part
+
+    async def _after_damage(self, missing: Missing) -> tuple[int, AsyncIterator[Piece]] | None:
+        """Return the offset and the pieces with which an output goes on after a segment that is lost everywhere."""
+        if missing.loss is not Loss.CERTAIN or FORWARDED in self._request.headers:
+            return None
+        found = await self._search.find((self._offset // OUTPUT_SEGMENT_BYTES + 1) * OUTPUT_SEGMENT_BYTES)
+        with suppress(_Ended):
+            if not isinstance(found, Missing) and (first := await anext(found, None)) is not None:
+                return first.offset, _chained(first, found)
+        return None
 
     async def _followed(self) -> AsyncGenerator[Piece | Note, None]:
-        tries = LAST_TRIES
+        tries, was_seen_live = LAST_TRIES, False
         while not is_disconnected(self._request):
             # First check whether the attempt is live, then read. In the other order, its last output could be missed.
             was_live, start = self._is_live(), self._offset
+            was_seen_live |= was_live
             missing = found if isinstance(found := await self._search.find(start), Missing) else None
             try:
                 if not isinstance(found, Missing):
                     async for piece in found:
                         self._offset = piece.end
                         yield piece
+            except _Ended as ended:
+                missing = ended.missing
             except (aiohttp.ClientError, OSError):
                 missing = _BROKE_OFF
             await self._responses.aclose()
@@ -210,7 +260,9 @@ class Opened:
                 await asyncio.sleep(SEARCH_S)
                 await pause_following(self._request, self._wanted)
             else:
-                self.missing = missing or self._cut_short()
+                # A follower has read the output as it was written, so it has missed nothing for want of a sync.
+                is_doubt = missing is not None and missing.loss is Loss.POSSIBLE and not missing.elsewhere
+                self.missing = None if is_doubt and was_seen_live else missing
                 for part in self._rest(self.missing) if self.missing else ():
                     yield part
                 return
@@ -226,19 +278,44 @@ class Opened:
         is_online = missing is _BROKE_OFF or bool(missing.elsewhere and host and host.open)
         return is_online and any(isinstance(part, Note) for part in self._rest(missing))
 
-    def _cut_short(self) -> Missing | None:
-        """Return a cause if the file has ended well before the tail begins, as after a full disk."""
-        attempt = self._wanted.refreshed(self._node.state).attempt
-        # In the tail of binary output, each invalid byte may be counted three times.
-        if attempt is not None and split_tail(attempt.output_tail)[0] > self._offset + 2 * OUTPUT_TAIL_BYTES_MAX:
-            return Missing("the file of the output ends early", elsewhere=False)
-        return None
-
     def _rest(self, missing: Missing) -> list[Piece | Note]:
         run, attempt, _ = self._wanted.refreshed(self._node.state)
         if attempt is None:
-            return [Note(self._offset, f"... {missing.cause} ...\n".encode())]
+            return [
+                Note(
+                    self._offset,
+                    (b"\n" if self._offset and missing.loss else b"") + f"... {missing.cause} ...\n".encode(),
+                    missing.loss,
+                )
+            ]
         return rest_from_tail(run, attempt, self._offset, missing)
+
+
+@dataclass(slots=True)
+class _Reading:
+    """One reading of an output: the sources that it has used, and what was wrong with them."""
+
+    #: As the state had it before the reading. A later end says nothing of what was read.
+    attempt: Attempt | None
+    #: Why the original was not read, or not to its end. None: it was not tried yet.
+    missing: Missing | None = None
+    #: The local files and the ids of the members that were asked.
+    used: set[Path | str] = field(default_factory=set)
+    #: The present source, as in "the output is damaged on node a", and whether it is a file of this node.
+    where: str = ""
+    is_local: bool = False
+    #: The worst loss so far, and where it was found.
+    loss: Loss = Loss.NONE
+    lost_where: str = ""
+
+    def note(self, loss: Loss, where: str) -> None:
+        if loss > self.loss:
+            self.loss, self.lost_where = loss, where
+
+    def cause(self) -> str:
+        if self.loss is Loss.CERTAIN:
+            return f"the output is damaged {self.lost_where}, and no whole copy is in reach"
+        return "the host of the attempt stopped before the output was synced, so its end is unknown"
 
 
 class _Search:
@@ -248,26 +325,99 @@ class _Search:
         self._request, self._node, self._wanted, self._responses = request, node_of(request), wanted, responses
         self._is_forwarded = FORWARDED in request.headers
         self._worker_id = worker_of(self._node.state, wanted)
+        self._name = f"{file_stem(wanted.run.id, wanted.token)}.log"
         #: The member that has answered last for the node or worker that ran the attempt.
         self._source: Member | None = None
         self.worker_lacks_file = False
 
     async def find(self, offset: int) -> AsyncIterator[Piece] | Missing:
-        """Return the pieces from `offset` to the present end of the output, or why there are none."""
-        node, wanted = self._node, self._wanted
-        if not wanted.token:
+        """Return the pieces from `offset` to the present end of the output, or why there are none.
+
+        Where a source is damaged, the pieces go on at the next one. They raise _Ended if there is none.
+        """
+        if not self._wanted.token:
             return Missing("the run has no attempt", elsewhere=False)
-        if (path := node.run_log_path(wanted.run.id, wanted.token)) is not None:
-            return file_pieces(path, offset)
-        members = Members(self._request, wanted.number, offset, self._responses, is_repeated=self._source is not None)
-        found = await (self._at_worker(members, offset) if self._worker_id else self._at_its_node(members))
-        if isinstance(found, Missing) and self._request.headers.get(LOG_SOURCE) != ORIGINAL:
-            found = await self._in_copy(offset) or found
-        if isinstance(found, Missing) and wanted.attempt is None:
+        reading = _Reading(self._wanted.refreshed(self._node.state).attempt)
+        if isinstance(found := await self._next_source(reading, offset), Missing):
+            return found
+        pieces = self._from_all_sources(reading, found, offset)
+        if not reading.is_local and not self._is_forwarded:
+            return pieces
+        try:  # the headers of the response already say whether there is a source
+            return _chained(await anext(pieces, None), pieces)
+        except _Ended as ended:
+            return ended.missing
+        except (aiohttp.ClientError, OSError) as error:
+            return _failing(error)
+
+    async def _from_all_sources(
+        self, reading: _Reading, found: AsyncIterator[Piece] | Missing, offset: int
+    ) -> AsyncIterator[Piece]:
+        while not isinstance(found, Missing):
+            start, loss = offset, Loss.NONE
+            try:
+                async for piece in found:
+                    offset = piece.end
+                    yield piece
+            except Incomplete as error:
+                loss = error.loss
+            is_end = attempt_ends_at(reading.attempt, offset)
+            if loss is not Loss.CERTAIN and is_end:
+                return
+            if is_end is False:
+                loss = Loss.CERTAIN
+            elif not loss and (offset > start or reading.loss is not Loss.CERTAIN):
+                return
+            reading.note(loss, reading.where)
+            if loss is Loss.CERTAIN and reading.is_local:
+                self._report_damage()
+            found = await self._next_source(reading, offset)
+        raise _Ended(found)
+
+    def _report_damage(self) -> None:
+        self._request.app[BACKGROUND].output_sender.replicator.note_damage(self._name)
+
+    async def _next_source(self, reading: _Reading, offset: int) -> AsyncIterator[Piece] | Missing:
+        if reading.missing is None:
+            found = await self._original(reading, offset)
+            reading.missing = found if isinstance(found, Missing) else Missing("", elsewhere=False)
+            if not isinstance(found, Missing):
+                return found
+        if self._request.headers.get(LOG_SOURCE) != ORIGINAL and (copy := await self._in_copy(reading, offset)):
+            return copy
+        missing, attempt = reading.missing, reading.attempt
+        if reading.loss:
+            cause = f"{missing.cause}; {reading.cause()}" if missing.elsewhere else reading.cause()
+            return Missing(cause, missing.elsewhere, reading.loss)
+        if attempt is None:
             return Missing("no node that is online has kept an output of this run", elsewhere=True)
+        is_unreported = (
+            attempt.state is AttemptState.LOST and attempt.started_ms is not None and not attempt.output_tail
+        )
+        if is_unreported and not (missing.elsewhere or attempt.scheduler or self._is_forwarded):
+            return Missing("the attempt was lost, and its host has no output of it", False, Loss.POSSIBLE)
+        return missing
+
+    async def _original(self, reading: _Reading, offset: int) -> AsyncIterator[Piece] | Missing:
+        node, wanted = self._node, self._wanted
+        if (path := node.run_log_path(wanted.run.id, wanted.token)) is not None:
+            reading.where, reading.is_local = f"on node {node.name}", True
+            return file_pieces(path, offset)
+        if not node.runs_here(wanted.run.id, wanted.token) and _is_empty(
+            node.settings.data_dir / "output" / self._name
+        ):
+            reading.note(Loss.CERTAIN, f"on node {node.name}")
+            self._report_damage()
+        members = Members(self._request, wanted.number, offset, self._responses, is_repeated=self._source is not None)
+        if not self._worker_id:
+            return await self._at_its_node(members, reading)
+        reading.where = f"on worker {name_of(node.state, self._worker_id)}"
+        found = await self._at_worker(members, offset)
+        for answer in members.losses:
+            reading.note(answer.loss, reading.where)
         return found
 
-    async def _at_its_node(self, members: Members) -> AsyncIterator[Piece] | Missing:
+    async def _at_its_node(self, members: Members, reading: _Reading) -> AsyncIterator[Piece] | Missing:
         node, (_, attempt, row) = self._node, self._wanted
         named = (each for each in joined_members(node.state).values() if row and each.info.name in row.nodes.split(","))
         member = node.state.members.get(attempt.member) if attempt else next(named, None)
@@ -277,10 +427,12 @@ class _Search:
             return Missing("the node that ran the attempt is no longer a member", elsewhere=True)
         who, self._source = f"node {member.info.name}, which ran the attempt,", None
         try:
-            pieces = (await members.ask(member)).pieces
+            _, pieces, _, loss = await members.ask(member)
         except NoAnswer as error:
             return Missing(f"{who} {error}", elsewhere=True)
-        self._source = member
+        self._source, reading.where = member, f"on node {member.info.name}"
+        reading.used.add(member.info.id)
+        reading.note(loss, reading.where)
         return Missing(f"{who} has kept only the end of the output", False) if isinstance(pieces, Absent) else pieces
 
     async def _at_worker(self, members: Members, offset: int) -> AsyncIterator[Piece] | Missing:
@@ -302,22 +454,53 @@ class _Search:
         how = "does not answer" if is_online else "is offline" if worker_id in state.workers else "has left"
         return Missing(f"worker {name}, which ran the attempt, {how}, {no_copy}", elsewhere=True)
 
-    async def _in_copy(self, offset: int) -> AsyncIterator[Piece] | None:
-        state = self._node.state
-        run, attempt, _ = self._wanted.refreshed(state)
-        if (path := output_path(self._request, run, self._wanted.token)) is not None:
+    async def _in_copy(self, reading: _Reading, offset: int) -> AsyncIterator[Piece] | None:
+        node = self._node
+        run, attempt, _ = self._wanted.refreshed(node.state)
+        paths = copy_paths(self._request, run, self._wanted.token)
+        if (path := next((each for each in paths if each not in reading.used), None)) is not None:
+            is_archived = path.name != f"{self._name}{SUFFIX}"
+            reading.where, reading.is_local = "in the archive" if is_archived else f"on node {node.name}", True
+            reading.used.add(path)
             return file_pieces(path, offset)
-        if self._is_forwarded or (attempt is not None and is_live(state, run.id, attempt)):
+        if self._is_forwarded or (attempt is not None and is_live(node.state, run.id, attempt)):
             return None
-        asked = self._others()
-        if attempt is not None and not self._worker_id:
-            if not attempt.output_tail and attempt.state is not AttemptState.LOST:  # the attempt wrote nothing
-                return None
-            asked = [each for each in keepers(state, run.id, attempt.member)[:KEEPERS_ASKED_MAX] if each in asked]
+        # The attempt has written nothing, unless its tail may be missing.
+        is_silent = attempt is not None and not attempt.output_tail and attempt.state is not AttemptState.LOST
+        if is_silent and not (self._worker_id or reading.loss or is_one_of_many(run)):
+            return None
         members = Members(self._request, self._wanted.number, offset, self._responses)
+        asked = [each for each in self._others() if each.info.id not in reading.used]
         answer = await members.ask_all(asked, takes_copy=True)
-        return None if answer is None or isinstance(answer.pieces, Absent) else answer.pieces
+        for each in members.losses:
+            reading.note(each.loss, f"on node {each.member.info.name}")
+        if answer is None or isinstance(answer.pieces, Absent):
+            return None
+        reading.where, reading.is_local = f"on node {answer.member.info.name}", False
+        reading.used.add(answer.member.info.id)
+        return answer.pieces
 
     def _others(self) -> list[Member]:
         members = [each for each in self._node.state.members.values() if each.info.role is not Role.WITNESS]
         return [each for each in members if each.open and each.info.name != self._node.name]
+
+
+def _is_empty(path: Path) -> bool:
+    """Return whether an output file has no bytes. Its first byte has created it, so it has lost them."""
+    with suppress(OSError):
+        return not path.stat().st_size
+    return False
+
+
+async def _chained(first: Piece | None, rest: AsyncIterator[Piece]) -> AsyncIterator[Piece]:
+    if first is not None:
+        yield first
+        async for piece in rest:
+            yield piece
+
+
+async def _failing(error: Exception) -> AsyncIterator[Piece]:
+    """Raise the error when it is read, as the source itself would have."""
+    for piece in list[Piece]():
+        yield piece
+    raise error

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import errno
+from collections.abc import AsyncIterator, Iterator
 from enum import Enum
 from pathlib import Path
 from typing import NamedTuple
@@ -15,10 +16,10 @@ from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run
 from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.daemon.http.interfaces import OUTPUT_COPIES, node_of
-from peercron.execution.outputs.copies import SUFFIX, archive_path, read_copy
+from peercron.execution.outputs.copies import archive_path, read_checked
 from peercron.execution.outputs.output import split_tail
-from peercron.execution.outputs.short_form import end_of, read_any_piece
 from peercron.formats.outputs.frames import Note
+from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import Piece, split_at_segments
 from peercron.system.host.file_status import is_file
 from peercron.units import counted
@@ -47,20 +48,24 @@ class Missing(NamedTuple):
     #: True: another node ran the attempt, and did not send the output. An empty output in the replicated state then
     #: does not prove that the attempt wrote nothing.
     elsewhere: bool
+    loss: Loss = Loss.NONE
 
 
 def output_path(request: web.Request, run: Run, token: int) -> Path | None:
     """Return the path of an attempt's output file, or None if there is no such file.
 
     The file may be the original, a copy on this node, or a copy in the archive.
-    `daemon.background.output_sender` makes the copies.
     """
-    node = node_of(request)
-    path = node.run_log_path(run.id, token) or request.app[OUTPUT_COPIES].path(run.id, token)
-    if path is not None or node.settings.archive is None:
-        return path
-    archived = archive_path(node.settings.archive, run, token)
-    return archived if is_file(archived) else None
+    return node_of(request).run_log_path(run.id, token) or next(copy_paths(request, run, token), None)
+
+
+def copy_paths(request: web.Request, run: Run, token: int) -> Iterator[Path]:
+    """Yield the copies of an output on this node and in the archive; see `daemon.background.output_sender`."""
+    if (path := request.app[OUTPUT_COPIES].path(run.id, token)) is not None:
+        yield path
+    archive = node_of(request).settings.archive
+    if archive is not None and is_file(archived := archive_path(archive, run, token)):
+        yield archived
 
 
 def is_cut(attempt: Attempt) -> bool:
@@ -88,7 +93,15 @@ def rest_from_tail(run: Run, attempt: Attempt, offset: int, missing: Missing) ->
     before, text = split_tail(attempt.output_tail)
     data, cause, note = text.encode(errors="replace"), missing.cause, ""
     may_have_written = attempt.state in {*LIVE_ATTEMPT_STATES, AttemptState.LOST} or is_one_of_many(run)
-    if not offset and (text or not missing.elsewhere or not may_have_written):
+    if missing.loss and not text:
+        what, verb = (
+            "\n... the rest of the" if offset else "... the",
+            "is" if missing.loss is Loss.CERTAIN else "may be",
+        )
+        note = f"{what} output {verb} missing: {cause} ...\n"
+    elif missing.loss and not offset and not before and "\N{REPLACEMENT CHARACTER}" in text:
+        note = f"... the bytes that were no text are missing: {cause} ...\n"
+    elif not offset and (text or not missing.elsewhere or not may_have_written):
         note = marked_tail(attempt, missing).removesuffix(text)
     elif not offset:
         note = f"... the output is missing: {cause} ...\n"
@@ -101,7 +114,7 @@ def rest_from_tail(run: Run, attempt: Attempt, offset: int, missing: Missing) ->
     else:
         note, data = f"\n... the rest of the output is missing: {cause} ...\n", b""
     start = max(offset, before) if data else offset
-    return [*([Note(start, note.encode())] if note else []), *split_at_segments(start, data)]
+    return [*([Note(start, note.encode(), missing.loss)] if note else []), *split_at_segments(start, data)]
 
 
 def is_live(state: ClusterState, run_id: str, attempt: Attempt) -> bool:
@@ -114,20 +127,13 @@ async def file_pieces(path: Path, offset: int) -> AsyncIterator[Piece]:
 
     Raises:
         FileNotFoundError: the output was removed while it was being sent.
+        Incomplete: the rest is lost.
     """
-    if path.suffix == SUFFIX:
-        pieces = read_copy(path, offset)
-        while (copied := await asyncio.to_thread(next, pieces, None)) is not None:
-            yield copied
-        return
-    piece, end = await asyncio.to_thread(_first_piece, path, offset)
-    while piece.data:
-        yield piece
-        if piece.end >= end:
-            return
-        piece = await asyncio.to_thread(read_any_piece, path, piece.end)
-
-
-def _first_piece(path: Path, offset: int) -> tuple[Piece, int]:
-    piece = read_any_piece(path, offset)
-    return piece, end_of(path, piece)
+    pieces = read_checked(path, offset)
+    try:
+        while (piece := await asyncio.to_thread(next, pieces, None)) is not None:
+            yield piece
+    except OSError as error:
+        if error.errno == errno.EIO:
+            raise Incomplete("its disk cannot read it") from None
+        raise

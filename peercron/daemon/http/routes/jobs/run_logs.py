@@ -36,7 +36,7 @@ async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> a
     error_line = await lines.error_line() if _has_failed(wanted) else None
     line = min(query.line, lines.total + 1) or error_line or max(lines.total, 1)
     page = await lines.page(line, before=query.before, limit=query.limit, has_ended=output.has_ended)
-    return {
+    answer: api.LogLines = {
         "attempt": wanted.number,
         "first": page.first,
         "lines": [each.text for each in page.lines],
@@ -51,6 +51,9 @@ async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> a
         "error_line": error_line,
         "missing": output.missing,
     }
+    if cause := output.lost_end():
+        answer["lost_end"] = cause
+    return answer
 
 
 @serves(api.FIND_MATCHES)
@@ -67,7 +70,7 @@ async def find_matches(request: web.Request, query: api.MatchesQuery) -> api.Log
 async def _matches(wanted: Wanted, query: api.MatchesQuery, turn: asyncio.Lock, output: KeptOutput) -> api.LogMatches:
     lines = NumberedLines(output.index, output.load, counts_dropped=query.gaps)
     found = await find_in(lines, output.pieces, query, turn)
-    return {
+    answer: api.LogMatches = {
         "attempt": wanted.number,
         "count": found.count,
         "before": found.before,
@@ -76,6 +79,9 @@ async def _matches(wanted: Wanted, query: api.MatchesQuery, turn: asyncio.Lock, 
         "total": lines.total,
         "missing": output.missing,
     }
+    if cause := output.lost_end():
+        answer["lost_end"] = cause
+    return answer
 
 
 def _has_failed(wanted: Wanted) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from fnmatch import fnmatchcase
 from functools import partial
 from itertools import chain, islice
@@ -23,7 +23,7 @@ from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import start_ms
-from peercron.daemon.http.interfaces import CERTIFICATES, PEERS, node_of
+from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, PEERS, node_of
 from peercron.daemon.http.outputs.stored import FORWARDED
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.execution.outputs.search import Match, find_text
@@ -40,8 +40,8 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     """Find the lines that contain ?text= in the outputs that the nodes have kept. The text is not a pattern.
 
     ?job= selects jobs, such as `etl-*`. For a lost node, the copies of its outputs on other nodes are searched.
-    `unsearched` lists the online nodes whose outputs could not be searched. `more` is true if there are more lines than
-    `limit`.
+    `unsearched` lists the online nodes whose outputs could not all be searched. `more` is true if there are more lines
+    than `limit`.
     """
     try:
         api.searched_text(query.text)
@@ -51,20 +51,37 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     node, state = node_of(request), await fresh_state(request)
     others = [] if FORWARDED in request.headers else _others(node, state)
     asked = [asyncio.ensure_future(_ask(request, node, member)) for member in others]
-    own = await asyncio.to_thread(partial(_search, node, state, query.text, since_ms / 1_000, query.job, limit + 1))
-    lines, unsearched, more = list(own), [], False
+    damaged: list[str] = []
+    search = partial(_search, node, state, (query.text, since_ms / 1_000, query.job), limit + 1, damaged.append)
+    answers, more = [await asyncio.to_thread(search)], False
+    unsearched = [node.name] if damaged else []
+    for name in damaged:
+        request.app[BACKGROUND].output_sender.replicator.note_damage(name)
     for member, answer in zip(others, await asyncio.gather(*asked), strict=True):
         if answer is None:
             unsearched.append(member.info.name)
         else:
-            lines += answer["lines"]
+            answers.append(answer["lines"])
+            unsearched += answer["unsearched"]
             more = more or answer["more"]
-    # If the state no longer records which node ran an attempt, other nodes search their copies of its output too. A
-    # line may then be found in the original and in a copy. Drop the line from the copy, whose `node` is empty.
-    originals = {(line["run"], line["line"]) for line in lines if line["node"]}
-    lines = [line for line in lines if line["node"] or (line["run"], line["line"]) not in originals]
+    lines = _without_duplicates(answers)
     lines.sort(key=lambda line: line["scheduled_for"], reverse=True)
     return {"lines": lines[:limit], "unsearched": unsearched, "more": more or len(lines) > limit}
+
+
+def _without_duplicates(answers: list[list[api.FoundLine]]) -> list[api.FoundLine]:
+    """Join the lines of several nodes. Up to two have each output, so a line counts only at the first that has it."""
+    # If the state no longer records which node ran an attempt, `node` is empty for a line from a copy. Those come last.
+    groups = [[line for line in lines if bool(line["node"]) is named] for named in (True, False) for lines in answers]
+    joined: list[api.FoundLine] = []
+    for group in groups:
+        seen = {_identity(line) for line in joined} | {(line["run"], line["line"], "") for line in joined}
+        joined += [line for line in group if _identity(line) not in seen]
+    return joined
+
+
+def _identity(line: api.FoundLine) -> tuple[str, str, str]:
+    return line["run"], line["line"], line["node"]
 
 
 def _others(node: NodePort, state: ClusterState) -> list[Member]:
@@ -74,12 +91,14 @@ def _others(node: NodePort, state: ClusterState) -> list[Member]:
 
 
 def _search(
-    node: NodePort, state: ClusterState, text: str, since_s: float, jobs: str, most: int
+    node: NodePort, state: ClusterState, sought: tuple[str, float, str], most: int, damaged: Callable[[str], None]
 ) -> list[api.FoundLine]:
     """Search the outputs of this node's attempts, and the copies that it keeps of other nodes' outputs.
 
-    A copy is searched only if the node that ran the attempt is offline, unknown or a worker.
+    A copy is searched only if the node that ran the attempt is offline, unknown or a worker. `sought` is the text, the
+    earliest time, and the pattern of the jobs. `damaged` gets the name of each output that is.
     """
+    text, since_s, jobs = sought
     folder, runs = node.settings.data_dir, RunFinder()
 
     def is_wanted(run_id: str, _: int) -> bool:
@@ -93,8 +112,8 @@ def _search(
         return member is None or not member.open
 
     found: Iterator[tuple[Match, str]] = chain(
-        ((match, node.name) for match in find_text(folder / "output", text, since_s, is_wanted)),
-        ((match, "") for match in find_text(folder / "output-copies", text, since_s, is_lost)),
+        ((match, node.name) for match in find_text(folder / "output", text, since_s, is_wanted, damaged)),
+        ((match, "") for match in find_text(folder / "output-copies", text, since_s, is_lost, damaged)),
     )
     return [_view(state, runs.find(state, match.run_id), match, ran_on) for match, ran_on in islice(found, most)]
 

@@ -15,8 +15,8 @@ from peercron.core.commands.runs import AttemptFinished, CancelRun
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.daemon.http.interfaces import PEERS
-from peercron.daemon.http.outputs import stored
 from peercron.errors import Refused
+from peercron.execution.outputs import checksums
 from peercron.execution.outputs.output import text_tail
 from peercron.formats.api.credentials import run_credential
 from peercron.formats.outputs.pieces import Piece
@@ -276,7 +276,7 @@ async def test_an_output_that_is_removed_while_it_is_sent_is_not_complete(
     run = await site.run_job()
     first = output(site, run["attempts"][0]["token"], bytes(1 << 20))
     (second := first.with_name(f"{first.name}.1")).write_bytes(b"more")
-    end_of = stored.end_of
+    end_of = checksums.end_of
 
     def measure_and_remove(path: Path, piece: Piece) -> int:
         end = end_of(path, piece)
@@ -284,7 +284,7 @@ async def test_an_output_that_is_removed_while_it_is_sent_is_not_complete(
         second.unlink()
         return end
 
-    monkeypatch.setattr(stored, "end_of", measure_and_remove)
+    monkeypatch.setattr(checksums, "end_of", measure_and_remove)
     with pytest.raises(aiohttp.ClientPayloadError):
         await site.get(url_of(run["id"], "/log"))
 

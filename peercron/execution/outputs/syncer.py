@@ -1,0 +1,124 @@
+"""Gives the outputs of ended attempts their checksums, and syncs them, so that they outlive a power cut."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from peercron.execution.outputs.checksums import add_checksums, lacks_checksum
+from peercron.system.background_tasks import Tasks
+from peercron.system.host.atomic_files import sync_folder
+
+log = logging.getLogger(__name__)
+
+#: The outputs that end within this time are synced together.
+BATCH_S: Final = 0.5
+
+
+class OutputSyncer:
+    """Syncs the outputs in a folder, in batches. An output has the name of its first file."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        #: The outputs of this start that are not synced yet.
+        self._unsynced: set[str] = set()
+        #: Those of them that have ended -> whether they were interrupted.
+        self._ended: dict[str, bool] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._tasks, self._turn = Tasks(), asyncio.Lock()
+        self._is_closed = False
+
+    def start(self) -> None:
+        """Mark the outputs that an earlier start has not synced. First `add` each adopted attempt."""
+        self._tasks.start(self._mark_interrupted())
+
+    def add(self, name: str) -> None:
+        """Note an attempt that starts."""
+        self._unsynced.add(name)
+
+    def end(self, name: str, *, was_interrupted: bool = False) -> None:
+        """Sync an output soon. `was_interrupted`: the host may have lost power while it was written."""
+        self._ended[name] = was_interrupted
+        if self._timer is None and not self._is_closed:
+            self._timer = asyncio.get_running_loop().call_later(BATCH_S, lambda: self._tasks.start(self._sync()))
+
+    async def close(self) -> None:
+        """Sync what has ended, and stop."""
+        self._is_closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+        await self._tasks.wait()
+        await self._sync()
+
+    async def _sync(self) -> None:
+        async with self._turn:
+            self._timer, batch, self._ended = None, self._ended, {}
+            if batch:
+                await asyncio.to_thread(sync_outputs, self._folder, batch)
+                self._unsynced.difference_update(batch)
+
+    async def _mark_interrupted(self) -> None:
+        # This needs no turn: an output of this start is in `_unsynced`, or keeps the checksums that it has by now.
+        found = await asyncio.to_thread(self._without_checksums)
+        if batch := dict.fromkeys(found - self._unsynced, True):
+            await asyncio.to_thread(sync_outputs, self._folder, batch)
+
+    def _without_checksums(self) -> set[str]:
+        found = set()
+        with suppress(OSError):  # there was no output yet
+            for name in os.listdir(self._folder):
+                with suppress(OSError):
+                    if name.endswith(".log") and not self._is_closed and lacks_checksum(self._folder / name):
+                        found.add(name)
+        return found
+
+
+def sync_outputs(folder: Path, batch: Mapping[str, bool]) -> None:
+    """Add checksums to outputs, and sync them. `batch` tells for each name whether the output was interrupted."""
+    files: list[str] = []
+    errors: list[OSError] = []
+    for name, was_interrupted in batch.items():
+        try:
+            files += add_checksums(f"{folder}{os.sep}{name}", was_interrupted=was_interrupted)
+        except FileNotFoundError:
+            pass  # the attempt has written nothing
+        except OSError as error:
+            errors.append(error)
+    if files:
+        errors += sync_files(folder, files)
+    if errors:
+        log.warning("outputs_not_synced", extra={"reason": str(errors[0]), "errors": len(errors)})
+
+
+def sync_files(folder: Path, files: Iterable[str | Path]) -> list[OSError]:
+    """Sync files and their folder. Returns the errors. A file that is gone is none."""
+    errors, files = [], list(files)
+    # On Linux, this advice starts to write a file. Then one commit of the file system's journal serves all files.
+    steps = (_start_writing, os.fsync) if hasattr(os, "posix_fadvise") else (os.fsync,)
+    for step in steps:
+        for path in files:
+            try:
+                descriptor = os.open(path, os.O_WRONLY)
+                try:
+                    step(descriptor)
+                finally:
+                    os.close(descriptor)
+            except FileNotFoundError:
+                pass
+            except OSError as error:
+                errors.append(error)
+    try:
+        sync_folder(folder)
+        sync_folder(folder.parent)
+    except OSError as error:
+        errors.append(error)
+    return errors
+
+
+def _start_writing(descriptor: int) -> None:
+    os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)

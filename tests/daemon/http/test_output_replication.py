@@ -1,0 +1,224 @@
+"""Each output ends up on two members that stay, and a reader gets it from a whole source."""
+
+import gzip
+import os
+import shutil
+from urllib.parse import quote
+
+import pytest
+
+from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
+from peercron.core.commands.runs import AttemptFinished
+from peercron.core.limits import OUTPUT_SEGMENT_BYTES as MIB
+from peercron.core.model.members import Role
+from peercron.core.model.runs import AttemptState
+from peercron.daemon.background import output_sender
+from peercron.daemon.background.output_keepers import CannotCheck, KeeperRequests
+from peercron.daemon.background.output_replicator import CHECK_EVERY_S, RECENT_S
+from peercron.daemon.http.interfaces import BACKGROUND
+from peercron.execution.outputs.checksums import add_checksums
+from peercron.execution.outputs.output import Output
+from peercron.execution.process_attempts import file_stem
+from tests.core.builders import info
+from tests.daemon.http.conftest import NOW_MS
+
+TEXT = b"".join(b"line %d\n" % n for n in range(1_000))
+LONG = (TEXT * 400)[: 3 * MIB]
+
+
+class Members(dict):
+    """The sites by their names. Each reads its outputs from its data directory, and copies only when it is told."""
+
+    def __init__(self, start_site, folder):
+        self._start_site, self.folder = start_site, folder
+
+    async def add(self, *names):
+        for name in names:
+            site = self[name] = await self._start_site(name, data_dir=str(self.folder / name))
+            site.node.run_log_path = lambda *key, name=name: self._original(name, *key)
+            self.state = site.node.state
+
+    def _original(self, name, run_id, token):
+        path = self.folder / name / "output" / f"{file_stem(run_id, token)}.log"
+        return path if path.exists() and path.stat().st_size else None
+
+    def sender(self, name):
+        return self[name].app[BACKGROUND].output_sender
+
+    async def do(self, command):
+        await next(iter(self.values())).node.do(command)
+
+    def remove(self, name):
+        del self.state.members[f"id-{name}"], self[name]
+        self.state.drained.pop(f"id-{name}", None)
+        shutil.rmtree(self.folder / name)
+
+    async def settle(self):
+        for name in [*self, *self]:
+            await self.sender(name).send_new()
+
+    async def run(self, name, data=TEXT, *, is_reported=True):
+        """Let a member write an output. Returns its URL path and its file."""
+        site = self[name]
+        await site.put_job(f"on-{name}", nodes=[name], guarantee="at_most_once")
+        run_id = (await site.run_job(f"on-{name}"))["id"]
+        (folder := self.folder / name / "output").mkdir(exist_ok=True)
+        output = Output(str(path := folder / f"{file_stem(run_id, await site.node.start_attempt(run_id))}.log"))
+        output.write(data)
+        output.finish()
+        add_checksums(path, was_interrupted=not is_reported)
+        os.utime(path, (NOW_MS / 1_000 - 2 * RECENT_S,) * 2)
+        if is_reported:
+            await site.node.finish_attempt(run_id, output.tail())
+        else:
+            await self.do(
+                AttemptFinished(run_id, int(path.name.partition("-")[0]), AttemptState.LOST, NOW_MS, None, "", "")
+            )
+        return f"/v1/runs/{quote(run_id, safe='')}/log", path
+
+    def holders(self, path):
+        return sorted({each.parent.parent.name for each in self.folder.glob(f"*/output*/{path.name}*")})
+
+
+@pytest.fixture
+async def members(start_site, tmp_path, monkeypatch):
+    monkeypatch.setattr(output_sender, "LOOK_EVERY_S", 3_600.0)
+    await (made := Members(start_site, tmp_path)).add("n1", "n2", "n3")
+    return made
+
+
+def flip(path, at=20):
+    data = bytearray(path.read_bytes())
+    data[at] ^= 1
+    path.write_bytes(data)
+
+
+@pytest.mark.parametrize("is_drained", [False, True])
+async def test_all_outputs_outlive_the_replacement_of_all_members(members, is_drained):
+    outputs = [await members.run(f"n{n % 3 + 1}", b"%d\n" % n + TEXT) for n in range(30)]
+    await members.settle()
+    for old, new in (("n1", "n4"), ("n2", "n5"), ("n3", "n6")):
+        await members.add(new)
+        members[new].node.history = members[old].node.history
+        if is_drained:
+            await members.do(DrainMember(f"id-{old}", drained=True))
+            await members.sender(old).send_new()
+            assert await members.sender(old).hand_over() == 0
+        members.remove(old)
+        await members.settle()
+        assert min(len(members.holders(path)) for _, path in outputs) == 2
+        answers = [(await members[new].get(log)).body for log, _ in outputs]
+        assert sum(answer == b"%d\n" % n + TEXT for n, answer in enumerate(answers)) == 30
+
+
+async def test_a_member_hands_over_only_to_online_members_that_stay(members):
+    _, path = await members.run("n1")
+    await members.do(OpenSession(info("w", role=Role.WITNESS), 1))
+    await members.do(DrainMember("id-n2", drained=True))
+    await members.do(ExpireSession("id-n3", 1))
+    await members.sender("n1").send_new()
+    assert (await members.sender("n1").hand_over(), members.holders(path)) == (1, ["n1", "n2"])
+    await members.add("n4")
+    await members.sender("n1").send_new()
+    assert (await members.sender("n1").hand_over(), members.holders(path)) == (0, ["n1", "n2", "n4"])
+
+
+async def test_a_member_that_leaves_does_not_rely_on_a_damaged_copy(members):
+    _, path = await members.run("n1")
+    await members.settle()
+    (copy,) = members.folder.glob("*/output-copies/*")
+    flip(copy, -5)
+    await members.do(DrainMember("id-n1", drained=True))
+    await members.sender("n1").send_new()
+    assert (gzip.decompress(copy.read_bytes()), copy.stat().st_mtime) == (TEXT, path.stat().st_mtime)
+
+
+@pytest.mark.parametrize("pattern", ["*/output-copies/*", "*/output/*"])
+async def test_what_one_member_has_removed_for_a_limit_is_not_copied_again(members, pattern):
+    _, path = await members.run("n1")
+    await members.settle()
+    for file in members.folder.glob(pattern):
+        file.unlink()
+    for _ in range(2):
+        for site in members.values():
+            site.clock.advance(CHECK_EVERY_S)
+        await members.settle()
+        assert len(members.holders(path)) == 1
+
+
+async def test_a_member_of_release_0_5_gets_old_outputs_only_from_one_that_leaves(members, monkeypatch):
+    async def cannot_check(*_):
+        raise CannotCheck
+
+    monkeypatch.setattr(KeeperRequests, "check", cannot_check)
+    _, old = await members.run("n1")
+    await members.settle()
+    _, new = await members.run("n1")
+    _, unsure = await members.run("n1", is_reported=False)
+    await members.settle()
+    assert [len(members.holders(path)) for path in (old, new, unsure)] == [1, 2, 1]
+    await members.do(DrainMember("id-n1", drained=True))
+    await members.sender("n1").send_new()
+    assert len(members.holders(old)) == 2
+
+
+@pytest.mark.parametrize("reader", ["n1", "n2", "n3"])
+async def test_a_reader_goes_on_in_the_copy_and_the_damage_is_repaired(members, reader):
+    log, path = await members.run("n1", LONG)
+    await members.settle()
+    flip(path.with_suffix(".log.1"))
+    assert (await members[reader].get(log)).body == LONG
+    assert (await members[reader].get(f"{log}?follow=1")).body == LONG
+    await members.settle()
+    assert [gzip.decompress(each.read_bytes()) == LONG for each in members.folder.glob("*/output-copies/*")] == [
+        True
+    ] * 2
+
+
+async def test_a_segment_that_is_lost_everywhere_is_named_and_the_others_are_served(members):
+    log, path = await members.run("n1", LONG)
+    flip(path.with_suffix(".log.1"))
+    cause = "the output is damaged on node n1, and no whole copy is in reach"
+    note = f"\n... 1,048,576 bytes before this are missing: {cause} ...\n".encode()
+    for site in members.values():
+        assert (await site.get(log)).body == LONG[:MIB] + note + LONG[2 * MIB :]
+        assert (await site.get(f"{log}/lines")).json["missing"] == cause
+        found = (await site.get("/v1/logs?text=nothing&since=2020-01-01T00:00:00Z")).json
+        assert found["unsearched"] == ["n1"]
+
+
+async def test_a_short_file_without_a_checksum_is_found_by_the_replicated_tail(members):
+    log, path = await members.run("n1")
+    path.with_suffix(".log.times").unlink()
+    await members.settle()
+    os.truncate(path, 4_096)
+    assert [(await site.get(log)).body for site in members.values()] == [TEXT] * 3
+
+
+async def test_an_unknown_end_is_named_wherever_the_output_is(members):
+    log, _ = await members.run("n1", is_reported=False)
+    await members.settle()
+    for is_removed in (False, True):
+        if is_removed:
+            members.remove("n1")
+        for site in members.values():
+            text, _, note = (await site.get(log)).body.rpartition(b"\n... ")
+            assert (text, note[:38]) == (TEXT, b"the rest of the output may be missing:")
+            page = (await site.get(f"{log}/lines?line=1000")).json
+            assert (page["lines"], page["missing"], "end is unknown" in page["lost_end"]) == (["line 999"], "", True)
+
+
+async def test_a_line_in_two_copies_is_found_once(members):
+    await members.run("n1")
+    await members.settle()
+    members.remove("n1")
+    await members.settle()
+    found = (await members["n2"].get("/v1/logs?text=line+999&since=2020-01-01T00:00:00Z")).json
+    assert [line["line"] for line in found["lines"]] == ["line 999"]
+
+
+async def test_only_names_of_outputs_are_checked(members):
+    for names in (["../raft"], ["1-a.log"] * 201, "1-a.log"):
+        assert (await members["n1"].ask("POST", "/v1/outputs:check", {"names": names, "damaged": []})).status == 422
+    answer = await members["n1"].ask("POST", "/v1/outputs:check", {"names": ["1-a.log"], "damaged": []})
+    assert answer.json == {"checked": 1, "whole": [], "damaged": []}
