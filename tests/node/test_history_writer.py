@@ -15,12 +15,15 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import DeleteJob
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.limits import RUNS_KEPT_PER_JOB
+from peercron.core.model.event_log import EventLog
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.policies import Keep
 from peercron.core.model.runs import AttemptState
 from peercron.errors import Refused
 from peercron.node import history_writer as history
-from peercron.node.history.history_file import Gap, HistoryFile
+from peercron.node.history import audit_backlog
+from peercron.node.history.audit_table import audit_gaps
+from peercron.node.history.history_file import Gap, HistoryFile, Retention
 from peercron.node.history.limits import FREE_BYTES_MIN, FREE_SHARE_MIN, QUESTIONS_MAX
 from peercron.node.history.queries import Window, gaps, newest_runs
 from peercron.node.history_writer import History
@@ -598,3 +601,95 @@ async def test_a_slot_that_was_missed_in_a_false_future_gets_its_real_outcome(me
     await written()
     state.unwritten.extend(log if way == "log twice" else ())
     assert await written() == [(1_000, "succeeded", 1_000), (HOUR, "succeeded", 500)]
+
+
+def change(state: ClusterState) -> int:
+    """Make an entry in the audit log, and return its index."""
+    state.index += 1
+    state.record_change("set_pool", "db", "", "token ops")
+    return state.index
+
+
+def from_snapshot(index: int) -> ClusterState:
+    state = cluster("n1")
+    state.index, state.event_log = index, EventLog(index)
+    return state
+
+
+async def audit_of(member: Member) -> tuple[list[int], list[tuple[int, int]]]:
+    """Return the indexes of the entries, and the gaps."""
+    member.history.after_turn()
+    indexes = await member.history.ask(lambda found: [index for (index,) in found.execute("SELECT idx FROM audit")])
+    return indexes, [gap[:2] for gap in await member.history.ask(audit_gaps)]
+
+
+async def test_the_audit_log_has_a_gap_exactly_where_the_node_has_not_written_it(tmp_path: Path) -> None:
+    member = Member(from_snapshot(0), closed_file(tmp_path))
+    change(member.state)
+    member.state.index = 10  # changes of data
+    await member.close()
+    member = Member(from_snapshot(10), closed_file(tmp_path))
+    assert await audit_of(member) == ([1], [])
+    await member.close()
+    member = Member(from_snapshot(20), closed_file(tmp_path))  # release 0.5.0 has used the file meanwhile
+    change(member.state)
+    assert await audit_of(member) == ([1, 21], [(11, 20)])
+    installed = from_snapshot(30)
+    installed.unwritten, installed.now_ms = member.state.unwritten, NOW + HOUR
+    member.machine.state, member.machine.generation = installed, 1
+    change(installed)
+    assert await audit_of(member) == ([1, 21, 31], [(11, 20), (22, 30)])
+    assert [gap.through_ms for gap in await member.gaps()] == [NOW + HOUR], "a ledger lacks the runs of deleted jobs"
+    await member.close()
+
+
+async def test_entries_that_the_file_lacks_come_from_the_event_log(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(audit_backlog, "AUDIT_WAITING_MAX", 2)
+    state = from_snapshot(0)
+    change(state)  # release 0.5.0 has saved it beside its snapshot
+    member = Member(state, closed_file(tmp_path))
+    assert await audit_of(member) == ([1], [])
+    for _ in range(4):
+        change(state)
+    assert await audit_of(member) == ([1, 2, 3, 4, 5], [])
+    await member.close()
+
+
+@pytest.mark.parametrize("name", ["runs.db", "runs.db-wal", "runs.db-shm", "time"])
+@pytest.mark.parametrize("content", [b"", bytes(32_768)], ids=["empty", "zeros"])
+async def test_a_file_that_a_power_cut_has_emptied_does_not_stop_the_history(tmp_path: Path, name, content) -> None:
+    file = closed_file(tmp_path)
+    file.path.with_name(name).write_bytes(content)
+    member = Member(from_snapshot(0), file)
+    change(member.state)
+    assert (await audit_of(member), member.history.problem) == (([1], []), "")
+    await member.close()
+
+
+async def test_a_sync_follows_the_pending_rows_and_does_not_wait_for_a_broken_disk(member: Member, monkeypatch) -> None:
+    synced, sync = [], HistoryFile.sync
+    monkeypatch.setattr(HistoryFile, "sync", lambda file: (sync(file), synced.append(len(file.read(all_runs)))))
+    run_slots(member.state, [1])
+    await member.history.sync()
+    assert synced == [1]
+    monkeypatch.setattr(history, "RETRY_S", 60.0)
+    monkeypatch.setattr(HistoryFile, "sync", lambda _: 1 / 0)
+    async with asyncio.timeout(ANSWER_S):
+        await member.history.sync()
+    assert member.history.problem
+
+
+async def test_a_lower_limit_frees_a_disk_that_has_no_room_for_new_rows(tmp_path: Path, monkeypatch) -> None:
+    file = open_file(tmp_path)
+    file.add([row(NOW + n) for n in range(10_000)])
+    file.close()
+    file.retention = Retention(bytes_max=200_000)
+
+    def disk(_: object) -> SimpleNamespace:
+        free = 0 if file.is_too_large() else 1 << 30
+        return SimpleNamespace(f_frsize=1, f_bavail=free, f_blocks=1 << 40, f_bfree=0, f_files=0)
+
+    monkeypatch.setattr(os, "statvfs", disk)
+    member = Member(cluster("n1"), file)
+    await until(lambda: not file.is_too_large() and not member.history.is_behind)
+    await member.close()

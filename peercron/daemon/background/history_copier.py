@@ -191,24 +191,31 @@ class HistoryCopier:
         self, table: Table[AnyGap], member: Member, gap: AnyGap, lacking: Sequence[AnyGap], spans: Sequence[Range]
     ) -> None:
         """Copy page after page. The gap shrinks with each, until only `lacking` is left. `spans` are its ranges."""
-        after, at, rows = "", gap, 0
+        at, rows = gap, 0
+        page = await table.page(member, gap, "")
         while True:
-            page = await table.page(member, gap, after)
             if page is None or without([part[:2] for part in page.lacking], spans):
-                # For example, that node has just lost its file. Then `after` means nothing to it any more.
+                # For example, that node has just lost its file. Then the cursor means nothing to it any more.
                 raise NotCopied("its history has changed during the copy")
             begin = max(page.next_from, at[0]) if page.next else gap[1] + 1
             begin = next((first for first, last in spans if first <= begin <= last), begin)
             rest = [part for part in lacking if at[0] <= part[0] < begin]
             if page.next:
                 rest.append(at if begin == at[0] else table.part(gap, (begin, gap[1])))
-            await self._node.history.fill(partial(page.add, at, rest))
+            adding = partial(self._node.history.fill, partial(page.add, at, rest))
             rows += page.rows
             if not page.next:
+                await adding()
                 log.info("history_copied", extra={"peer": member.info.name, "table": table.name, "rows": rows})
                 return
-            after, at = page.next, rest[-1]
-            await asyncio.sleep(PAUSE_S)
+            coming = asyncio.ensure_future(table.page(member, gap, page.next))  # the other node reads meanwhile
+            try:
+                await adding()
+                await asyncio.sleep(PAUSE_S)
+                at, page = rest[-1], await coming
+            finally:
+                coming.cancel()
+                await asyncio.gather(coming, return_exceptions=True)
 
 
 class _Runs:

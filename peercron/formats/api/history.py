@@ -19,8 +19,8 @@ from peercron.units import parse_duration_ms
 #: Maximum number of rows in a page of the history that another node copies.
 ROWS_PER_COPY_MAX: Final = 2_000
 TEXT_LENGTH_MAX: Final = 500
-#: Larger than the index of each change.
-INDEX_MAX: Final = 10**18 - 1
+#: No change has a larger index; see `core.limits.GENERATION_MAX`.
+INDEX_MAX: Final = (1 << 53) - 1
 
 
 class Span(TypedDict):

@@ -19,22 +19,21 @@ class AuditBacklog:
         #: `_entries` has all entries after the index `_after`, up to `_through`. `_after_ms`: see `AuditBatch`.
         self._after = self._through = state.index
         self._after_ms = state.now_ms
+        #: The indexes of the oldest and the newest entry that is not written, even if it was dropped. 0: there is none.
+        self._first_index = self.last_index = 0
 
     def __bool__(self) -> bool:
-        return bool(self._entries)
-
-    @property
-    def last_index(self) -> int:
-        """The index of the newest entry that waits, or 0."""
-        return self._entries[-1].index if self._entries else 0
+        return bool(self.last_index)
 
     def lacks(self, index: int) -> bool:
-        """Return whether an entry up to this index still waits."""
-        return bool(self._entries) and self._entries[0].index <= index
+        """Return whether an entry up to this index is not written yet."""
+        return 0 < self._first_index <= index
 
     def add(self, entries: Sequence[AuditEntry], state: ClusterState) -> None:
         """Add all entries that the state has made since the last call."""
-        self._entries += entries
+        if entries:
+            self._entries += entries
+            self._first_index, self.last_index = self._first_index or entries[0].index, entries[-1].index
         self._through = state.index
         if len(self._entries) > AUDIT_WAITING_MAX:
             self._entries, self._after, self._after_ms = [], state.index, state.now_ms
@@ -57,6 +56,8 @@ class AuditBacklog:
 
     def written(self, batch: AuditBatch, now_ms: int) -> None:
         self._entries = [entry for entry in self._entries if entry.index > batch.through]
+        is_left = self.last_index > batch.through
+        self._first_index, self.last_index = (batch.through + 1, self.last_index) if is_left else (0, 0)
         if batch.through > self._after:
             self._after, self._after_ms = batch.through, now_ms
 

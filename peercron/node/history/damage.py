@@ -57,6 +57,11 @@ def _inode(path: Path) -> int | None:
         return None
 
 
+def stored_bytes(path: Path) -> int:
+    """Return the size of a database with its write-ahead log."""
+    return sum(file.stat().st_size for file in _files(path)[:2] if exists(file))
+
+
 def aside_path(path: Path) -> Path:
     """Return where the last damaged file is kept."""
     return path.with_suffix(".damaged.db")

@@ -20,7 +20,7 @@ from peercron.core.struct_rows import as_struct
 from peercron.node.history import audit_table
 from peercron.node.history.audit_table import AuditBatch, AuditGap, Deleted, utf8
 from peercron.node.history.audit_trimming import delete_old_entries
-from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside
+from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside, stored_bytes
 from peercron.node.history.limits import GAPS_MAX, QUESTION_S_MAX
 from peercron.node.history.rewinds import rewind_rows
 from peercron.node.history.schema import (
@@ -327,7 +327,7 @@ class HistoryFile:
                 after_step()
             deleted = trim_by_age(connection, now_ms - self.retention.keep_ms, own_before_ms, after_step)
             deleted += trim_by_size(connection, self.retention.bytes_max, after_step)
-            if deleted or self.is_too_large():
+            if deleted or stored_bytes(self.path) > self.retention.bytes_max:
                 release_pages(connection, self.retention.bytes_max, after_step)
             return deleted
         finally:

@@ -16,7 +16,7 @@ from peercron.core.commands.leases import OpenClient
 from peercron.core.commands.members import ConfirmDown
 from peercron.core.commands.message_queues import AckItems, PutItem, ReceiveItems
 from peercron.core.commands.pools import DeletePool, SetPool
-from peercron.core.commands.runs import RetryFlow
+from peercron.core.commands.runs import CancelRun, RetryFlow, RunJob
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.commands.workers import RemoveOfflineWorkers
@@ -113,3 +113,25 @@ def test_a_change_of_a_caller_is_applied_without_an_event_log(state: ClusterStat
     state.event_log = None
     assert propose(state, 10, SetPool("db", 2))
     assert state.pools == {"db": 2}
+
+
+def test_a_file_makes_an_entry_for_each_job_that_it_changes_or_deletes(state: ClusterState) -> None:
+    gone, same, other = (definition(name, owner="git") for name in ("gone", "same", "other"))
+    assert propose(state, 10, ApplyJobs((gone, same, other)))
+    state.unwritten = []
+    assert propose(state, 11, ApplyJobs((same, definition("other", owner="git", description="new")), prune_owner="git"))
+    assert propose(state, 12, PutKey("x", "k", b"1"))
+    assert [(entry.n, entry.what, entry.name, entry.namespace) for entry in state.unwritten] == [
+        (1, "apply_jobs", "2 jobs", ""),
+        (2, "delete_job", "default/gone", "default"),
+        (3, "put_job", "default/other", "default"),
+    ]
+
+
+def test_an_entry_has_the_namespace_of_its_object(state: ClusterState) -> None:
+    assert propose(state, 10, PutJob(definition("x", namespace="shop")))
+    assert propose(state, 11, RunJob("shop/x"))
+    assert propose(state, 12, CancelRun(*state.runs))
+    for seq, command in enumerate((SilenceAlerts("shop/*", 5), SilenceAlerts("*/x", 5), SetPool("db", 1)), 13):
+        assert propose(state, seq, command)
+    assert [dict(event.facts).get("namespace") for event in audit(state)] == [*["shop"] * 4, None, None]

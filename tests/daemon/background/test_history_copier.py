@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
+from peercron.core.commands.members import DrainMember
 from peercron.core.model.history_rows import Incident
-from peercron.daemon.background import history_copier
+from peercron.core.row_copies import replace
+from peercron.daemon.background import history_copier, history_pages
 from peercron.daemon.background.history_copier import HistoryCopier
+from peercron.daemon.background.history_handover import only_here
 from peercron.daemon.background.history_pages import ALWAYS_MS, CopyPage
 from peercron.daemon.overview.activity_report import report_since
+from peercron.node.history import audit_table
+from peercron.node.history.audit_table import AuditBatch, AuditGap
 from peercron.node.history.damage import Loss
 from peercron.node.history.history_file import Gap
-from peercron.node.history.queries import Window, gaps, incidents, newest_runs
+from peercron.node.history.queries import Window, dropped_ms, gaps, incidents, newest_runs
 from tests.daemon.http.conftest import Site, StartSite
-from tests.node.history.rows import MINUTE, MONDAY, row
+from tests.node.history.rows import MINUTE, MONDAY, entry, row
 
 END = MONDAY + 100 * MINUTE
 
@@ -22,6 +29,7 @@ END = MONDAY + 100 * MINUTE
 def _small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history_copier, "ROWS_PER_COPY_MAX", 7)
     monkeypatch.setattr(history_copier, "PAUSE_S", 0)
+    monkeypatch.setattr(audit_table, "AUDIT_PAGE_MAX", 3)
 
 
 def copier(site: Site) -> HistoryCopier:
@@ -153,3 +161,132 @@ async def test_a_report_does_not_call_an_unknown_period_fine(start_site: StartSi
     report = await report_since(site.node, END, END + MINUTE)
     assert (report["wrong"], [each["what"] for each in report["troubles"]]) == (True, ["history"])
     assert not (await report_since(site.node, END + 1, END + MINUTE))["wrong"]
+
+
+async def with_files(start_site: StartSite, count: int) -> list[Site]:
+    sites = [await start_site(f"n{n + 1}") for n in range(count)]
+    for site in sites:
+        await gaps_of(site)
+    sites[0].node.state.index = 100
+    return sites
+
+
+async def entries(site: Site) -> list[int]:
+    return await site.node.history.ask(lambda found: [index for (index,) in found.execute("SELECT idx FROM audit")])
+
+
+async def audit_gaps_of(site: Site) -> list[AuditGap]:
+    return await site.node.history.ask(audit_table.audit_gaps)
+
+
+async def drain(site: Site) -> None:
+    (id_,) = [id_ for id_, member in site.node.state.members.items() if member.info.name == site.node.name]
+    await site.node.propose(DrainMember(id_, True), 1)
+
+
+async def alone(site: Site) -> tuple[int, int]:
+    return await only_here(site.node, site.clock, site.session, None)
+
+
+async def test_the_audit_log_is_pieced_together_from_several_nodes(start_site: StartSite) -> None:
+    joined, early, late = await with_files(start_site, 3)
+    early.node.history.file.add_audit(AuditBatch([entry(n) for n in range(1, 11)], 0, 10))
+    early.node.history.file.add_audit(AuditBatch([], 30, 30, END))
+    late.node.history.file.add_audit(AuditBatch([entry(n) for n in range(16, 31)], 15, 30, END))
+    joined.node.history.file.add_audit(AuditBatch([], 30, 30, END))
+    assert await copier(joined).fill_gaps()
+    assert await entries(joined) == [*range(1, 11), *range(16, 31)]
+    assert await audit_gaps_of(joined) == [AuditGap(11, 15, END, final=True)]
+
+
+async def test_a_node_without_the_table_fills_no_gap_until_it_is_upgraded(
+    start_site: StartSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    joined, old = await with_files(start_site, 2)
+    old.node.history.file.add_audit(AuditBatch([entry(1)], 0, 30))
+    joined.node.history.file.add_audit(AuditBatch([entry(31)], 30, 31, END))
+    looker = copier(joined)
+
+    async def look_for_a_while() -> None:
+        for _ in range(2 * history_copier.READ_LOOKS):
+            await looker.look()
+
+    with monkeypatch.context() as old_release:
+        old_release.setattr(history_pages, "COPY_AUDIT", SimpleNamespace(path="/v1/history/unknown"))
+        await look_for_a_while()
+        assert await audit_gaps_of(joined) == [AuditGap(1, 30, END, final=True)]
+        assert await alone(joined) == (0, 1)
+    await look_for_a_while()
+    assert await entries(joined) == [31], "a final gap is not asked for all the time"
+    members = joined.node.state.members
+    members.update({id_: replace(member, session=member.session + 1) for id_, member in members.items()})
+    await look_for_a_while()
+    assert (await entries(joined), await audit_gaps_of(joined)) == ([1, 31], [])
+
+
+async def test_a_gap_that_new_members_share_stays_open_while_its_holder_is_away(start_site: StartSite) -> None:
+    one, two, holder = await with_files(start_site, 3)
+    holder.node.history.file.add([row(MONDAY + n * MINUTE) for n in range(30)])
+    holder.node.history.problem = "database or disk is full"
+    for site in (one, two):
+        site.node.history.file.add_gap(0, END)
+    assert not await copier(one).fill_gaps()
+    assert await gaps_of(one) == [Gap(0, END)]
+    holder.node.history.problem = ""
+    assert await copier(one).fill_gaps()
+    holder.node.history.problem = "database or disk is full"
+    assert await copier(two).fill_gaps()
+    assert (len(await slots(two)), await gaps_of(two)) == (30, [])
+
+
+async def test_a_copy_says_which_runs_the_other_node_had_deleted_for_a_limit(start_site: StartSite) -> None:
+    joined, other = await with_files(start_site, 2)
+    other.node.history.file.add([row(MONDAY), row(MONDAY + 50 * MINUTE)])
+    other.node.history.file.trim(MONDAY + 60 * MINUTE, lambda _: 20 * MINUTE)
+    joined.node.history.file.add_gap(0, END)
+    assert await copier(joined).fill_gaps()
+    assert await joined.node.history.ask(lambda found: dropped_ms(found, 0)) == MONDAY + 40 * MINUTE
+
+
+async def test_what_only_a_leaving_member_has_counts_down_to_zero(
+    start_site: StartSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leaving, new, drained = await with_files(start_site, 3)
+    for site in (leaving, drained):
+        site.node.history.file.add([row(MONDAY + n * MINUTE) for n in range(21)])
+        site.node.history.file.add_gap(0, MONDAY - 1)
+        site.node.history.file.add_audit(AuditBatch([entry(n) for n in range(1, 6)], 0, 30))
+    new.node.history.file.add_gap(0, END)
+    new.node.history.file.add_audit(AuditBatch([], 30, 30, END))
+    assert await alone(leaving) == (0, 0)
+    await drain(drained)
+    counts, fill = [await alone(leaving)], new.node.history.fill
+
+    async def fill_and_count(change) -> None:
+        await fill(change)
+        counts.append(await alone(leaving))
+
+    monkeypatch.setattr(new.node.history, "fill", fill_and_count)
+    assert await copier(new).fill_gaps()
+    assert list(dict.fromkeys(counts)) == [(21, 5), (21, 3), (21, 0), (15, 0), (8, 0), (0, 0)]
+
+
+async def test_rows_inside_a_gap_of_all_members_are_handed_over_too(start_site: StartSite) -> None:
+    leaving, new = await with_files(start_site, 2)
+    leaving.node.history.file.add([row(MONDAY + n * MINUTE) for n in range(20)])
+    for site in (leaving, new):
+        site.node.history.file.add_gap(0, END)
+    assert await copier(new).fill_gaps()
+    await drain(leaving)
+    assert await alone(leaving) == (20, 0)
+    assert await copier(new).fill_gaps(final_too=True)
+    assert (await alone(leaving), await gaps_of(new)) == ((0, 0), [Gap(0, END, final=True)])
+
+
+async def test_what_another_member_has_deleted_for_its_age_need_not_be_handed_over(start_site: StartSite) -> None:
+    leaving, other = await with_files(start_site, 2)
+    for site in (leaving, other):
+        site.node.history.file.add([row(MONDAY)])
+        site.node.history.file.add_audit(AuditBatch([entry(1)], 0, 30))
+    other.node.history.file.trim(END + other.node.history.file.retention.keep_audit_ms)
+    assert (await slots(other), await entries(other), await alone(leaving)) == (set(), [], (0, 0))

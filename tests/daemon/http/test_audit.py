@@ -11,9 +11,15 @@ from typing import Any
 
 import pytest
 
+from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import Scope
+from peercron.errors import Refused
+from peercron.node.history import audit_table
+from peercron.node.history.audit_table import AuditBatch
+from peercron.views.json_rows import instant
 from tests.daemon.http.conftest import Site
 from tests.daemon.http.test_auth import create_token, run_of, with_token
+from tests.node.history.rows import entry
 
 
 async def events(site: Site, token: str, query: str = "") -> list[dict[str, Any]]:
@@ -56,3 +62,63 @@ async def test_refused_callers_are_counted(site: Site) -> None:
     text = (await site.get("/metrics", **with_token(token))).text
     for reason in ("unauthenticated", "forbidden", "misdirected"):
         assert f'peercron_http_refused_callers_total{{reason="{reason}"}} 1.0' in text
+
+
+async def with_old_entries(site: Site) -> None:
+    """Give the file the entries 1 to 9 without 4 to 6. The event log begins after these, and gets entry 11."""
+    await site.node.history.ask(lambda _: None)
+    state, file = site.node.state, site.node.history.file
+    file.add_audit(AuditBatch([entry(1), entry(2, name="default/b"), entry(3)], 0, 3))
+    file.add_audit(AuditBatch([entry(7), entry(8, "move_job", "default/a to x/a"), entry(9)], 6, 10, entry(6).at_ms))
+    state.index, state.now_ms, state.event_log = 11, entry(11).at_ms, EventLog(10)
+    state.record_change("put_job", "default/b", "default", "token ops")
+
+
+async def items(site: Site, query: str) -> list[Any]:
+    """Return the index of each entry, the beginning of each missing period, and the code and index of an error."""
+    answer = await site.get(f"/v1/events?follow=0&kind=audit&{query}")
+    found: list[Any] = []
+    for item in [json.loads(line[6:]) for line in answer.text.splitlines() if line.startswith("data: ")]:
+        found += [period["from"] for period in item.get("missing", ())]
+        if "kind" in item:
+            found.append(int(item["id"].partition(".")[0]))
+        elif "error" in item:
+            found.append((item["error"]["code"], item["error"]["index"]))
+    return found if answer.status == 200 else [answer.status]
+
+
+GAP = instant(entry(3).at_ms)
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("", [GAP, 1, 2, 3, 7, 8, 9, 11]),
+        ("name=b", [GAP, 2, 11]),
+        ("name=x/a", [GAP, 8]),
+        (f"since={instant(entry(3).at_ms)}", [GAP, 3, 7, 8, 9, 11]),
+        (f"since={instant(entry(8).at_ms)}", [8, 9, 11]),
+        ("limit=4", [GAP, 1, 2, 3, 7]),
+        ("from=7.1&limit=2", [8, 9]),
+        ("last=1", [11]),
+        ("last=4", [7, 8, 9, 11]),
+        ("last=5", [GAP, 3, 7, 8, 9, 11]),
+        ("from=1.1", [2, 3, ("compacted", 6)]),
+        ("from=3.1", [410]),
+        ("from=6", [7, 8, 9, 11]),
+    ],
+)
+async def test_older_entries_come_from_the_file_and_gaps_are_named(site: Site, monkeypatch, query, expected) -> None:
+    monkeypatch.setattr(audit_table, "AUDIT_PAGE_MAX", 2)
+    await with_old_entries(site)
+    assert await items(site, query) == expected
+
+
+async def test_a_file_that_cannot_be_read_is_named_and_the_newest_entries_are_still_sent(site: Site) -> None:
+    await with_old_entries(site)
+
+    async def refuse(_: object) -> None:
+        raise Refused("not_ready", "the history file cannot be read", 0)
+
+    site.node.history.ask = refuse
+    assert (await items(site, ""), await items(site, "last=3")) == ([None, 11], [None, 11])

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.clock import ManualClock
-from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.history_rows import AuditEntry, HistoryRow
 from peercron.node.history.history_file import HistoryFile, Retention
 from tests.open_resources import AFTER_TEST
 
@@ -33,6 +33,11 @@ def row(slot_ms: int, job: str = "a", **changes: Any) -> HistoryRow:
         0,
     )
     return replace(whole, **changes)
+
+
+def entry(index: int, what: str = "put_job", name: str = "default/a", n: int = 1) -> AuditEntry:
+    """Return an entry of the audit log from `index` minutes after MONDAY."""
+    return AuditEntry(index, n, MONDAY + index * MINUTE, what, name, "default", "token ops")
 
 
 def open_file(folder: Path, cluster: str = "c-1", **limits: int) -> HistoryFile:
