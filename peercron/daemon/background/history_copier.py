@@ -109,13 +109,13 @@ class HistoryCopier:
         has_gap = not all(gap.final for gap in history.gaps) or not all(gap.final for gap in history.audit_gaps)
         if not has_gap and self._looks % READ_LOOKS:
             return
-        again = self._looks >= self._final_look
+        again, is_urgent = self._looks >= self._final_look, any(id_ in state.drained for id_ in state.members)
         if await self.fill_gaps(final_too=again):
             self._next_rests = 1
             if again:
-                self._final_look = self._looks + (READ_LOOKS if state.drained else FINAL_LOOKS)
+                self._final_look = self._looks + (READ_LOOKS if is_urgent else FINAL_LOOKS)
         else:
-            most = READ_LOOKS if state.drained else RETRY_LOOKS_MAX
+            most = READ_LOOKS if is_urgent else RETRY_LOOKS_MAX
             self._rests, self._next_rests = self._next_rests, min(most, 2 * self._next_rests)
 
     async def fill_gaps(self, *, final_too: bool = False) -> bool:
