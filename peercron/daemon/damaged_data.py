@@ -43,7 +43,7 @@ from peercron.node.data_dir import (
     cluster_name,
     stored_identity,
 )
-from peercron.node.data_replacement import replacement, restore_owner
+from peercron.node.data_replacement import last_kept, replacement, restore_owner
 from peercron.node.history.schema import connect_for_reading
 from peercron.node.injected_dependencies import HISTORY
 from peercron.node.membership.rejoin import CLUSTER_SEEN
@@ -133,16 +133,19 @@ class DamagedMember:
         path: the data directory.
         backup_dir: the node's setting of this name.
         name: the name of the cluster, in case no file tells it any more.
+        has_given_up: the node waits for the data of its peers. They may have none either, so read the kept files.
 
     Raises:
         DataDirError: the node is running.
         OSError: a file cannot be read.
     """
 
-    def __init__(self, path: Path, backup_dir: Path | None = None, name: str | None = None) -> None:
+    def __init__(
+        self, path: Path, backup_dir: Path | None = None, name: str | None = None, *, has_given_up: bool = False
+    ) -> None:
         self._data_dir = DataDir(path)
         try:
-            self.remains = remains = Remains(path)
+            self.remains = remains = Remains((last_kept(path) if has_given_up else None) or path)
             self.backup_folder = backup_folder(path, backup_dir)
             self._backups = list_backups(self.backup_folder)
             self._about = _about_history(path / HISTORY)

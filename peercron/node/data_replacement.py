@@ -60,6 +60,12 @@ def finish_replacement(data_dir: Path) -> None:
         sync_folder(new.parent)
 
 
+def last_kept(data_dir: Path) -> Path | None:
+    """Return the folder with the files that the last replacement has kept."""
+    logs = data_dir.glob(f"{KEPT_PREFIX}*/log")
+    return max((log.parent for log in logs), key=lambda kept: (kept.stat().st_mtime_ns, kept), default=None)
+
+
 def is_being_replaced(data_dir: Path) -> bool:
     return any(data_dir.glob(f"{KEPT_PREFIX}*/{_COMMITTED}"))
 

@@ -336,3 +336,15 @@ def test_a_successor_has_a_new_id_but_the_name_and_the_history_of_the_old_member
 def test_intact_data_are_given_up_only_with_a_confirmation(tmp_path: Path) -> None:
     path = Member(tmp_path / "a", (A, B, C)).path
     assert [recover(path, "--from-peers", *more).exit_code for more in ((), CONFIRM)] == [2, 0]
+
+
+def test_a_member_that_has_given_up_its_data_can_still_found_a_cluster_from_them(tmp_path: Path) -> None:
+    member = Member(tmp_path / "a", (A, B, C)).put("k1", "k2", "k3")
+    member.flip("log/wal-*", b"k2")
+    assert recover(member.path, "--from-peers").exit_code == 0
+    assert offers(member.path)["from_log"]["keys"] == 1
+    assert recover(member.path, "--from-log", *CONFIRM).exit_code != 0
+    assert recover(member.path, "--from-log", "--force-new-cluster", *CONFIRM).exit_code == 0
+    assert keys(member.path) == ["k1"]
+    settings = settings_of(member.path)
+    assert not prepare_data_dir(settings, NodeDependencies(settings)).join

@@ -5,20 +5,23 @@ from __future__ import annotations
 import json
 import re
 import shlex
-import subprocess
+import sqlite3
 from collections.abc import Callable
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner, Result
 
-from tests.e2e.processes import PEERCRON, START_S, Cluster, Node, running, wait_for
+from peercron.cli.root import cli
+from peercron.client.backup_files import backup_name, origin_of
+from tests.e2e.processes import START_S, Cluster, Node, running, wait_for
 
 WAN = ("--profile", "wan")
 
 
-def peercron(command: str) -> subprocess.CompletedProcess[str]:
-    words = [*PEERCRON, *shlex.split(command)[1:]]
-    return subprocess.run(words, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL, check=False)
+def peercron(command: str) -> Result:
+    return CliRunner().invoke(cli, shlex.split(command)[1:])
 
 
 def flip(file: Path, at: bytes) -> None:
@@ -51,6 +54,12 @@ def runs_in_history(node: Node) -> list[str]:
     return [run["id"] for run in node.get("/v1/history?job=once")["runs"]]
 
 
+def owner_of(history: Path) -> object:
+    with suppress(sqlite3.Error), closing(sqlite3.connect(f"file:{history}?mode=ro", uri=True)) as connection:
+        return connection.execute("SELECT value FROM about WHERE key = 'owner'").fetchone()
+    return None
+
+
 def run_once(cluster: Cluster) -> str:
     cluster.add_job({"name": "once", "shell": "echo hello"})
     cluster.request("POST", "/v1/jobs/once:run", {})
@@ -67,12 +76,12 @@ def test_a_lone_node_goes_on_from_the_intact_part_of_its_log(tmp_path: Path, dam
         content = segment.read_bytes()
 
         shown = peercron(named_command(node))
-        assert shown.returncode == 0, shown.stderr
+        assert shown.exit_code == 0, shown.stderr
         assert re.search(r"--from-log +keeps 0 jobs, . keys?.*\n +loses all changes after \d{4}-", shown.stdout)
         command = shown.stderr.partition("run: ")[2].splitlines()[0]
-        assert peercron(command).returncode == 2, "it acts only when it is told the name of the cluster"
+        assert peercron(command).exit_code == 2, "it acts only when it is told the name of the cluster"
         assert segment.read_bytes() == content
-        assert peercron(f"{command} --confirm peercron").returncode == 0
+        assert peercron(f"{command} --confirm peercron").exit_code == 0
 
         cluster.start()
         assert keys(node, *names) == names[: names.index(damaged)]
@@ -94,7 +103,7 @@ def test_a_lone_node_goes_on_from_its_backup(tmp_path: Path) -> None:
         command = named_command(node)
         offers = json.loads(peercron(f"{command} -o json").stdout)
         assert (offers["from_log"], offers["from_backup"]["jobs"], offers["from_peers"]) == (None, 1, False)
-        assert peercron(f"{command} --from-backup --confirm peercron").returncode == 0
+        assert peercron(f"{command} --from-backup --confirm peercron").exit_code == 0
         cluster.start()
         assert keys(node, "first", "second") == ["first"]
         cluster.request("POST", "/v1/jobs/once:run", {})
@@ -103,12 +112,10 @@ def test_a_lone_node_goes_on_from_its_backup(tmp_path: Path) -> None:
 
 def save_backup(node: Node, folder: Path) -> None:
     """Save a snapshot under the name that the node would give its next backup."""
-    from peercron.client.backup_files import backup_name, origin_of
-
     origin = origin_of(json.loads((node.data_dir / "identity.json").read_text())["incarnation"])
     folder.mkdir(exist_ok=True)
     file = folder / backup_name(0, node.name, origin)
-    assert peercron(f"peercron snapshot save {file} --addr {node.host}:{node.http_port}").returncode == 0
+    assert peercron(f"peercron snapshot save {file} --addr {node.host}:{node.http_port}").exit_code == 0
 
 
 @pytest.mark.parametrize("damage", [lambda file: flip(file, b"127"), lambda file: file.write_bytes(b"")])
@@ -129,16 +136,17 @@ def test_one_command_replaces_the_data_of_a_member_from_its_peers(tmp_path: Path
         node, other, third = cluster.nodes
         put(cluster, "first")
         run_id = run_once(cluster)
-        wait_for(lambda: run_id in runs_in_history(node), "the history")
+        history = node.data_dir / "history/runs.db"
+        wait_for(lambda: owner_of(history), "the history file")
         old_id = json.loads((node.data_dir / "identity.json").read_text())["member"]
-        history = (node.data_dir / "history/runs.db").stat().st_ino
+        owner = owner_of(history)
         node.kill()
         flip(newest(node, "wal-*.log"), b"first")
         put(cluster, "second")
 
         command = named_command(node)
         result = peercron(command)
-        assert result.returncode == 0, result.stderr
+        assert result.exit_code == 0, result.stderr
         for _ in range(2):  # its unchanged command line has --peers, and serves later starts too
             cluster.start()
             wait_for(lambda: other.status()["voters"] == 3, "three voters")
@@ -146,10 +154,11 @@ def test_one_command_replaces_the_data_of_a_member_from_its_peers(tmp_path: Path
             assert run_id in runs_in_history(node)
             node.stop()
         cluster.start()
+        wait_for(lambda: len(other.status()["members"]) == 3, "the old member's session to end")
         members = {member["name"]: member["id"] for member in other.status()["members"]}
         assert members.keys() == {"n1", "n2", "n3"}
         assert members["n1"] != old_id, "a member that has forgotten its votes must not come back"
-        assert (node.data_dir / "history/runs.db").stat().st_ino == history
+        assert owner_of(history) == owner, "the history file stays in use"
         assert list(node.data_dir.glob("damaged-*/log/wal-*.log"))
         third.stop()
         put(cluster, "third")

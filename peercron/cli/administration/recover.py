@@ -27,6 +27,10 @@ CONSEQUENCES: Final = (
     "Slots that ran since then count as missed, so they may run again, as the misfire policy of each job says. "
     "Access tokens are as they were then. All new fencing tokens are larger than the lost ones."
 )
+NOTHING_LEFT: Final = (
+    "Give --backup-dir if the backups are elsewhere. Otherwise move the data directory aside, and start the node: "
+    "it founds an empty cluster."
+)
 START: Final = "Start this node as before."
 OTHERS_LOST: Final = "The other members cannot return to this cluster, and changes that only they have are lost."
 
@@ -119,7 +123,7 @@ def _carry_out(recovery: Any, request: _Request) -> int:
         recovery.request_recovery(request.data_dir)
         print_line("The running replica is asked to recover the cluster; its log says when it has done so.", err=True)
         return OK
-    damage = ""
+    damage, has_given_up = "", False
     try:
         with closing(recovery.SurvivingMember(request.data_dir)) as survivor:
             if request.source in ("log", "backup"):
@@ -130,11 +134,14 @@ def _carry_out(recovery: Any, request: _Request) -> int:
     except recovery.DataDamaged as error:
         damage = error.damage
     except recovery.AwaitsPeers as error:
-        if request.source != "peers":
-            raise
-        return _advise(f"{error}. {START}")
+        if request.source == "peers":
+            return _advise(f"{error}. {START}")
+        damage, has_given_up = "the node waits for the data of its peers; these are the files that it has kept", True
     damaged_data = import_module("peercron.daemon.damaged_data")
-    with closing(damaged_data.DamagedMember(request.data_dir, request.backup_dir, request.confirm)) as member:
+    member = damaged_data.DamagedMember(
+        request.data_dir, request.backup_dir, request.confirm, has_given_up=has_given_up
+    )
+    with closing(member):
         if request.source == "peers":
             return _give_up_data(member, request, is_damaged=bool(damage))
         return _go_on(member, request) if request.source else _show_damage(member, request, damage)
@@ -190,8 +197,8 @@ def _show_damage(member: Any, request: _Request, damage: str) -> int:
     elif best:
         command = request.command(f"--from-{best}", "--force-new-cluster")
         advice.append(f"Only if no other member has intact data, run: {command}")
-    elif was_alone:
-        advice = ["Give --backup-dir if the backups are elsewhere, or start anew and use `peercron snapshot restore`."]
+    else:
+        advice.append(NOTHING_LEFT if was_alone else f"If no member has intact data, do this on each. {NOTHING_LEFT}")
     for line in ("Nothing was changed.", *advice):
         print_line(line, err=True)
     return OK if (best or not was_alone) and not request.force_new_cluster else FAILED
@@ -227,6 +234,7 @@ def _give_up_data(member: Any, request: _Request, *, is_damaged: bool) -> int:
     if not is_damaged and not _is_confirmed(member.cluster, request.confirm, warning):
         return request.unconfirmed
     print_line(f"The old files are kept in {member.give_up_data(SystemClock().wall_ms())}.", err=True)
+    print_line(f"If no other member has intact data, see `{request.command()}`.", err=True)
     return _advise(f"{START} It takes the place of its old member, and gets the data from the others.")
 
 
