@@ -18,6 +18,7 @@ from peercron.execution.outputs.pieces import segments_of, size_of
 from peercron.execution.outputs.segments import (
     CHECKSUM_BYTES,
     CHECKSUM_MARK,
+    TIMES_FILE_BYTES_MAX,
     TIMES_SUFFIX,
     expects_checksum,
     segment_path,
@@ -51,9 +52,10 @@ def add_checksums(path: str | os.PathLike[str], *, was_interrupted: bool = False
     for number in segments_of(path):
         segment = segment_path(path, number)
         with suppress(FileNotFoundError), open(segment + TIMES_SUFFIX, "r+b", buffering=0) as file:
-            times = file.readall()
+            status = os.fstat(file.fileno())
+            times = file.read(min(status.st_size, TIMES_FILE_BYTES_MAX))
             if _parse(times) is None:
-                times, status = without_checksum(times), os.fstat(file.fileno())
+                times = without_checksum(times)
                 crc = zlib.crc32(_read(segment)) | (_INTERRUPTED if was_interrupted else 0)
                 records = _record(size & _VALUE) + _record(crc)
                 file.seek(len(times))
@@ -153,4 +155,4 @@ def _record(value: int) -> bytes:
 
 def _read(path: str) -> bytes:
     with open(path, "rb", buffering=0) as file:
-        return file.readall()
+        return file.read(min(os.fstat(file.fileno()).st_size, TIMES_FILE_BYTES_MAX))

@@ -85,7 +85,7 @@ def store_copy(
 
     `written_ms` is the time of the output's last byte. So an output does not become younger by being copied.
     """
-    with suppress(OSError, ValueError), path.open("r+b") as present:
+    with suppress(OSError, ValueError), path.open("rb") as present:
         if check_copy(present.read()) >= extent:
             os.fsync(present.fileno())  # release 0.5 has not synced it
             return

@@ -9,13 +9,13 @@ from typing import Final
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.execution.outputs.segments import (
-    CHECKSUM_BYTES,
+    TIMES_FILE_BYTES_MAX,
     TIMES_SUFFIX,
     later_segments,
     segment_path,
     without_checksum,
 )
-from peercron.formats.outputs.pieces import TIME_RECORD, TIMES_BYTES_MAX, times_within
+from peercron.formats.outputs.pieces import TIME_RECORD, times_within
 from peercron.formats.outputs.pieces import Piece as Piece
 from peercron.formats.outputs.pieces import Times as Times
 from peercron.formats.outputs.pieces import as_text as as_text
@@ -79,7 +79,7 @@ def _later_segments(path: str) -> list[int]:
 def _read_times(path: str, offset: int, size: int) -> bytes:
     try:
         with open(segment_path(path, offset // OUTPUT_SEGMENT_BYTES) + TIMES_SUFFIX, "rb") as file:
-            times = file.read(TIMES_BYTES_MAX + TIME_RECORD.size + CHECKSUM_BYTES)
+            times = file.read(TIMES_FILE_BYTES_MAX)
     except FileNotFoundError:
         return b""
     times = without_checksum(times)

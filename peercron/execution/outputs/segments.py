@@ -17,12 +17,14 @@ import re
 from typing import Final
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
-from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD
+from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD, TIMES_BYTES_MAX
 
 TIMES_SUFFIX: Final = ".times"
 #: The times of an ended output end with a checksum; see `checksums`. Each of its records has these bits.
 CHECKSUM_MARK: Final = 0xFFFFFF << 40
 CHECKSUM_BYTES: Final = 3 * TIME_RECORD.size
+#: The longest file of times, with its repeated first time and its checksum. No segment is longer.
+TIMES_FILE_BYTES_MAX: Final = TIMES_BYTES_MAX + TIME_RECORD.size + CHECKSUM_BYTES
 
 _FILE_NAME: Final = re.compile(r"(.*\.log)(?:\.([1-9][0-9]{0,12}))?(\.times)?")
 
