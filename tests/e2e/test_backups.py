@@ -95,7 +95,7 @@ def test_an_application_gets_the_jobs_of_yesterday_back(tmp_path: Path) -> None:
         assert [job["name"] for job in listed("job", "list", cwd=tmp_path)] == ["report"]
 
 
-@pytest.mark.parametrize("is_first_revoked", [True, False])
+@pytest.mark.parametrize("is_first_revoked", [True, pytest.param(False, marks=pytest.mark.exhaustive)])
 def test_a_new_service_gets_the_tokens_back(tmp_path: Path, is_first_revoked: bool) -> None:
     """If `first` was revoked, the new service has the same secret, and so the same `first`. Otherwise not."""
     secret, first, ops, file = (tmp_path / name for name in ("secret", "first.token", "ops.token", "saved.snapshot"))
