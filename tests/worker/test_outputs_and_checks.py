@@ -18,7 +18,10 @@ from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import ExpireSession
 from peercron.core.model.health_checks import Check, FileProbe
 from peercron.core.model.runs import AttemptState
+from peercron.execution.outputs.checksums import add_checksums
+from peercron.execution.outputs.output import Output
 from peercron.execution.probes.single_probe import Result
+from peercron.formats.outputs.packing import has_known_end
 from peercron.formats.wire import worker_messages as wire
 from peercron.worker.output_files import REMOVE_EVERY_S
 from tests.manual_time_loop import call_at_once
@@ -102,6 +105,52 @@ async def test_an_upload_is_repeated_until_it_is_stored_also_after_a_restart(tmp
     await until(lambda: second.stored == {"run": OUTPUT}, 5)
     await second.worker.stop()
     assert not os.listdir(tmp_path / "unsent-outputs")
+
+
+def rewrite(path):
+    """Write the output as an attempt does, with its times."""
+    (output := Output(str(path))).write(OUTPUT)
+    output.finish()
+
+
+@in_manual_time
+async def test_a_damaged_output_is_neither_served_nor_uploaded(tmp_path):
+    stage = await Keeping(tmp_path).started()
+    key = await stage.write()
+    rewrite(path := tmp_path / "run.log")
+    add_checksums(path)
+    path.write_bytes(b"x" + OUTPUT[1:])
+    stage.processes.finish(key)
+    stage.link.tell(wire.ReadOutput(1, *key, 0, 5, 0))
+    await asyncio.sleep(5)
+    assert [each.size for each in stage.link.sent if isinstance(each, wire.OutputPiece)] == [None]
+    await stage.worker.stop()
+    assert (stage.stored, os.listdir(tmp_path / "unsent-outputs")) == ({}, [])
+
+
+@in_manual_time
+async def test_after_a_cut_an_output_is_uploaded_with_an_unknown_end_even_if_its_note_is_zeros(tmp_path, monkeypatch):
+    synced = set()
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
+    first = await Keeping(tmp_path).started()
+    first.is_storing = False
+    first.processes.finish(key := await first.write())
+    await asyncio.sleep(1)
+    (note,) = (tmp_path / "unsent-outputs").iterdir()
+    assert {note.stat().st_ino, note.parent.stat().st_ino} <= synced
+    await first.worker.stop()
+    note.write_bytes(bytes(100))
+    rewrite(tmp_path / "run.log")
+    second = Keeping(tmp_path)
+    second.processes.outputs = first.processes.outputs
+    await second.started()
+    await until(lambda: second.stored == {"run": OUTPUT}, 5)
+    assert not has_known_end(second._data)
+    second.link.tell(wire.ReadOutput(1, *key, 0, 5, len(OUTPUT)))
+    await asyncio.sleep(0.1)
+    (piece,) = [each for each in second.link.sent if isinstance(each, wire.OutputPiece)]
+    assert (piece.data, piece.size) == (b"", len(OUTPUT) + 1)
+    await second.worker.stop()
 
 
 @in_manual_time

@@ -241,6 +241,26 @@ async def test_mails_that_wait_for_the_mail_server_are_sent_after_a_restart(
     assert sorted(tried[1:]) == ["first", "second"]
 
 
+async def test_zeros_in_the_list_of_mailed_outputs_hide_no_line(start_site: StartSite, tmp_path: Path) -> None:
+    owner, _ = await two_sites(start_site, tmp_path)
+    (tmp_path / "data1").mkdir(exist_ok=True)
+    (tmp_path / "data1" / "mailed-outputs").write_bytes(b"+1-a.log\n" + bytes(9) + b"?2-a.log\n" + bytes(9))
+    assert sender_of(owner).mailer.recall({"1-a.log", "2-a.log"}) == {"1-a.log": True, "2-a.log": False}
+
+
+async def test_a_restart_archives_old_outputs_but_replaces_no_whole_one(start_site: StartSite, tmp_path: Path) -> None:
+    owner = await start_site("n1", data_dir=str(tmp_path / "data1"), archive=str(tmp_path / "share"))
+    await ended_attempt(owner, OUTPUT)
+    owner.clock.advance(2 * RECENT_S)
+    await sender_of(owner).send_new()
+    (archived,), (original,) = (tmp_path / "share").glob("*/*/*"), (tmp_path / "data1" / "output").iterdir()
+    for left in (4_096, 0):
+        os.truncate(original, left)
+        os.utime(original, (owner.clock.wall_ms() / 1_000,) * 2)
+        await sender_of(owner).send_new()
+        assert gzip.decompress(archived.read_bytes()) == OUTPUT
+
+
 async def test_a_line_is_found_once_in_the_outputs_of_all_nodes(start_site: StartSite, tmp_path: Path) -> None:
     owner, other = await two_sites(start_site, tmp_path)
     third = await start_site("n3", data_dir=str(tmp_path / "data3"))

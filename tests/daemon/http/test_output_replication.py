@@ -10,6 +10,7 @@ import pytest
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.runs import AttemptFinished
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES as MIB
+from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.members import Role
 from peercron.core.model.runs import AttemptState
 from peercron.daemon.background import output_sender
@@ -99,7 +100,6 @@ async def test_all_outputs_outlive_the_replacement_of_all_members(members, is_dr
     await members.settle()
     for old, new in (("n1", "n4"), ("n2", "n5"), ("n3", "n6")):
         await members.add(new)
-        members[new].node.history = members[old].node.history
         if is_drained:
             await members.do(DrainMember(f"id-{old}", drained=True))
             await members.sender(old).send_new()
@@ -206,6 +206,18 @@ async def test_an_unknown_end_is_named_wherever_the_output_is(members):
             assert (text, note[:38]) == (TEXT, b"the rest of the output may be missing:")
             page = (await site.get(f"{log}/lines?line=1000")).json
             assert (page["lines"], page["missing"], "end is unknown" in page["lost_end"]) == (["line 999"], "", True)
+
+
+async def test_an_output_is_found_when_its_member_is_gone_and_only_the_history_has_its_run(members):
+    log, _ = await members.run("n1")
+    for _ in range(RUNS_KEPT_PER_JOB):
+        await members["n1"].node.finish_attempt((await members["n1"].run_job("on-n1"))["id"])
+    await members.settle()
+    await members.add("n4")
+    for gone in ("n1", "n2"):
+        members.remove(gone)
+        await members.settle()
+    assert [(await site.get(log)).body for site in members.values()] == [TEXT] * 2
 
 
 async def test_a_line_in_two_copies_is_found_once(members):

@@ -14,6 +14,7 @@ from peercron.formats.api.credentials import digest_of
 from peercron.formats.wire.worker_messages import REMOVED
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.injected_dependencies import OnFinished, OnStarted, WorkerDependencies
+from peercron.worker.unsent_outputs import Unsent, UnsentOutputs
 from peercron.worker.worker import Worker
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.guardian import PLACES, Guardian, SimSupervisor
@@ -52,6 +53,19 @@ class SimWorkerDependencies(WorkerDependencies):
         return self._process.supervisor
 
 
+class UnsentInMemory(UnsentOutputs):
+    """Uses no files: the simulation writes no outputs that could be sent."""
+
+    def load(self) -> None:
+        pass
+
+    def save(self, unsent: Unsent) -> None:
+        self.all[unsent.key] = unsent
+
+    def drop(self, key: tuple[str, int]) -> None:
+        self.all.pop(key, None)
+
+
 class WatchedWorker(Worker):
     """A worker that tells the simulation about each extension of its lease."""
 
@@ -86,6 +100,7 @@ class WorkerProcess(Process):
     def _begin(self) -> None:
         self.worker = WatchedWorker(self.settings, SimWorkerDependencies(self))
         self.worker.process = self
+        self.worker._deliveries.unsent = UnsentInMemory(Path("/"))
         self.loop.create_task(self._work(self.worker))
 
     async def _work(self, worker: Worker) -> None:
