@@ -162,7 +162,6 @@ class Node:
         self._reconciler = self._build_reconciler()
         self.slices = self._build_slices(SliceJournal(dependencies.slice_disk()))
         self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms)
-        self.driver.hold_snapshots_for(self.history.sync)
         self._health = HealthReporter(self.member_id, self.machine, self.proposals.submit, dependencies.prober())
         self.late_founders = LateFounders(self.driver, self._state, self.clock)
 
@@ -317,6 +316,7 @@ class Node:
         await self._network.start(*split_address(self.settings.self_address))
         self.driver.start(self._network)
         self.history.start()
+        self.driver.hold_snapshots_for(self.history.sync)
         for duty in (
             self.sessions.run,
             self.membership.own.keep_seat_current,
