@@ -329,17 +329,24 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
 
 async def _stop(running: RunningNode, received: Signals, *, is_restart: bool) -> None:
     node, server, replica = running.node, running.server, running.replica
+    handover = running.background.handover
     if node.membership.own.expelled:
         # The node cannot answer requests any more, so close HTTP at once: clients then ask another node.
         await asyncio.gather(node.stop(), server.close())
+        if node.membership.own.expelled_code == "removed":
+            await handover.send_last_outputs()
     elif is_restart:
         await node.stop(restart=True)
         await server.close()
     else:
         leaves = node.settings.leave_on_terminate and received.stopping.is_set()
         has_successor = partial(replica.wait_for_successor, node.clock.monotonic()) if node.settings.expect else None
+        if leaves:
+            await handover.wait_for_history()
         await node.stop(leave=leaves, has_successor=has_successor)
         await server.close()
+        if leaves:
+            await handover.send_last_outputs()
 
 
 def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | None:

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
 import click
 
 from peercron.cli.administration.completion import named
+from peercron.cli.cluster import handover
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
-from peercron.cli.output import Column, Row, print_message, print_record, print_rows, short_duration
+from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_duration
 from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
-from peercron.errors import Refused
+from peercron.errors import PeercronError, Refused
 from peercron.units import counted
 
 if TYPE_CHECKING:
-    from peercron.formats.api.members import MemberList, MemberView
+    from peercron.formats.api.members import Handover, MemberList, MemberView
 
 #: Pause between two questions of `drain --wait`.
 DRAIN_POLL_S: Final = 0.5
@@ -125,14 +128,26 @@ def add(address: str, role: str | None, name: str | None) -> None:
 def remove(name: str, yes: bool) -> None:
     """Remove a member, or withdraw an invitation. NAME may also be an id or an address.
 
-    The node stops, and other nodes take over its runs. A leader first transfers its leadership.
+    The member first hands over the outputs and the history that only it has. If it cannot, the command says what is
+    lost. Then the node stops, and other nodes take over its runs. A leader first transfers its leadership.
     """
     from peercron.formats.api import members as api
     from peercron.formats.api.endpoint import NoQuery
 
-    options = options_of()
-    confirm(f"remove {name} from the cluster?", yes=yes)
-    answer = options.call(api.REMOVE, NoQuery(), {"name": checked_name("member", name)})
+    options, word = options_of(), checked_name("member", name)
+    left = handover.ask(options, word)
+    is_copying = left is not None and left["state"] == "copying"
+    cost = f"{left['detail']}; it will hand these over first\n" if left and is_copying else _loss(left)
+    confirm(f"{cost}remove {name} from the cluster?", yes=yes)
+    with ExitStack() as undo:
+        if left and is_copying:
+            undo.enter_context(_drained(options, left["name"]))
+            left = handover.wait(options, word, left)
+            if left["state"] != "done":
+                confirm(f"the handover has stopped: {_loss(left)}remove {name} all the same?", yes=yes)
+        answer = options.call(api.REMOVE, NoQuery(), {"name": word})
+    if left is not None and left["state"] != "done":
+        print_line(f"warning: {left['detail']}; these stay in its data directory, and the cluster lacks them", err=True)
     if not options.for_people:
         print_record(options, answer, (), name="removed" if "removed" in answer else "uninvited")
     elif "removed" in answer:
@@ -141,6 +156,32 @@ def remove(name: str, yes: bool) -> None:
         print_steps(options, text)
     else:
         print_message(options, f"the invitation of {answer['uninvited']} is withdrawn")
+
+
+def _loss(left: Handover | None) -> str:
+    """Return a line that says what the removal of a member would lose, or ""."""
+    return f"{left['detail']}; the cluster would lose these\n" if left and left["state"] != "done" else ""
+
+
+@contextmanager
+def _drained(options: Options, name: str) -> Iterator[None]:
+    """Drain a member, so that it gets no new outputs. Undo that if the block, which removes the member, fails."""
+    from peercron.formats.api import members as api
+    from peercron.formats.api.endpoint import NoQuery
+
+    listed: MemberList = options.get("/v1/members")
+    if any(row["name"] == name and row.get("drained") for row in listed["members"]):
+        yield
+        return
+    options.call(api.DRAIN, NoQuery(), {"name": name})
+    try:
+        yield
+    except BaseException:
+        try:
+            options.call(api.UNDRAIN, NoQuery(), {"name": name})
+        except PeercronError:
+            print_line(f"warning: {name} may still be drained; if it stays: peercron member undrain {name}", err=True)
+        raise
 
 
 @member.command()
@@ -159,7 +200,9 @@ def transfer(name: str | None) -> None:
 
 @member.command()
 @named("name")
-@click.option("--wait", is_flag=True, help="Wait until the member has no active runs.")
+@click.option(
+    "--wait", is_flag=True, help="Wait until the member has no active runs, and others have its outputs and history."
+)
 @common()
 def drain(name: str, wait: bool) -> None:
     """Start no new runs on a member. Its active runs continue. `undrain` allows new runs again."""
@@ -210,6 +253,12 @@ def _change(options: Options, name: str, *, is_drained: bool, wait: bool = False
     if wait and running:
         row = _wait_until_idle(options, row)
         print_message(options, f"{row['name']} has no active runs")
+    if wait and (left := handover.ask(options, row["name"])) is not None:
+        left = handover.wait(options, row["name"], left)
+        if left["state"] == "done":
+            print_message(options, f"{row['name']} has nothing that other members lack")
+        else:
+            print_line(f"warning: {left['detail']}; keep its data directory", err=True)
     if not options.for_people:
         print_record(options, row, (), name="name")
 

@@ -19,6 +19,7 @@ from peercron.daemon.background import (
     output_sender,
     problem_watcher,
 )
+from peercron.daemon.background.handover import Handover
 from peercron.daemon.background.outgoing_session import open_outside_session, open_session
 from peercron.daemon.background.periodic_loop import repeating
 from peercron.daemon.background.relay import Relay
@@ -44,6 +45,7 @@ class BackgroundTasks:
         self.output_copies = OutputCopies(settings.data_dir, settings.output_bytes_max)
         relay = Relay(node, clock, self.outbox, certificates)
         self.output_sender = output_sender.OutputSender(node, clock, self.session, certificates, relay)
+        self.handover = Handover(node, clock, self.session, certificates, self.output_sender)
         self.outage_alerts = outage_alerts.OutageAlerts(node, clock, self.outbox, certificates)
         self.backups = backups.Backups(node, clock)
         self._cleanup = AsyncExitStack()

@@ -1,7 +1,7 @@
 // What can be done to one member or worker. All of it needs the scope admin.
 
 import { confirmDown } from "../actions/confirm_down.js";
-import { part, write } from "../lib/api.js";
+import { Problem, part, write } from "../lib/api.js";
 import { counted, quoted } from "../lib/text.js";
 import { ask } from "../parts/dialog.js";
 import { act } from "../parts/toasts.js";
@@ -12,6 +12,9 @@ import { transferLeadership } from "./cluster_actions.js";
  * @typedef {{name: string, id: string | null, drained?: boolean, running?: number, disconnected?: number}} Host
  * @typedef {import("../parts/menu.js").Item} Item
  */
+
+const HANDOVER_POLL_MS = 500;
+const HANDOVER_POLLS_MAX = 240;
 
 /** The id is safer than the name, which another host may have taken meanwhile. @param {Kind} kind @param {Host} host */
 const pathOf = (kind, { id, name }) => `/v1/${kind}s/${part(id ?? name)}`;
@@ -55,8 +58,34 @@ function removeAction(kind, host, text) {
     verb: `Remove ${kind}`,
     danger: true,
     command: `${kind} remove ${quoted(host.name)}`,
-    submit: () => write(pathOf(kind, host), undefined, options).then(() => `${host.name} is removed`),
+    ...(kind === "member" && { preview: () => handOver(host).then(lossOf) }),
+    submit: async (_, closed) => {
+      if (kind === "member") await waitForHandover(host, closed);
+      await write(pathOf(kind, host), undefined, options);
+      return `${host.name} is removed`;
+    },
   });
+}
+
+/** @param {Host} member @returns {Promise<Api.Handover>} */
+const handOver = (member) => write(`${pathOf("member", member)}:hand-over`, undefined, { tries: 1 });
+
+/** @param {Api.Handover} handover */
+function lossOf({ state, detail }) {
+  if (state === "done") return { content: "Other members have its outputs and its history." };
+  const result = state === "copying" ? "it hands these over first" : "the cluster loses these";
+  return { content: `At the moment, ${detail}; ${result}.` };
+}
+
+/** @param {Host} member @param {AbortSignal} closed */
+async function waitForHandover(member, closed) {
+  for (let polls = 0; polls < HANDOVER_POLLS_MAX; polls++) {
+    const { state } = await handOver(member);
+    if (closed.aborted) break;
+    if (state === "done" || (state !== "copying" && polls === 0)) return;
+    await new Promise((resolve) => setTimeout(resolve, HANDOVER_POLL_MS));
+  }
+  throw new Problem(409, "conflict", `${member.name} is not removed: its handover has not ended; drain it, and try again`);
 }
 
 /** @param {Api.MemberView} member @returns {Item[]} */

@@ -135,13 +135,36 @@ class Invited(TypedDict):
     command: str
 
 
+class Handover(TypedDict):
+    """How far a member has handed over what only it has. The numbers are null if the state is `unknown`.
+
+    state: `done`: other members have everything; `copying`: ask again; `blocked`: no other member can take the rest;
+        `unknown`: the member cannot be asked
+    outputs: number of outputs of ended attempts that no other undrained member has yet
+    runs: the same for the runs of the history
+    audit_entries: the same for the entries of the audit log
+    detail: the same as a sentence; empty if the state is `done`
+    """
+
+    name: str
+    state: Literal["done", "copying", "blocked", "unknown"]
+    outputs: Count | None
+    runs: Count | None
+    audit_entries: Count | None
+    detail: str
+
+
 @final
 class MemberRemoved(TypedDict):
-    """The member that was removed."""
+    """The member that was removed.
+
+    handover: what only this member had just before its removal
+    """
 
     removed: str
     id: str
     address: str | None
+    handover: NotRequired[Handover]
 
 
 @final
@@ -179,7 +202,7 @@ class Leader(TypedDict):
 _MEMBER: Final = {"name": text("name, id or address of a member", minLength=1)}
 #: Path of one member. `name` can be an address, so it may contain a colon. The pattern excludes the endings of actions,
 #: because those paths belong to other routes.
-_PATH: Final = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)(?<!:confirm-down)}"
+_PATH: Final = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)(?<!:confirm-down)(?<!:hand-over)}"
 LIST: Final = Endpoint[NoQuery, MemberList]("listMembers", "GET", "/v1/members", Scope.READ, reads=Reads.BLOCKING)
 ADD: Final = Endpoint[InviteBody, MemberView | Invited](
     "addMember",
@@ -196,6 +219,9 @@ DRAIN: Final = Endpoint[NoQuery, MemberView](
 )
 UNDRAIN: Final = Endpoint[NoQuery, MemberView](
     "undrainMember", "POST", "/v1/members/{name}:undrain", Scope.ADMIN, path_parameters=_MEMBER
+)
+HAND_OVER: Final = Endpoint[NoQuery, Handover](
+    "handOverMember", "POST", "/v1/members/{name}:hand-over", Scope.ADMIN, path_parameters=_MEMBER
 )
 CONFIRM_DOWN: Final = Endpoint[NoQuery, ConfirmedDown](
     "confirmMemberDown", "POST", "/v1/members/{name}:confirm-down", Scope.ADMIN, path_parameters=_MEMBER

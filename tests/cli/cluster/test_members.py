@@ -9,11 +9,12 @@ from types import SimpleNamespace
 import pytest
 
 from peercron.cli import options
-from peercron.cli.cluster import members
+from peercron.cli.cluster import handover, members
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.commands.members import DrainMember, ExpireSession, OpenSession
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.members import Configuration, Role, Seat
+from peercron.daemon.background.handover import Handover, OnlyHere
 from peercron.errors import Refused
 from tests.cli.conftest import Shell
 from tests.core.builders import done, finished, info, only_run, put, started
@@ -153,3 +154,61 @@ def test_confirm_down_finds_a_removed_member_whose_successor_has_no_session_yet(
     done(state, ExpireSession("id-n1", state.members["id-n1"].session))
     configure(state, Configuration((Seat("new", "n1", "10.0.0.4:7400"),)))
     assert cluster.ok("member", "confirm-down", "n1") == "n1 is confirmed down: 1 attempt lost\n"
+
+
+@pytest.fixture
+def handovers(cluster: Shell, monkeypatch: pytest.MonkeyPatch) -> list[OnlyHere]:
+    """What only n1 has at each question, with n2 beside it. The last answer stays."""
+    answers: list[OnlyHere] = []
+
+    async def left(_: Handover) -> OnlyHere:
+        return answers.pop(0) if len(answers) > 1 else answers[0]
+
+    state = cluster.node.state
+    configure(state, Configuration((*state.seats.values(), Seat("id-n2", "n2", "10.0.0.2:7400"))))
+    done(state, OpenSession(info("n2"), 1))
+    monkeypatch.setattr(Handover, "left", left)
+    monkeypatch.setattr(handover, "time", SimpleNamespace(sleep=lambda _: None))
+    monkeypatch.setattr(handover, "STALLED_POLLS_MAX", 8)
+    return answers
+
+
+def test_drain_shows_the_handover_and_waits_for_its_end(cluster: Shell, handovers: list[OnlyHere]) -> None:
+    handovers += [OnlyHere(2, runs, 1) for runs in range(20_000, -1, -1_000)] + [OnlyHere()]
+    result = cluster("member", "drain", "n1", "--wait")
+    assert "handing over: only n1 has 2 outputs, 14,000 runs of the history, 1 audit entry\n" in result.stderr
+    assert (result.exit_code, result.stdout.splitlines()[-1]) == (0, "n1 has nothing that other members lack")
+
+
+def test_drain_does_not_wait_if_no_member_can_take_the_rest(cluster: Shell, handovers: list[OnlyHere]) -> None:
+    done(cluster.node.state, DrainMember("id-n2", True))
+    handovers += [OnlyHere(3), OnlyHere()]
+    result = cluster("member", "drain", "n1", "--wait")
+    assert (result.exit_code, "lack" in result.stdout) == (0, False)
+    assert "only n1 has 3 outputs, and no other member" in result.stderr
+
+
+def test_remove_waits_for_the_handover(cluster: Shell, handovers: list[OnlyHere]) -> None:
+    handovers += [OnlyHere(2), OnlyHere(1), OnlyHere(1), OnlyHere()]
+    answer = cluster.json("member", "remove", "n1")
+    assert (answer["removed"], answer["handover"]["state"]) == ("n1", "done")
+
+
+def test_remove_names_the_loss_when_the_handover_stalls(
+    cluster: Shell, handovers: list[OnlyHere], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    handovers.append(OnlyHere(runs=5))
+    monkeypatch.setattr(options, "sys", Terminal)
+    refused = cluster("member", "remove", "n1", stdin="y\nn\n")
+    assert refused.exit_code == 130
+    assert "only n1 has 5 runs of the history; the cluster would lose these" in refused.stderr
+    assert ("id-n1" in cluster.node.state.seats, "id-n1" in cluster.node.state.drained) == (True, False)
+    removed = cluster("member", "remove", "n1", "--yes")
+    assert (removed.exit_code, "warning: only n1 has 5 runs" in removed.stderr) == (0, True)
+
+
+@pytest.mark.usefixtures("handovers")
+def test_remove_says_that_an_offline_member_hands_nothing_over(cluster: Shell) -> None:
+    done(cluster.node.state, ExpireSession("id-n2", 1))
+    removed = cluster("member", "remove", "n2")
+    assert (removed.exit_code, "n2 is offline, so it cannot hand over" in removed.stderr) == (0, True)

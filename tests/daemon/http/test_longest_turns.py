@@ -346,6 +346,7 @@ async def administer(walk: Walk) -> None:
         GET /v1/members
         DELETE /v1/members/invited
         POST /v1/members/n1:drain
+        POST /v1/members/n1:hand-over
         POST /v1/members/n1:undrain
         POST /v1/leader:transfer
         POST /v1/cluster:pause

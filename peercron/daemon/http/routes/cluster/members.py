@@ -14,6 +14,7 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.workers import worker_named
 from peercron.daemon.http.commit import commit, record_change
 from peercron.daemon.http.endpoints import Reply, serves
+from peercron.daemon.http.handover import hand_over
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused
@@ -26,6 +27,9 @@ from peercron.views import json_rows
 
 #: Maximum number of addresses after --join in the command that starts a new node. One reachable address is enough.
 JOIN_ADDRESSES_MAX = 3
+#: How long a member may take to say what only it has. A removal waits less, because it must also be committed in time.
+HANDOVER_S = 6.0
+HANDOVER_AT_REMOVAL_S = 1.0
 ROLES = (Role.VOTER, Role.WITNESS)
 
 
@@ -63,14 +67,18 @@ async def add_member(request: web.Request, body: api.InviteBody) -> Reply[api.Me
 
 @serves(api.REMOVE)
 async def remove_member(request: web.Request, _: NoQuery) -> api.MemberRemoved | api.Uninvited:
-    """Remove a member or withdraw an invitation. The response comes when the change is committed."""
+    """Remove a member or withdraw an invitation. The response comes when the change is committed.
+
+    The removal does not wait for the member's handover. To lose nothing, repeat `:hand-over` until it is done.
+    """
     word, node, state = request.match_info["name"], node_of(request), await fresh_state(request)
     member = find_member(state, word)
     if member is not None:
         name, seat = name_of(state, member), state.seats.get(member)
+        handover = await hand_over(request, member, HANDOVER_AT_REMOVAL_S)
         await node.remove_member(member, TIMEOUT_S)
         await record_change(request, "remove_member", name)
-        return {"removed": name, "id": member, "address": seat.address if seat else None}
+        return {"removed": name, "id": member, "address": seat.address if seat else None, "handover": handover}
     for invitation in state.invitations.values():
         if word in (invitation.address, invitation.name):
             await commit(request, Uninvite(invitation.address))
@@ -95,6 +103,15 @@ async def _set_drained(request: web.Request, *, is_drained: bool) -> api.MemberV
     member = require_member(state, request.match_info["name"])
     await commit(request, DrainMember(member, is_drained))
     return _member_view(node_of(request), member)
+
+
+@serves(api.HAND_OVER)
+async def hand_over_member(request: web.Request, _: NoQuery) -> api.Handover:
+    """Let a member copy the outputs, runs and audit entries that only it has to other members, and say what is left.
+
+    Repeat the request while the state is `copying`. Drain the member first, because its new runs add outputs.
+    """
+    return await hand_over(request, require_member(node_of(request).state, request.match_info["name"]), HANDOVER_S)
 
 
 @serves(api.CONFIRM_DOWN)
