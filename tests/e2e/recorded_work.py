@@ -5,18 +5,42 @@ from __future__ import annotations
 import itertools
 import json
 import re
+import secrets
 import subprocess
+import sys
 import threading
 from collections import Counter
 from collections.abc import Iterable
+from pathlib import Path
 from urllib.parse import quote
 
+import pytest
+
+from peercron.formats.api.credentials import founding_token
+from tests.e2e.http_client import HttpClient
 from tests.e2e.processes import PEERCRON, START_S, Cluster, Node, wait_for
 
 #: The output is longer than the end that the replicated state keeps, and tells its run.
 PRINTER = {"name": "printer", "shell": 'echo "$PEERCRON_RUN_ID"; seq 1 1500', "overlap": "allow"}
 NOTE = re.compile(r"(?m)^\.\.\. .*(missing|lost|damaged|unknown).* \.\.\.$")
 PACE_S = 0.25
+_TOKEN_FLAGS: list[str] = []
+
+
+def with_first_token(folder: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Return the flags of a cluster with a token, which all requests then send. The audit log needs named callers."""
+    secret, request = secrets.token_hex(32), HttpClient.request
+    (folder / "secret").touch(0o600)
+    (folder / "secret").write_text(secret)
+    (folder / "first.token").touch(0o600)
+    (folder / "first.token").write_text(token := founding_token(secret.encode(), "peercron"))
+
+    def request_with_token(client, method, path, body=None, headers=None):
+        return request(client, method, path, body, {"Authorization": f"Bearer {token}", **(headers or {})})
+
+    monkeypatch.setattr(HttpClient, "request", request_with_token)
+    monkeypatch.setattr(sys.modules[__name__], "_TOKEN_FLAGS", ["--token-file", str(folder / "first.token")])
+    return ["--secret-file", str(folder / "secret"), "--first-token", str(folder / "first.token")]
 
 
 def output_of(run_id: str) -> str:
@@ -24,7 +48,7 @@ def output_of(run_id: str) -> str:
 
 
 def peercron(node: Node, *words: str, timeout: float = START_S) -> subprocess.CompletedProcess[str]:
-    command = [*PEERCRON, "--addr", f"http://{node.host}:{node.http_port}", *words]
+    command = [*PEERCRON, "--addr", f"http://{node.host}:{node.http_port}", *_TOKEN_FLAGS, *words]
     return subprocess.run(
         command, capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL, timeout=timeout
     )
@@ -86,7 +110,8 @@ def ended_runs(node: Node) -> dict[str, str]:
 
 
 def audited_jobs(node: Node) -> Counter[str]:
-    listed = peercron(node, "events", "--kind", "audit", "--since", "1d", "-o", "json")
+    listed = peercron(node, "events", "--kind", "audit", "--since", "1d", "-o", "jsonl")
+    assert listed.returncode == 0, listed.stderr
     entries = map(json.loads, listed.stdout.splitlines())
     return Counter(entry["name"] for entry in entries if entry.get("what") == "put_job")
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.large_history import count_filled, fill_history
 from tests.e2e.processes import STOP_S, Cluster, Node, cluster_in, wait_for
-from tests.e2e.recorded_work import PRINTER, RecordedWork, ended_runs, judge_outputs, peercron
+from tests.e2e.recorded_work import PRINTER, RecordedWork, ended_runs, judge_outputs, peercron, with_first_token
 
 HANDOVER_S = 900
 
@@ -35,8 +35,8 @@ def replace(cluster: Cluster, old: Node, *, drains: bool) -> str:
 @pytest.mark.parametrize(
     ("runs", "drains"), [(30_000, False), pytest.param(1_000_000, True, marks=pytest.mark.exhaustive)]
 )
-def test_nothing_is_lost_when_all_voters_are_replaced_under_work(tmp_path, runs, drains):
-    with cluster_in(tmp_path, flags=["--profile", "wan"]) as cluster:
+def test_nothing_is_lost_when_all_voters_are_replaced_under_work(tmp_path, monkeypatch, runs, drains):
+    with cluster_in(tmp_path, flags=["--profile", "wan", *with_first_token(tmp_path, monkeypatch)]) as cluster:
         founders = list(cluster.nodes)
         for node in founders:
             node.stop()

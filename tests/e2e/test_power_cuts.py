@@ -12,7 +12,7 @@ import pytest
 from tests.e2e.acknowledged_writes import Writers
 from tests.e2e.power_cuts import Disk, powered_cluster
 from tests.e2e.processes import cluster_in, wait_for
-from tests.e2e.recorded_work import RecordedWork, ended_runs, judge_outputs, peercron
+from tests.e2e.recorded_work import RecordedWork, ended_runs, judge_outputs, peercron, with_first_token
 
 pytestmark = pytest.mark.root
 
@@ -84,8 +84,8 @@ def cut_at_random(power, rng, cuts):
         ),
     ],
 )
-def test_a_cluster_returns_from_cuts_with_all_that_it_has_acknowledged(tmp_path, seed, size, file_system, cuts):
-    with powered_cluster(tmp_path, file_system, size=size) as power:
+def test_cuts_lose_nothing_that_was_acknowledged(tmp_path, monkeypatch, seed, size, file_system, cuts):
+    with powered_cluster(tmp_path, file_system, size=size, flags=with_first_token(tmp_path, monkeypatch)) as power:
         cluster = power.cluster
         with Writers(cluster.nodes[:1]) as writers, RecordedWork(cluster, BALLAST_BYTES) as work:
             cut_at_random(power, Random(seed), cuts)

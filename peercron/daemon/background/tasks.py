@@ -51,6 +51,7 @@ class BackgroundTasks:
         self._cleanup = AsyncExitStack()
         self._cleanup.push_async_callback(self.session.close)
         self._cleanup.push_async_callback(self._outside.close)
+        self._cleanup.push_async_callback(self.output_sender.close)
         self._cleanup.push_async_callback(self.backups.close)
 
     async def start(self) -> None:
