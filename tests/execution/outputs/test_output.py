@@ -16,6 +16,7 @@ from peercron.core.error_lines import find_error_line
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_SEGMENT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.execution.outputs import pruner
+from peercron.execution.outputs.checksums import lacks_checksum
 from peercron.execution.outputs.output import Output, shorten_tail, split_tail, text_tail
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.formats.outputs.short_form import GAP_LINE_BYTES_MAX, HEAD_BYTES_MAX
@@ -217,6 +218,12 @@ async def test_a_command_runs_although_a_full_disk_takes_no_record(node: Harness
     node.supervisor.launch(spec)
     result = await node.result((spec.run_id, spec.token))
     assert (result.outcome, (node.folder / "ran").read_text()) == (AttemptState.SUCCEEDED, "x\n")
+
+
+@pytest.mark.processes
+async def test_an_output_gets_its_checksum_while_the_node_runs(node: Harness) -> None:
+    result = await node.run("echo done")
+    await until(lambda: not lacks_checksum(node.supervisor.log_path(result.run_id, result.token) or ""))
 
 
 @pytest.mark.processes
