@@ -385,11 +385,7 @@ class _SettingsReader(ValueReader):
         remove_dead_after_ms, runs_max, expect = self.absence_ms("remove_dead_after"), self.runs_max(), self.expect()
         bootstrap, recover_after_ms = self.bootstrap(), self.absence_ms("recover_after")
         lost_after_max_ms, stop_wait_ms = self.duration_ms("lost_after_max", 0), self.duration_ms("stop_wait", 0)
-        keep_history_ms = self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN)
-        keep_audit_ms = self.duration_ms("keep_audit", KEEP_HISTORY_MS_MIN)
-        keep_output_ms = self.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN)
-        history_bytes_max = self.size("history_max", HISTORY_BYTES_MAX_MIN)
-        output_bytes_max = self.size("output_max", OUTPUT_BYTES_MAX_MIN)
+        retention = self.retention()
         smtp, beat, dashboard_url = self.smtp(), self.beat(), self.dashboard_url()
         proxy, sign_in = self.proxy(environ), self.sign_in(secret)
         if self.problems:
@@ -407,11 +403,7 @@ class _SettingsReader(ValueReader):
             runs_max=runs_max,
             lost_after_max_ms=lost_after_max_ms,
             stop_wait_ms=stop_wait_ms,
-            keep_history_ms=keep_history_ms,
-            keep_audit_ms=keep_audit_ms,
-            history_bytes_max=history_bytes_max,
-            keep_output_ms=keep_output_ms,
-            output_bytes_max=output_bytes_max,
+            **retention,
             archive=self.get("archive"),
             backup_dir=self.get("backup_dir"),
             smtp=smtp,
@@ -442,6 +434,16 @@ class _SettingsReader(ValueReader):
             **{key: self.get(key) for key in ("log_format", "log_level", "log_job_output")},
             **{key: self.get(key) for key in ("first_token", "guardian_socket")},
         )
+
+    def retention(self) -> dict[str, Any]:
+        """Return the fields of `Settings` that limit the history, the audit log and the outputs."""
+        return {
+            "keep_history_ms": self.duration_ms("keep_history", KEEP_HISTORY_MS_MIN),
+            "keep_audit_ms": self.duration_ms("keep_audit", KEEP_HISTORY_MS_MIN),
+            "keep_output_ms": self.duration_ms("keep_output", KEEP_OUTPUT_MS_MIN),
+            "history_bytes_max": self.size("history_max", HISTORY_BYTES_MAX_MIN),
+            "output_bytes_max": self.size("output_max", OUTPUT_BYTES_MAX_MIN),
+        }
 
     def peers(self) -> tuple[str, ...]:
         if not self.get("peers") and not self.get("join"):
