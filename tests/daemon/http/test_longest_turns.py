@@ -20,6 +20,7 @@ from typing import Any
 
 import pytest
 
+from peercron.client.backup_files import list_backups
 from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import CreateToken
@@ -27,7 +28,7 @@ from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.history_rows import known_rows
 from peercron.daemon.background.problem_watcher import ProblemWatcher
-from peercron.daemon.http.interfaces import CERTIFICATES
+from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES
 from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.formats.api.credentials import digest_of, fresh_token, run_credential
@@ -150,6 +151,7 @@ async def read_views(walk: Walk) -> None:
         GET /v1/history?limit=1000
         GET /v1/history?limit=1000&state=running&node=n1
         GET /v1/history/rows?limit=2000
+        GET /v1/history/audit
         GET /v1/logs?text=x
         GET /v1/runs?limit=1000
         GET /v1/runs?limit=1000&state=cancelled
@@ -194,6 +196,7 @@ async def use_runs(walk: Walk) -> None:
     await walk.site.node.finish_attempt(run.id)
     await walk.ask(f"POST /v1/runs/{run.id}:retry")
     await walk.ask(f"PUT /v1/outputs/{token}-run.log", gzip.compress(b"a line\n" * 100_000), "application/octet-stream")
+    await walk.ask("POST /v1/outputs:check", {"names": [f"{token}-run.log"], "damaged": []})
     await walk.ask("GET /v1/relay")
     await walk.ask("POST /v1/relay", b'{"type": "Beat"}', "application/octet-stream")
 
@@ -358,6 +361,11 @@ async def administer(walk: Walk) -> None:
     made = {"name": "one", "scopes": ["admin"], "digest": sha256(token.encode()).hexdigest()}
     await walk.ask("POST /v1/tokens", made, Authorization=f"Bearer {token}")
     await walk.ask("DELETE /v1/tokens/one?open=1", Authorization=f"Bearer {token}")
+    backups = walk.site.app[BACKGROUND].backups
+    (walk.site.node.settings.data_dir / "identity.json").write_text('{"incarnation": "walk"}')
+    await walk.measure("a backup", backups.look())
+    await walk.ask("GET /v1/backups")
+    await walk.ask(f"GET /v1/backups/{list_backups(backups.folder)[0].path.name}")
     saved = await walk.ask("GET /v1/snapshot")
     for held in list(walk.state.live_attempts.values()):  # a restore waits for the running attempts
         for run_id in list(held):
