@@ -7,6 +7,7 @@ import functools
 import random
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 from peercron.core.command_result import Done
 from peercron.core.commands.members import ExpireSession, StopSession
@@ -23,7 +24,7 @@ from peercron.system.config.worker_settings import WorkerSettings
 from peercron.worker.connections import ConnectFailed
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.worker import Worker
-from tests.manual_time_loop import run_in_manual_time
+from tests.manual_time_loop import call_at_once, run_in_manual_time
 
 A, B, C = URLS = ("https://a:8400", "https://b:8400", "https://c:8400")
 
@@ -31,7 +32,8 @@ A, B, C = URLS = ("https://a:8400", "https://b:8400", "https://c:8400")
 def in_manual_time(test):
     @functools.wraps(test)
     def run(*arguments, **more):
-        run_in_manual_time(asyncio.wait_for(test(*arguments, **more), 3_600))
+        with patch.object(asyncio, "to_thread", call_at_once):  # manual time does not wait for a thread
+            run_in_manual_time(asyncio.wait_for(test(*arguments, **more), 3_600))
 
     return run
 
