@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from peercron.formats.api.members import Handover
 
 POLL_S: Final = 0.5
+#: Added to the timeout, because the asked node waits this long for a member that hangs.
+ANSWER_S: Final = 6.0
 #: The progress is printed after each this many questions.
 POLLS_PER_LINE: Final = 6
 #: The wait ends after this many questions without progress. A copier that has failed tries again within this time.
@@ -27,7 +29,7 @@ def ask(options: Options, member: str) -> Handover | None:
     from peercron.formats.api.endpoint import NoQuery
 
     try:
-        return options.call(api.HAND_OVER, NoQuery(), {"name": member})
+        return options.call(api.HAND_OVER, NoQuery(), {"name": member}, answer_s=ANSWER_S, again=True)
     except Refused:  # the command's own request gives a better reason
         return None
 
