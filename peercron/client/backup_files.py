@@ -26,7 +26,9 @@ NODE_LENGTH_MAX: Final = 64
 PIECE_BYTES: Final = 256 * 1024
 _HEADER_PIECE_BYTES: Final = 1024
 _YEAR_10000_MS: Final = 253_402_300_800_000
-_NAME: Final = re.compile(r"[0-9]{8}T[0-9]{6}Z-(?P<node>[A-Za-z0-9._-]+)-(?P<origin>[0-9a-f]{8})\.snapshot")
+_NAME: Final = re.compile(
+    rf"[0-9]{{8}}T[0-9]{{6}}Z-(?P<node>[A-Za-z0-9._-]{{1,{NODE_LENGTH_MAX}}})-(?P<origin>[0-9a-f]{{8}})\.snapshot"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -42,7 +42,7 @@ async def test_only_backups_are_served(pair):
     link, text = (file.with_name(file.name.replace("n2", name)) for name in ("link", "text"))
     link.symlink_to(file)
     text.write_text("no snapshot")
-    for name in (link.name, text.name, "..%2Fidentity.json"):
+    for name in (link.name, text.name, "..%2Fidentity.json", file.name.replace("n2", "n" * 300)):
         assert (await two.get(f"/v1/backups/{name}")).status == 404
         assert (await one.get(f"/v1/backups/{name}?node=n2")).status == 404
 
