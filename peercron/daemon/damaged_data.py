@@ -24,9 +24,11 @@ from peercron.consensus.journal import Journal
 from peercron.consensus.log_entry import BATCH, CONFIGURATION, NO_OP, Entry
 from peercron.consensus.snapshot_store import SnapshotStore, split_header, with_header
 from peercron.core import rules
+from peercron.core.apply.tokens import revoke_token
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
+from peercron.core.commands.tokens import RevokeToken
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.daemon.recovery import next_cluster
 from peercron.errors import DataDirError, SnapshotDamaged, SnapshotTooNew, TooOld
@@ -181,6 +183,7 @@ class DamagedMember:
                 machine.configured(decode(command))
             elif command[:1] == BATCH:
                 machine.apply(index, *unpack(command[len(BATCH) :])[1:])
+        self._revoke_again(machine.state, log.entries_after(part.last_index))
         return Offer(machine.state, log.last_index - part.last_index, is_loss_known=not log.has_unreadable_end)
 
     def from_backup(self) -> Offer | None:
@@ -189,9 +192,16 @@ class DamagedMember:
             with suppress(OSError, SnapshotDamaged, SnapshotTooNew, snapshot.SnapshotUnreadable):
                 verify(backup.path)
                 state = snapshot.read_snapshot(_contents(backup.path))
-                lost = sum(at_ms > state.now_ms for at_ms in _times(self.remains.log.entries_after(0)))
-                return Offer(state, lost, is_loss_known=False, backup=backup)
+                lost = [each for each in self.remains.log.entries_after(0) if next(_times([each]), 0) > state.now_ms]
+                self._revoke_again(state, lost)
+                return Offer(state, len(lost), is_loss_known=False, backup=backup)
         return None
+
+    def _revoke_again(self, state: ClusterState, lost: Iterable[Entry]) -> None:
+        """Revoke the tokens that the audit log or a lost entry has revoked since this state. The last admin stays."""
+        logged = (each.command.name for each in _proposals(lost) if isinstance(each.command, RevokeToken))
+        for name in (*_revoked_after(self._data_dir.path / HISTORY, state.index), *logged):
+            revoke_token(state, RevokeToken(name))
 
     @property
     def last_change_ms(self) -> int | None:
@@ -206,6 +216,8 @@ class DamagedMember:
         recoveries = max(state.recoveries, self.remains.configuration.recoveries) + 1
         at_ms = now_ms if state.level in rules.DATED_CONFIGURATIONS else 0
         state.generation = self._last_generation(offer) + SKIPPED_GENERATIONS  # the recovery begins the next one
+        # A node reads the audit log from its history file only up to the index of its snapshot.
+        state.index = max(state.index, int(self._about.get("audit_through", 0)))
         index, term = max(log.last_index, 1) + 1, log.term + 1
         with replacement(self._data_dir.path, now_ms) as new, closing(FolderDisk(new / "log")) as disk:
             writer = SnapshotStore(disk).writer(index, term)
@@ -304,3 +316,12 @@ def _about_history(path: Path) -> dict[str, Any]:
         with suppress(sqlite3.Error), closing(connect_for_reading(path)) as connection:
             return dict(connection.execute("SELECT key, value FROM about"))
     return {}
+
+
+def _revoked_after(path: Path, index: int) -> list[str]:
+    """Return the names of the tokens that were revoked after an index, as far as the history file tells."""
+    if exists(path):
+        with suppress(sqlite3.Error), closing(connect_for_reading(path)) as connection:
+            query = "SELECT name FROM audit WHERE idx > ? AND what = 'revoke_token' ORDER BY idx"
+            return [name for (name,) in connection.execute(query, (index,))]
+    return []

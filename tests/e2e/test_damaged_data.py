@@ -15,7 +15,11 @@ from click.testing import CliRunner, Result
 
 from peercron.cli.root import cli
 from peercron.client.backup_files import backup_name, origin_of
+from peercron.node.history.schema import connect_for_reading
+from peercron.node.injected_dependencies import HISTORY
 from tests.e2e.processes import START_S, Cluster, Node, running, wait_for
+from tests.e2e.recorded_work import peercron as command_at
+from tests.e2e.recorded_work import with_first_token
 
 WAN = ("--profile", "wan")
 
@@ -108,6 +112,37 @@ def test_a_lone_node_goes_on_from_its_backup(tmp_path: Path) -> None:
         assert keys(node, "first", "second") == ["first"]
         cluster.request("POST", "/v1/jobs/once:run", {})
         wait_for(lambda: [run["state"] for run in cluster.runs("once")] == ["succeeded"] * 2, "a second run")
+
+
+@pytest.mark.parametrize("source", ["backup", pytest.param("log", marks=pytest.mark.exhaustive)])
+def test_the_lost_time_stays_in_the_audit_log_and_its_revocations_hold(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    with running(Cluster(tmp_path, size=1, flags=with_first_token(tmp_path, monkeypatch))) as cluster:
+        (node,) = cluster.nodes
+        cluster.request("POST", "/v1/tokens", {"name": "leaked", "scopes": ["read"]})
+        origin = origin_of(json.loads((node.data_dir / "identity.json").read_text())["incarnation"])
+        (backups := node.data_dir / "backups").mkdir(exist_ok=True)
+        assert command_at(node, "snapshot", "save", str(backups / backup_name(0, node.name, origin))).returncode == 0
+        cluster.add_job({"name": "lost", "shell": "echo flipped"})
+        cluster.request("DELETE", "/v1/tokens/leaked")
+        wait_for(lambda: "revoke_token" in written_changes(node), "the entry in the history file")
+        node.kill()
+        flip(newest(node, "wal-*.log"), b"flipped")
+        assert (
+            peercron(f"peercron recover --from-{source} --data-dir {node.data_dir} --confirm peercron").exit_code == 0
+        )
+
+        cluster.start()
+        listed = command_at(node, "events", "--kind", "audit", "-o", "jsonl")
+        changes = [json.loads(line)["what"] for line in listed.stdout.splitlines()]
+        assert (listed.returncode, listed.stderr, changes[-2:]) == (0, "", ["put_job", "revoke_token"])
+        assert [token["name"] for token in node.get("/v1/tokens")["tokens"]] == ["first"]
+
+
+def written_changes(node: Node) -> list[str]:
+    with closing(connect_for_reading(node.data_dir / HISTORY)) as connection:
+        return [what for (what,) in connection.execute("SELECT what FROM audit")]
 
 
 def save_backup(node: Node, folder: Path) -> None:
