@@ -19,7 +19,8 @@ from peercron.errors import PeercronError, Refused
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader
 from peercron.system.host.atomic_files import atomic_file
 from peercron.system.host.file_status import exists
-from peercron.units import counted
+from peercron.system.text.control_characters import printable
+from peercron.units import counted, format_instant
 
 if TYPE_CHECKING:
     from peercron.formats.api.snapshots import Restored
@@ -115,7 +116,7 @@ def restore(file: Path, force: bool, yes: bool) -> None:
 def _restore(options: Options, file: Path, *, force: bool, yes: bool) -> None:
     header = _verify(file)
     if force:
-        confirm(f"replace everything in the cluster with {_summary(header)}?", yes=yes)
+        confirm(_question(options, header), yes=yes)
     from peercron.client.blocking_connection import Upload
 
     size = file.stat().st_size
@@ -136,6 +137,15 @@ def _restore(options: Options, file: Path, *, force: bool, yes: bool) -> None:
         lines.append(("tokens", valid or "none, so requests need none"))
     lines += [("note", note) for note in row.get("notes", ())]
     print_record(options, row, lines, name="generation")
+
+
+def _question(options: Options, header: Header) -> str:
+    return (
+        f"the snapshot was taken at {options.zone.phrase(format_instant(header.created_ms))}\n"
+        f"it has {printable(_summary(header))}\n"
+        "all later changes are lost, and slots that have run since then may run again\n"
+        "replace everything in the cluster?"
+    )
 
 
 def _summary(header: Header) -> str:

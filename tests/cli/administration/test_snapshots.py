@@ -13,10 +13,11 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from peercron.cli import progress
+from peercron.cli import options, progress
 from peercron.cli.administration import snapshots
 from peercron.daemon.http.routes.administration import snapshots as snapshot_routes
 from peercron.errors import OutcomeUnknown
+from tests.cli.cluster.test_members import Terminal
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
 from tests.core.state_digest import digest
@@ -160,6 +161,18 @@ def test_restore_replaces_data_only_with_force(shell: Shell, file: Path) -> None
     shell.node.state.index += 1
     assert "peercron member confirm-down w" in " ".join(output.split())
     assert shell.json("snapshot", "restore", "--force", str(file))["generation"] == 3
+
+
+def test_a_forced_restore_says_what_it_undoes_before_it_asks(
+    shell: Shell, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(options, "sys", Terminal)
+    taken = shell.json("snapshot", "inspect", str(file))["created_at"][:19].replace("T", " ")
+    refused = shell("snapshot", "restore", str(file), "--force", stdin="n\n")
+    assert (refused.exit_code, shell.node.state.generation) == (130, 1)
+    for fact in (f"taken at {taken} UTC", "2 jobs", "later changes are lost", "may run again"):
+        assert fact in refused.stderr
+    assert shell("snapshot", "restore", str(file), "--force", "--yes").stderr == ""
 
 
 def test_a_restore_without_an_answer_is_sent_to_the_next_node(shell: Shell, file: Path) -> None:
