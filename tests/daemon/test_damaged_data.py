@@ -153,6 +153,18 @@ def test_a_flipped_bit_in_any_frame_loses_only_the_entries_from_there_on(member:
             assert keys(path) == kept
 
 
+def test_a_terminal_also_shows_the_exact_time_after_which_changes_are_lost(member: Member) -> None:
+    member.put("k1", "k2", "k3").flip("log/wal-*", b"k2")
+    shown = recover(member.path, "--color", "always").stdout
+    assert ("loses all changes after 1970-01-01 " in shown, " ago" in shown) == (True, False)
+
+
+def test_backups_in_another_folder_are_not_overlooked(member: Member, tmp_path: Path) -> None:
+    member.put("k1", "k2", "k3").flip("log/wal-*", b"k2")
+    assert "give --backup-dir" in recover(member.path).stdout
+    assert "give --backup-dir" not in recover(member.path, "--backup-dir", str(tmp_path)).stdout
+
+
 def test_the_snapshot_makes_up_for_the_first_frame_of_its_segment(member: Member) -> None:
     member.put("k1").snapshot(keeps_entries=True).put("k2").flip("log/wal-*", b"k1")
     assert "loses nothing" in recover(member.path, "--from-log", *CONFIRM).stdout

@@ -15,7 +15,7 @@ import click
 
 from peercron.cli.errors import FAILED, OK, USAGE
 from peercron.cli.options import common, options_of
-from peercron.cli.output import instant_in_words, print_line, print_record
+from peercron.cli.output import print_line, print_record
 from peercron.cli.service_steps import print_steps
 from peercron.clock import SystemClock
 from peercron.errors import DataDirError
@@ -179,14 +179,17 @@ def _show_damage(member: Any, request: _Request, damage: str) -> int:
         "from_peers": not was_alone,
         **{f"from_{source}": offer for source, offer in offers.items()},
     }
+    no_backup = f"{member.backup_folder} has no intact backup of this node"
+    if request.backup_dir is None:
+        no_backup += "\ngive --backup-dir if the node has one"
     lines = [
         ("cluster", member.cluster),
         ("members", ", ".join(row["members"]) or "unknown"),
         ("damage", damage),
-        ("last change", instant_in_words(row["last_change"], options_of()) if last_ms else "unknown"),
+        ("last change", options_of().zone.phrase(row["last_change"]) if last_ms else "unknown"),
         ("--from-peers", "" if was_alone else "loses nothing, but needs a majority of the voters without this one"),
         ("--from-log", _offer_text(offers["log"]) or "no part of the log is intact"),
-        ("--from-backup", _offer_text(offers["backup"]) or f"{member.backup_folder} has no intact backup of this node"),
+        ("--from-backup", _offer_text(offers["backup"]) or no_backup),
     ]
     print_record(options_of(), row, lines, name="member")
     found = [source for source, offer in offers.items() if offer]
@@ -259,7 +262,7 @@ def _offer_text(row: Mapping[str, Any] | None) -> str:
         return ""
     has = f"keeps {counted(row['jobs'], 'job')}, {counted(row['keys'], 'key')}"
     has += f", {counted(row['tokens'], 'access token')}" if row["tokens"] else ", and no access token"
-    after = f"all changes after {instant_in_words(row['through'], options_of())}" if row["through"] else "all changes"
+    after = f"all changes after {options_of().zone.phrase(row['through'])}" if row["through"] else "all changes"
     entries = counted(row["lost_entries"], "log entry", "log entries")
     if row["lost_entries"]:
         loss = f"loses {after}: {'at least ' * row['may_lose_more']}{entries}"
