@@ -415,4 +415,4 @@ class Journal:
 
 def _must_outlive_power(record: tuple[Any, ...]) -> bool:
     """Return whether the loss of a record could give a term two leaders, or leave the members without one."""
-    return record[0] != ENTRY or record[3][:1] == CONFIGURATION
+    return bool(record[0] != ENTRY or record[3][:1] == CONFIGURATION)

@@ -183,6 +183,7 @@ SCRIPT = """
     state rm stock
     snapshot save saved
     snapshot inspect saved
+    snapshot list
     snapshot restore saved --force --yes
     token create admin --scope admin
     token list

@@ -61,6 +61,7 @@ COMMANDS = {
     f"lock show {NAME}": [NAME, NODE],
     "queue list": [NAME],
     f"queue peek {NAME}": [],
+    "snapshot list": [],
     "state list": [KEY],
     "token list": [],
     "worker list": [],
