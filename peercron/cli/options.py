@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from peercron.cli.terminal.lines import wrap
 from peercron.client.default_addresses import HTTP_PORT, default_addresses
 from peercron.client.release_folders import lasting_path
 from peercron.errors import Unreachable
@@ -204,7 +206,10 @@ yes_option = click.option("-y", "--yes", is_flag=True, help="Do not ask for conf
 def confirm(question: str, *, yes: bool) -> None:
     """Ask the user, and abort unless the answer is yes. With --yes or without a terminal, go on without asking."""
     if not yes and sys.stdin.isatty():
-        click.confirm(question, abort=True, err=True)
+        *lines, last = question.split("\n")
+        if os.isatty(2):  # the question goes to stderr
+            lines = [part for line in lines for part in wrap(line, shutil.get_terminal_size().columns)]
+        click.confirm("\n".join([*lines, last]), abort=True, err=True)
 
 
 def common(*, root: bool = False, without: tuple[str, ...] = ()) -> Callable[[Command], Command]:
