@@ -25,7 +25,8 @@ from peercron.units import counted, format_instant
 #: What a recovery from the log or from a backup does to the lost changes.
 CONSEQUENCES: Final = (
     "Slots that ran since then count as missed, so they may run again, as the misfire policy of each job says. "
-    "Access tokens are as they were then. All new fencing tokens are larger than the lost ones."
+    "Access tokens created since then are gone; check `peercron token list`. "
+    "All new fencing tokens are larger than the lost ones."
 )
 NOTHING_LEFT: Final = (
     "Give --backup-dir if the backups are elsewhere. Otherwise move the data directory aside, and start the node: "
