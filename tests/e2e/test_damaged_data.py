@@ -120,6 +120,7 @@ def test_the_lost_time_stays_in_the_audit_log_and_its_revocations_hold(
 ) -> None:
     with running(Cluster(tmp_path, size=1, flags=with_first_token(tmp_path, monkeypatch))) as cluster:
         (node,) = cluster.nodes
+        wait_for(lambda: node.get("/v1/tokens")["tokens"], "the first token")
         cluster.request("POST", "/v1/tokens", {"name": "leaked", "scopes": ["read"]})
         origin = origin_of(json.loads((node.data_dir / "identity.json").read_text())["incarnation"])
         (backups := node.data_dir / "backups").mkdir(exist_ok=True)
