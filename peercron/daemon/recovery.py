@@ -17,7 +17,7 @@ from typing import Final
 
 from peercron.consensus.configurations import encode
 from peercron.consensus.file_operations import FolderDisk
-from peercron.consensus.journal import Journal, JournalDamaged
+from peercron.consensus.journal import JournalDamaged
 from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
@@ -29,7 +29,7 @@ from peercron.formats.wire.snapshot import SnapshotUnreadable
 from peercron.node.data_dir import IDENTITY, RETIRED, DataDir, Identity, IdentityDamaged, cluster_name
 from peercron.node.data_replacement import finish_replacement, is_being_replaced, restore_owner
 from peercron.node.membership.successor import PREDECESSOR
-from peercron.node.open_data_dir import LOG_LOST, is_log_lost
+from peercron.node.open_data_dir import LOG_LOST, is_log_lost, open_journal
 from peercron.node.state_machine import StateMachine
 from peercron.system.config.timeouts import PROFILES
 from peercron.system.host.file_status import exists
@@ -99,7 +99,7 @@ class SurvivingMember:
             finish_replacement(path)
             self._identity = self._member()
             disk = self._disk()
-            self._journal = Journal(disk, is_alone=self._identity.founded_alone)
+            self._journal = open_journal(disk, self._identity)
             self._replica = self._open(SnapshotStore(disk))
         except DAMAGE as error:
             self.close()

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from peercron.consensus.configurations import founding
+from peercron.consensus.damaged_log import DamagedLog
+from peercron.consensus.file_operations import Disk
 from peercron.consensus.journal import Journal, JournalDamaged
 from peercron.consensus.log_entry import BLANK
 from peercron.consensus.log_storage import LogStorage
@@ -96,6 +100,17 @@ def is_log_lost(identity: Identity) -> bool:
     return identity.founded_alone and identity.session > 0
 
 
+def open_journal(disk: Disk, identity: Identity, opener: Callable[..., Journal] = Journal) -> Journal:
+    """Open the journal. A flipped bit in its last frame is damage only if this member is the only voter."""
+    try:
+        return opener(disk, is_alone=True)
+    except JournalDamaged:
+        found = DamagedLog(disk).configuration()
+        if identity.founded_alone if found is None else found[1].voters == (identity.member,):
+            raise
+    return opener(disk, is_alone=False)
+
+
 def open_replica(dependencies: NodeDependencies, identity: Identity, machine: StateMachine) -> Replica:
     """Open the log and the snapshots in the data directory and return the consensus that uses them.
 
@@ -110,9 +125,8 @@ def open_replica(dependencies: NodeDependencies, identity: Identity, machine: St
         raise JournalDamaged(LOG_LOST)
     first_entry = founding(founders(identity.founders)) if identity.founded else BLANK
     is_durable = dependencies.settings.durability == "fsync"
-    journal = Journal(
-        disk, first_entry, tail_entries=dependencies.tail_entries, durable=is_durable, is_alone=identity.founded_alone
-    )
+    opener = partial(Journal, first_entry=first_entry, tail_entries=dependencies.tail_entries, durable=is_durable)
+    journal = open_journal(disk, identity, opener)
     storage, now_s = LogStorage(journal, SnapshotStore(disk)), dependencies.clock.monotonic()
     timers = dependencies.settings.timers
     replica = Replica(identity.member, storage, machine, timers, dependencies.rng, now_s)
