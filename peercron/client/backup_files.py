@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.errors import SnapshotDamaged
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader
+from peercron.system.host.file_status import is_file
 
 if TYPE_CHECKING:
     from peercron.formats.api.snapshots import BackupView
@@ -97,7 +98,7 @@ def read_backup(path: Path) -> Backup | None:
     """Return None if the file is no backup, has just been deleted, belongs to another user, or lacks its header."""
     name, reader = _NAME.fullmatch(path.name), SnapshotFileReader()
     try:
-        if name is None or path.is_symlink() or not path.is_file():
+        if name is None or path.is_symlink() or not is_file(path):
             return None
         with path.open("rb") as file:
             while reader.header is None and (piece := file.read(_HEADER_PIECE_BYTES)):
