@@ -247,13 +247,19 @@ class History:
             raise
 
     async def fill(self, change: Callable[[HistoryFile], None]) -> None:
-        """Call a function that adds rows from another node to the file. Raises sqlite3.Error or OSError."""
+        """Call a function that adds rows from another node to the file.
+
+        Raises sqlite3.Error or OSError, and Refused once the node has begun to close the file.
+        """
         assert self._file is not None, "a node without a history has no gaps"
+        if self._closing.is_set():
+            raise Refused("not_ready", "the history file is closed, because the node stops", 0)
         file, loop = self._file, asyncio.get_running_loop()
         with self._noting_damage(file):
             if await loop.run_in_executor(self._writer, _fill, file, change):
                 self._wake.set()
-            await self._read_gaps(file)
+            if not self._closing.is_set():
+                await self._read_gaps(file)
 
     async def _read_gaps(self, file: HistoryFile) -> None:
         loop = asyncio.get_running_loop()

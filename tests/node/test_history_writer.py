@@ -693,3 +693,10 @@ async def test_a_lower_limit_frees_a_disk_that_has_no_room_for_new_rows(tmp_path
     member = Member(cluster("n1"), file)
     await until(lambda: not file.is_too_large() and not member.history.is_behind)
     await member.close()
+
+
+async def test_a_copy_that_arrives_while_the_node_stops_is_refused(tmp_path: Path) -> None:
+    member = Member(cluster("n1"), open_file(tmp_path))
+    await member.close()
+    with pytest.raises(Refused, match="closed"):
+        await member.history.fill(lambda _: None)

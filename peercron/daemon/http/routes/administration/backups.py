@@ -83,7 +83,7 @@ def _failure(name: str, problem: str) -> api.NodeBackups:
 
 
 def _silence(error: Exception) -> str:
-    return f"the node does not answer, so its backups are unknown: {str(error) or type(error).__name__}"
+    return "the node does not answer, so its backups are unknown" + (f": {error}" if str(error) else "")
 
 
 @asynccontextmanager
