@@ -85,7 +85,8 @@ async function waitForHandover(member, closed) {
     if (state === "done" || (state !== "copying" && polls === 0)) return;
     await new Promise((resolve) => setTimeout(resolve, HANDOVER_POLL_MS));
   }
-  throw new Problem(409, "conflict", `${member.name} is not removed: its handover has not ended; drain it, and try again`);
+  const advice = "its handover has not ended; drain it, and try again";
+  throw new Problem(409, "conflict", `${member.name} is not removed: ${advice}`);
 }
 
 /** @param {Api.MemberView} member @returns {Item[]} */
