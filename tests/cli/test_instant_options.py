@@ -34,6 +34,7 @@ USES = {
     "flow show --slot": ("flow show nightly", "2026-12"),
     "flow retry --slot": ("flow retry nightly --from nightly --dry-run", "2026-12"),
     "flow cancel --slot": ("flow cancel nightly", "2026-12"),
+    "events --since": ("events", "2026-12"),
     "report --since": ("report", "2026-12"),
     "logs grep --since": ("logs grep x", "2026-12"),
 }

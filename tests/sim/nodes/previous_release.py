@@ -30,6 +30,8 @@ KERNEL, KERNEL_COPY = "pysyncobj.syncobj", "pysyncobj.previous_syncobj"
 ROOT = Path(__file__).parents[3]
 _COPIED = r"peercron(?!\.errors)|tests\.sim\.nodes\.(?:host|guardian|cluster)|tests\.core\.state_digest"
 _IMPORT = re.compile(rf"^( *from )(?=(?:{_COPIED})\b)", re.MULTILINE)
+#: The simulated guardian always follows the rules of this version. The previous release has no syncer, and ignores it.
+_OF_THIS_VERSION = ("peercron.execution.constants", "peercron.execution.outputs.syncer")
 
 
 class _Importer:
@@ -54,8 +56,9 @@ class _Importer:
             source = (self._sources[path] if path.startswith("peercron") else (ROOT / path).read_bytes()).decode()
             module.__file__ = str(PREVIOUS.wheel / path)
             renamed = _IMPORT.sub(rf"\1{PACKAGE}.", source).replace(f"import {KERNEL} ", f"import {KERNEL_COPY} ")
-            if path not in self._sources:  # the simulated guardian always follows the rules of this version
-                renamed = renamed.replace(f"{PACKAGE}.peercron.execution.constants", "peercron.execution.constants")
+            if path not in self._sources:
+                for shared in _OF_THIS_VERSION:
+                    renamed = renamed.replace(f"{PACKAGE}.{shared}", shared)
             exec(compile(renamed, module.__file__, "exec", dont_inherit=True), vars(module))
 
 
