@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from peercron.alerts.daemon_threads import in_daemon_thread
 from peercron.execution.outputs.checksums import add_checksums, lacks_checksum
 from peercron.system.background_tasks import Tasks
 from peercron.system.host.atomic_files import sync_folder
@@ -18,6 +19,8 @@ log = logging.getLogger(__name__)
 
 #: The outputs that end within this time are synced together.
 BATCH_S: Final = 0.5
+#: A node that stops waits this long for the last batch. A disk that hangs must not keep it from ending.
+CLOSE_S: Final = 3.0
 
 
 class OutputSyncer:
@@ -48,18 +51,30 @@ class OutputSyncer:
             self._timer = asyncio.get_running_loop().call_later(BATCH_S, lambda: self._tasks.start(self._sync()))
 
     async def close(self) -> None:
-        """Sync what has ended, and stop."""
+        """Sync what has ended, for at most CLOSE_S, and stop."""
         self._is_closed = True
         if self._timer is not None:
             self._timer.cancel()
-        await self._tasks.wait()
-        await self._sync()
+        if self._ended:
+            self._tasks.start(self._sync())
+        try:
+            await self._tasks.wait(CLOSE_S)
+            if not all(task.done() for task in self._tasks):
+                log.warning("outputs_not_synced", extra={"reason": f"the disk has not answered within {CLOSE_S:g} s"})
+        finally:
+            await self._tasks.close()
 
     async def _sync(self) -> None:
         async with self._turn:
             self._timer, batch, self._ended = None, self._ended, {}
-            if batch:
-                await asyncio.to_thread(sync_outputs, self._folder, batch)
+            if not batch:
+                return
+            try:
+                await in_daemon_thread(sync_outputs, self._folder, batch)
+            except OSError:  # no thread is free, so they go into the next batch
+                for name, was_interrupted in batch.items():
+                    self.end(name, was_interrupted=was_interrupted)
+            else:
                 self._unsynced.difference_update(batch)
 
     async def _mark_interrupted(self) -> None:
