@@ -124,7 +124,8 @@ def test_the_lost_time_stays_in_the_audit_log_and_its_revocations_hold(
         cluster.request("POST", "/v1/tokens", {"name": "leaked", "scopes": ["read"]})
         origin = origin_of(json.loads((node.data_dir / "identity.json").read_text())["incarnation"])
         (backups := node.data_dir / "backups").mkdir(exist_ok=True)
-        assert command_at(node, "snapshot", "save", str(backups / backup_name(0, node.name, origin))).returncode == 0
+        assert command_at(node, "snapshot", "save", str(tmp_path / "saved")).returncode == 0
+        (tmp_path / "saved").rename(backups / backup_name(0, node.name, origin))  # the node deletes unfinished backups
         cluster.add_job({"name": "lost", "shell": "echo flipped"})
         cluster.request("DELETE", "/v1/tokens/leaked")
         wait_for(lambda: "revoke_token" in written_changes(node), "the entry in the history file")
