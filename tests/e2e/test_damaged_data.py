@@ -151,8 +151,9 @@ def save_backup(node: Node, folder: Path) -> None:
     """Save a snapshot under the name that the node would give its next backup."""
     origin = origin_of(json.loads((node.data_dir / "identity.json").read_text())["incarnation"])
     folder.mkdir(exist_ok=True)
-    file = folder / backup_name(0, node.name, origin)
+    file = node.data_dir.with_name("saved")  # the node deletes unfinished backups in its folder
     assert peercron(f"peercron snapshot save {file} --addr {node.host}:{node.http_port}").exit_code == 0
+    file.rename(folder / backup_name(0, node.name, origin))
 
 
 @pytest.mark.parametrize("damage", [lambda file: flip(file, b"127"), lambda file: file.write_bytes(b"")])

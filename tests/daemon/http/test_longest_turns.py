@@ -40,6 +40,7 @@ from tests.core.builders import info, only_run
 from tests.core.fleet import add_fleet, end_patch, lose, start_patch
 from tests.daemon.http.conftest import NOW_MS, Site
 from tests.daemon.http.large_state import Size, add_live_runs, fill
+from tests.polling import until
 
 pytestmark = pytest.mark.processes
 
@@ -362,8 +363,7 @@ async def administer(walk: Walk) -> None:
     await walk.ask("POST /v1/tokens", made, Authorization=f"Bearer {token}")
     await walk.ask("DELETE /v1/tokens/one?open=1", Authorization=f"Bearer {token}")
     backups = walk.site.app[BACKGROUND].backups
-    (walk.site.node.settings.data_dir / "identity.json").write_text('{"incarnation": "walk"}')
-    await walk.measure("a backup", backups.look())
+    await until(lambda: list_backups(backups.folder), timeout_s=600)  # the node saves it during the walk
     await walk.ask("GET /v1/backups")
     await walk.ask(f"GET /v1/backups/{list_backups(backups.folder)[0].path.name}")
     saved = await walk.ask("GET /v1/snapshot")
@@ -394,6 +394,14 @@ def act_like_a_node(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node.history, "ask", lambda question: asyncio.to_thread(file.read, question))
     monkeypatch.setitem(type(node).do.__globals__, "Staging", lambda: staging)
     monkeypatch.setattr(node, "propose", propose_in_own_turn)
+
+
+@pytest.fixture
+async def site(start_site, tmp_path) -> Site:
+    """A member with an identity, so that it saves backups."""
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "identity.json").write_text('{"incarnation": "walk"}')
+    return await start_site(data_dir=str(tmp_path / "data"))
 
 
 @pytest.fixture
