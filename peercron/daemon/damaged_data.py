@@ -75,7 +75,7 @@ class Offer:
 
 
 class Remains:
-    """What can still be read of the member in a data directory. It needs no lock, and applies no entry."""
+    """The readable rest of the member in a data directory. It needs no lock, and applies no entry."""
 
     def __init__(self, path: Path) -> None:
         self.identity: Identity | None = None

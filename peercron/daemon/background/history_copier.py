@@ -52,7 +52,7 @@ AnyGap = TypeVar("AnyGap", Gap, AuditGap)
 
 
 class Page(NamedTuple, Generic[AnyGap]):
-    """What another node has sent for a gap."""
+    """The answer of another node for a gap."""
 
     #: The parts of the gap that it may lack too, and how many rows it has in them nevertheless.
     lacking: list[AnyGap]

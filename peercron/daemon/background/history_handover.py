@@ -30,7 +30,7 @@ PAUSE_S: Final = 0.1
 
 
 class _Holding(NamedTuple):
-    """What another member has of a range of instants or indexes."""
+    """The rows that another member has in a range of instants or indexes."""
 
     #: What it may lack, and the number of the rows that it has in these gaps nevertheless.
     gaps: list[Range]

@@ -47,7 +47,7 @@ HAND_OVER_WAIT_S, LEAVING_S = 2.0, 30.0
 
 
 class Held(Enum):
-    """What another member has of an output."""
+    """The state of an output on another member."""
 
     YES = auto()
     #: It had the output when it was last asked, which is long ago.
@@ -176,7 +176,7 @@ class OutputReplicator:
         except Exception:  # as for each periodic action, the next round follows as usual
             log.exception("background_action_failed", extra={"action": "OutputReplicator.replicate"})
 
-    # What there is.
+    # Listing the outputs and the members.
 
     async def _update(self) -> None:
         async with self._listing:
@@ -238,7 +238,7 @@ class OutputReplicator:
         token, run_id = attempt_of(name)
         return self._node.runs_here(run_id, token)
 
-    # What is to do.
+    # Asking and copying.
 
     def _is_due(self, name: str) -> bool:
         if name not in self._open:
