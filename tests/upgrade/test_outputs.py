@@ -1,4 +1,4 @@
-"""Nodes, workers and clients of release 0.4.0 and of this version read each other's outputs."""
+"""Nodes, workers and clients of older releases and of this version read each other's outputs."""
 
 import subprocess
 from contextlib import ExitStack
@@ -74,3 +74,29 @@ def test_each_release_reads_the_outputs_of_the_other(tmp_path, environment_of):
             for worker in fleet.workers:
                 if worker.alive:
                     worker.stop()
+
+
+@pytest.mark.timeout(300)
+def test_each_release_finds_a_line_of_a_worker_once(tmp_path, environment_of):
+    release = next(each for each in WITH_WHEEL if each.name == "0.5.0")
+    (tmp_path / "secret").write_text(SECRET)
+    cluster = Cluster(tmp_path, flags=("--secret-file", str(tmp_path / "secret"), "--profile", "wan"))
+    old, *new = cluster.nodes
+    old.command[:0] = ["env", *(f"{name}={value}" for name, value in environment_of(release).items())]
+    with ExitStack() as stack:
+        stack.callback(cluster.close)
+        cluster.start()
+        fleet = Fleet(cluster)
+        stack.callback((worker := fleet.spawn("one", via=new[0])).stop)
+        wait_connected(worker)
+        fleet.add_job("say", shell="echo needle")
+        runs = sorted(fleet.ended(fleet.start_run("say"))["id"] for _ in range(20))
+
+        def is_copied():
+            at_old, *at_new = ({path.name for path in node.data_dir.glob("output-copies/*.gz")} for node in (old, *new))
+            return len(at_old.union(*at_new)) == len(runs) and at_new[0] ^ at_new[1] <= at_old
+
+        wait_for(is_copied, "the second copies", 90)
+        for node in cluster.nodes:
+            _, found = node.request("GET", "/v1/logs?text=needle", headers=fleet._headers)
+            assert (sorted(line["run"] for line in found["lines"]), found["unsearched"]) == (runs, [])

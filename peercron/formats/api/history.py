@@ -323,6 +323,7 @@ class FoundLine(TypedDict):
 
     scheduled_for: the slot of the run; empty: not known any more
     node: the node that ran the attempt; empty: not known any more
+    token: fencing token of the attempt; missing if a node of release 0.5 has found the line
     """
 
     job: str
@@ -330,6 +331,7 @@ class FoundLine(TypedDict):
     scheduled_for: str
     node: str
     line: str
+    token: NotRequired[int]
 
 
 class FoundLines(TypedDict):

@@ -17,6 +17,8 @@ from peercron.daemon.background import output_sender
 from peercron.daemon.background.output_keepers import CannotCheck, KeeperRequests
 from peercron.daemon.background.output_replicator import CHECK_EVERY_S, RECENT_S
 from peercron.daemon.http.interfaces import BACKGROUND
+from peercron.daemon.http.outputs.stored import FORWARDED
+from peercron.daemon.http.routes.monitoring import log_search
 from peercron.execution.outputs.checksums import add_checksums
 from peercron.execution.outputs.output import Output
 from peercron.execution.process_attempts import file_stem
@@ -25,6 +27,7 @@ from tests.daemon.http.conftest import NOW_MS
 
 TEXT = b"".join(b"line %d\n" % n for n in range(1_000))
 LONG = (TEXT * 400)[: 3 * MIB]
+SEARCH = "/v1/logs?text=disk&since=2020-01-01T00:00:00Z"
 
 
 class Members(dict):
@@ -227,6 +230,35 @@ async def test_a_line_in_two_copies_is_found_once(members):
     await members.settle()
     found = (await members["n2"].get("/v1/logs?text=line+999&since=2020-01-01T00:00:00Z")).json
     assert [line["line"] for line in found["lines"]] == ["line 999"]
+
+
+def keep_copies(members, holders):
+    """Give the members copies of the parts of a run that the state has forgotten. `holders`: token -> members."""
+    for token, names in holders.items():
+        for name in names:
+            (folder := members.folder / name / "output-copies").mkdir(parents=True, exist_ok=True)
+            (folder / f"{token}-a%2F1.log.gz").write_bytes(gzip.compress(b"disk full\n" * 2))
+
+
+async def test_equal_lines_of_different_attempts_are_all_found(members):
+    keep_copies(members, {7: ["n1", "n2"], 8: ["n2", "n3"], 9: ["n3", "n1"]})
+    for site in members.values():
+        lines = (await site.get(SEARCH)).json["lines"]
+        assert len(lines) == 6
+        assert sorted(line["token"] for line in lines) == [7, 7, 8, 8, 9, 9]
+
+
+async def test_only_one_member_gives_a_line_to_a_node_of_release_0_5(members):
+    keep_copies(members, {7: ["n1", "n2"], 8: ["n2", "n3"], 9: ["n1", "n2", "n3"], 10: ["n3"]})
+    answers = [(await site.ask("GET", SEARCH, headers={FORWARDED: "old"})).json for site in members.values()]
+    assert [len(answer["lines"]) for answer in answers] == [4, 2, 2]
+
+
+async def test_a_node_of_release_0_5_gets_a_line_whose_other_holder_does_not_answer_in_time(members, monkeypatch):
+    keep_copies(members, {7: ["n1", "n2"]})
+    monkeypatch.setattr(log_search, "COMPARISON_S", 0.0)
+    answer = (await members["n2"].ask("GET", SEARCH, headers={FORWARDED: "old"})).json
+    assert len(answer["lines"]) == 2
 
 
 async def test_only_names_of_outputs_are_checked(members):

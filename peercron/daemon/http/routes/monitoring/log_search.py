@@ -23,7 +23,8 @@ from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import start_ms
-from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, PEERS, node_of
+from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, PEERS, node_of
+from peercron.daemon.http.outputs.found_lines import without_duplicates
 from peercron.daemon.http.outputs.stored import FORWARDED
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.execution.outputs.search import Match, find_text
@@ -33,6 +34,10 @@ from peercron.views.json_rows import instant
 
 #: How long another node may take to search its outputs.
 NODE_S: Final = 10.0
+#: For a node of release 0.5, a member compares its lines with those of the others until this long after the request.
+COMPARISON_S: Final = 0.8 * NODE_S
+#: Header of a forwarded search: its sender drops duplicates itself. Release 0.5 does not.
+DROPS_DUPLICATES: Final = "Peercron-Drops-Duplicates"
 
 
 @serves(api.SEARCH_LOGS)
@@ -48,13 +53,18 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     except ValueError as error:
         raise BadRequest("query.text", str(error)) from None
     limit, since_ms = query.limit, start_ms(request, query.since)
+    began_s = request.app[CLOCK].monotonic()
     node, state = node_of(request), await fresh_state(request)
     others = [] if FORWARDED in request.headers else _others(node, state)
-    asked = [asyncio.ensure_future(_ask(request, node, member)) for member in others]
+    asked = [asyncio.ensure_future(_ask(request, node, member, NODE_S)) for member in others]
     damaged: list[str] = []
     search = partial(_search, node, state, (query.text, since_ms / 1_000, query.job), limit + 1, damaged.append)
-    answers, more = [await asyncio.to_thread(search)], False
-    unsearched = [node.name] if damaged else []
+    own = await asyncio.to_thread(search)
+    more = len(own) > limit
+    if FORWARDED in request.headers and DROPS_DUPLICATES not in request.headers:
+        left_s = began_s + COMPARISON_S - request.app[CLOCK].monotonic()
+        own = await _share_of(request, _others(node, state), own, left_s)
+    answers, unsearched = [own], [node.name] if damaged else []
     for name in damaged:
         request.app[BACKGROUND].output_sender.replicator.note_damage(name)
     for member, answer in zip(others, await asyncio.gather(*asked), strict=True):
@@ -64,24 +74,29 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
             answers.append(answer["lines"])
             unsearched += answer["unsearched"]
             more = more or answer["more"]
-    lines = _without_duplicates(answers)
+    lines = list(chain.from_iterable(without_duplicates(answers)))
     lines.sort(key=lambda line: line["scheduled_for"], reverse=True)
     return {"lines": lines[:limit], "unsearched": unsearched, "more": more or len(lines) > limit}
 
 
-def _without_duplicates(answers: list[list[api.FoundLine]]) -> list[api.FoundLine]:
-    """Join the lines of several nodes. Up to two have each output, so a line counts only at the first that has it."""
-    # If the state no longer records which node ran an attempt, `node` is empty for a line from a copy. Those come last.
-    groups = [[line for line in lines if bool(line["node"]) is named] for named in (True, False) for lines in answers]
-    joined: list[api.FoundLine] = []
-    for group in groups:
-        seen = {_identity(line) for line in joined} | {(line["run"], line["line"], "") for line in joined}
-        joined += [line for line in group if _identity(line) not in seen]
-    return joined
+async def _share_of(
+    request: web.Request, others: list[Member], own: list[api.FoundLine], left_s: float
+) -> list[api.FoundLine]:
+    """Return those of this node's lines that no other member gives to a node of release 0.5, which would show both.
 
-
-def _identity(line: api.FoundLine) -> tuple[str, str, str]:
-    return line["run"], line["line"], line["node"]
+    A member of that release gives all that it has. Among the others, the first by name gives a line. If a member does
+    not answer within `left_s`, a line may come twice, but none is lost.
+    """
+    node = node_of(request)
+    if all(line["node"] == node.name for line in own):  # none is from a copy
+        return own
+    answers = await asyncio.gather(*(_ask(request, node, member, left_s) for member in others))
+    earlier = [
+        [line for line in answer["lines"] if "token" not in line or member.info.name < node.name]
+        for member, answer in zip(others, answers, strict=True)
+        if answer is not None
+    ]
+    return without_duplicates([*earlier, own])[-1]
 
 
 def _others(node: NodePort, state: ClusterState) -> list[Member]:
@@ -143,20 +158,21 @@ def _view(state: ClusterState, run: Run | None, match: Match, ran_on: str) -> ap
         "scheduled_for": instant(slot_ms) or "",
         "node": name_of(state, member) if member else ran_on,
         "line": match.line,
+        "token": match.token,
     }
 
 
-async def _ask(request: web.Request, node: NodePort, member: Member) -> api.FoundLines | None:
+async def _ask(request: web.Request, node: NodePort, member: Member, timeout_s: float) -> api.FoundLines | None:
     """Ask another node to search its outputs. Return its response, or None if the request failed."""
     certificates = request.app[CERTIFICATES]
     credentials = forwarded_credentials(request)
     try:
         async with (
-            asyncio.timeout(NODE_S),
+            asyncio.timeout(timeout_s),
             request.app[PEERS].get(
                 url_of(node, member, api.SEARCH_LOGS.path),
                 params=dict(request.query),
-                headers={FORWARDED: node.name, **credentials},
+                headers={FORWARDED: node.name, DROPS_DUPLICATES: "1", **credentials},
                 ssl=certificates.current.http_client if certificates else True,
             ) as response,
         ):
