@@ -149,7 +149,12 @@ class DamagedMember:
         try:
             self.remains = remains = Remains((last_kept(path) if has_given_up else None) or path)
             self.backup_folder = backup_folder(path, backup_dir)
-            self._backups = list_backups(self.backup_folder)
+            #: Why the backups cannot be listed, or "". The other ways out do not need them.
+            self.backup_error = ""
+            try:
+                self._backups = list_backups(self.backup_folder)
+            except OSError as error:
+                self._backups, self.backup_error = [], f"{self.backup_folder} cannot be read: {error.strerror}"
             self._about = _about_history(path / HISTORY)
         except BaseException:
             self._unlock()

@@ -165,6 +165,26 @@ def test_backups_in_another_folder_are_not_overlooked(member: Member, tmp_path: 
     assert "give --backup-dir" not in recover(member.path, "--backup-dir", str(tmp_path)).stdout
 
 
+@pytest.mark.parametrize("peers", [(A,), (A, B, C)])
+def test_an_unreadable_folder_of_backups_blocks_no_other_way_out(tmp_path: Path, peers: tuple[str, ...]) -> None:
+    member = Member(tmp_path / "a", peers)
+    member.put("k1", "k2", "k3").flip("log/wal-*", b"k2")
+    (tmp_path / "share").touch()
+    backups, why = ("--backup-dir", str(tmp_path / "share")), "share cannot be read: Not a directory"
+    shown = recover(member.path, *backups)
+    assert (shown.exit_code, why in shown.stdout, "To lose the least" in shown.output) == (0, True, False)
+    refused = recover(member.path, "--from-backup", "--force-new-cluster", *backups, *CONFIRM)
+    assert (refused.exit_code != 0, why in refused.output) == (True, True)
+    assert recover(member.path, "--from-peers" if peers[1:] else "--from-log", *backups, *CONFIRM).exit_code == 0
+
+
+def test_no_empty_cluster_is_advised_while_the_backups_are_unreadable(member: Member) -> None:
+    shutil.rmtree(member.path / "log")
+    (member.path / "backups").touch()
+    shown = recover(member.path)
+    assert (shown.exit_code, "cannot be read" in shown.stdout, "empty cluster" in shown.output) == (1, True, False)
+
+
 def test_the_snapshot_makes_up_for_the_first_frame_of_its_segment(member: Member) -> None:
     member.put("k1").snapshot(keeps_entries=True).put("k2").flip("log/wal-*", b"k1")
     assert "loses nothing" in recover(member.path, "--from-log", *CONFIRM).stdout

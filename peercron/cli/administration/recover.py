@@ -32,6 +32,7 @@ NOTHING_LEFT: Final = (
     "Give --backup-dir if the backups are elsewhere. Otherwise move the data directory aside, and start the node: "
     "it founds an empty cluster."
 )
+BACKUPS_UNKNOWN: Final = "To see what the backups have, make their folder readable, and run this command again."
 START: Final = "Start this node as before."
 OTHERS_LOST: Final = "The other members cannot return to this cluster, and changes that only they have are lost."
 
@@ -179,8 +180,9 @@ def _show_damage(member: Any, request: _Request, damage: str) -> int:
         "last_change": None if last_ms is None else format_instant(last_ms),
         "from_peers": not was_alone,
         **{f"from_{source}": offer for source, offer in offers.items()},
+        "backup_error": member.backup_error,
     }
-    no_backup = f"{member.backup_folder} has no intact backup of this node"
+    no_backup = member.backup_error or f"{member.backup_folder} has no intact backup of this node"
     if request.backup_dir is None:
         no_backup += "\ngive --backup-dir if the node has one"
     lines = [
@@ -196,7 +198,9 @@ def _show_damage(member: Any, request: _Request, damage: str) -> int:
     found = [source for source, offer in offers.items() if offer]
     best = max(found, key=lambda source: (offers[source] or {})["index"], default="")
     advice = [] if was_alone else [f"Run: {request.command('--from-peers')}"]
-    if best and was_alone:
+    if member.backup_error:
+        advice.append(BACKUPS_UNKNOWN)
+    elif best and was_alone:
         advice = [CONSEQUENCES, f"To lose the least, run: {request.command(f'--from-{best}')}"]
     elif best:
         command = request.command(f"--from-{best}", "--force-new-cluster")
@@ -215,6 +219,8 @@ def _go_on(member: Any, request: _Request) -> int:
             f"other members may have all of the data, so nothing was changed; run `{request.command('--from-peers')}`, "
             "or add --force-new-cluster if they are gone for good"
         )
+    if request.source == "backup" and member.backup_error:
+        raise DataDirError(f"{member.backup_error}; nothing was changed; make it readable, or give --backup-dir")
     offer = member.from_log() if request.source == "log" else member.from_backup()
     if (row := _offer_row(offer)) is None:
         lacking = "no part of the log is" if request.source == "log" else f"no backup in {member.backup_folder} is"
