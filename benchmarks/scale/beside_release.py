@@ -12,6 +12,7 @@ start      A run on all workers of `benchmarks.scale.workers`. Each checkout run
            checkout after the other. The last run has a long script, and gives the size of a snapshot.
 burst      The processor time of three voters for 3,000 commands that are due at once. Outputs are synced and copied
            after their runs, so it is also given with the next 40 s. Each trial has new clusters, in alternating order.
+outputs    The same burst, with commands that print one line each.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ from benchmarks.throughput import job_burst
 from benchmarks.throughput.command_start_latency import cpu_seconds
 from benchmarks.throughput.slot_lag import FrequentJobs
 
-PARTS = ("idle", "failover", "death", "start", "burst")
+PARTS = ("idle", "failover", "death", "start", "burst", "outputs")
 BURST_JOBS = 3_000
 AFTER_BURST_S = 40.0
 SETTLE_S = 3.0
@@ -134,19 +135,20 @@ async def measure_start(folder: Path, checkout: Path, samples: Samples, *, size:
         samples[f"snapshot file with {size:,} live parts of a 30 KB script, MB"].append(len(snapshot) / 1e6)
 
 
-async def measure_burst(folder: Path, checkout: Path, samples: Samples) -> None:
+async def measure_burst(folder: Path, checkout: Path, samples: Samples, *, prints: bool) -> None:
+    title = f"{BURST_JOBS:,} commands" + " that print" * prints
     async with plain_clusters(folder, [checkout]) as (cluster,):
         leader, due_s = await wait_until_ready(cluster), time.time() + 2 + BURST_JOBS * job_burst.CREATE_S_PER_JOB
-        await job_burst.create_jobs(leader, BURST_JOBS, "command", 0, datetime.fromtimestamp(due_s, UTC))
+        await job_burst.create_jobs(leader, BURST_JOBS, "command", 0, datetime.fromtimestamp(due_s, UTC), prints=prints)
         if time.time() > due_s:
             raise BenchmarkFailed("creating the jobs took too long")
         await asyncio.sleep(due_s - time.time())
         roots = [node.process.pid for node in cluster.nodes if node.process]
         before_s = cpu_seconds(roots)
         await job_burst.attempts_when_done(leader, BURST_JOBS)
-        samples[f"{BURST_JOBS:,} commands, CPU s"].append(cpu_seconds(roots) - before_s)
+        samples[f"{title}, CPU s"].append(cpu_seconds(roots) - before_s)
         await asyncio.sleep(AFTER_BURST_S)
-        samples[f"the same with the next {AFTER_BURST_S:g} s, CPU s"].append(cpu_seconds(roots) - before_s)
+        samples[f"{title} and the next {AFTER_BURST_S:g} s, CPU s"].append(cpu_seconds(roots) - before_s)
 
 
 async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
@@ -164,9 +166,11 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
     if "start" in parts:
         for at, (checkout, samples) in enumerate(zip(checkouts, columns, strict=True)):
             await measure_start(folder / f"fleet-{at}", checkout, samples, size=options.workers, runs=options.runs)
-    for trial in range(options.runs if "burst" in parts else 0):
-        for at in (trial % 2, 1 - trial % 2):
-            await measure_burst(folder / f"burst-{trial}-{at}", checkouts[at], columns[at])
+    for part in ("burst", "outputs"):
+        for trial in range(options.runs if part in parts else 0):
+            for at in (trial % 2, 1 - trial % 2):
+                own = folder / f"{part}-{trial}-{at}"
+                await measure_burst(own, checkouts[at], columns[at], prints=part == "outputs")
     return columns
 
 

@@ -58,11 +58,12 @@ class CallCounter:
             writer.close()
 
 
-async def create_jobs(node: Node, jobs: int, kind: str, port: int, at: datetime) -> None:
+async def create_jobs(node: Node, jobs: int, kind: str, port: int, at: datetime, *, prints: bool = False) -> None:
+    command = ["echo", "done"] if prints else ["true"]
     for first in range(0, jobs, CREATED_AT_ONCE):
         names = range(first, min(jobs, first + CREATED_AT_ONCE))
         tasks = {
-            f"job-{n}": {"http": {"url": f"http://127.0.0.1:{port}/{n}"}} if kind == "http" else {"command": ["true"]}
+            f"job-{n}": {"http": {"url": f"http://127.0.0.1:{port}/{n}"}} if kind == "http" else {"command": command}
             for n in names
         }
         document = {"jobs": {name: task | {"at": at.isoformat()} for name, task in tasks.items()}}
