@@ -105,6 +105,8 @@ def change_of(state: ClusterState, command: Command) -> tuple[str, str]:
     """
     if isinstance(command, RecordChange):
         return command.what, command.name
+    if isinstance(command, DrainMember) and not command.drained:
+        return "undrain_member", name_of(state, command.member)
     if isinstance(command, AckItems | NackItems | ExtendDelivery):
         name = delivery.queue if (delivery := state.deliveries.get(command.token)) is not None else ""
     elif isinstance(command, ConfirmDown | DrainMember | RemoveWorker):

@@ -13,7 +13,7 @@ from peercron.core.commands.alerts import RouteAlerts, SilenceAlerts
 from peercron.core.commands.audit import RecordChange
 from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob
 from peercron.core.commands.leases import OpenClient
-from peercron.core.commands.members import ConfirmDown
+from peercron.core.commands.members import ConfirmDown, DrainMember
 from peercron.core.commands.message_queues import AckItems, PutItem, ReceiveItems
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.commands.runs import CancelRun, RetryFlow, RunJob
@@ -89,6 +89,8 @@ def test_changes_of_data_do_not_displace_other_changes(state: ClusterState) -> N
         (OpenClient("mailer", 5_000, "crm"), ("open_client", "crm/mailer")),
         (RemoveOfflineWorkers("web"), ("remove_offline_workers", "web")),
         (ConfirmDown("id-a"), ("confirm_down", "a")),
+        (DrainMember("id-a"), ("drain_member", "a")),
+        (DrainMember("id-a", drained=False), ("undrain_member", "a")),
     ],
 )
 def test_the_audit_log_names_the_change_and_its_object(command: Command, expected: tuple[str, str]) -> None:
