@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
+from peercron.core.limits import GAP_SLOTS_MAX
 from peercron.core.model.alerts import OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.problem_kinds import KINDS
@@ -33,6 +34,8 @@ LATER_SUCCESS: Final = "a later slot succeeded"
 RUNS_AGAIN: Final = "runs again now"
 _OF_JOBS: Final = frozenset(kind.name for kind in KINDS.values() if kind.subject == "job")
 _WITH_ERROR: Final = frozenset({ProblemKind.FAILED, ProblemKind.FLOW, ProblemKind.FLAPPING})
+#: The oldest slots of a long gap share one entry of the ledger.
+LONG_GAP: Final = f"earlier slots may be missed too, because only {GAP_SLOTS_MAX + 1:,} of one gap are counted"
 
 
 class Standing(Enum):
@@ -88,7 +91,8 @@ class ListedProblem(NamedTuple):
         return self.covered_by is None and self.standing in (Standing.OPEN, Standing.RECOVERED)
 
     def with_notes(self, text: str) -> str:
-        return "; ".join(filter(None, [text, *self.notes]))
+        may_be_more = self.kind == ProblemKind.MISSED and self.times > GAP_SLOTS_MAX
+        return "; ".join(filter(None, [text, LONG_GAP * may_be_more, *self.notes]))
 
 
 def wording_of(kind: str) -> Wording:

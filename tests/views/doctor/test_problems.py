@@ -6,11 +6,13 @@ import pytest
 
 from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.runs import RunJob
+from peercron.core.limits import GAP_SLOTS_MAX
 from peercron.core.model.alerts import OpenAlert, ProblemKind, problem_id
 from peercron.core.model.policies import Misfire
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState
 from peercron.views.doctor.finding import Severity
+from peercron.views.problems.problem import ListedProblem
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, only_run, put
 from tests.views.listed_problems import findings, run_slots, troubles_of
 
@@ -61,6 +63,12 @@ def test_all_slots_that_were_missed_since_the_last_success_are_counted() -> None
     fired(state, NOW + 2 * SECOND, now_ms=NOW + 2 * HOUR)
     (finding,) = findings(state, NOW + 2 * HOUR)
     assert (finding.check, finding.what[:40]) == ("slots_missed", "2 slots were missed, the first 1h 0m ago")
+
+
+@pytest.mark.parametrize("times", [GAP_SLOTS_MAX, GAP_SLOTS_MAX + 1])
+def test_the_count_of_a_long_gap_is_not_given_as_exact(times: int) -> None:
+    problem = ListedProblem(ProblemKind.MISSED.value, "default/x", NOW, NOW, "", times=times)
+    assert ("earlier slots may be missed too" in problem.with_notes("")) == (times > GAP_SLOTS_MAX)
 
 
 @pytest.mark.parametrize(
