@@ -78,11 +78,22 @@ def list_backups(folder: Path) -> list[Backup]:
 
     Those of one data directory are in the order of their states, even if its clock was wrong for a while.
     """
+    return read_folder(folder)[0]
+
+
+def read_folder(folder: Path, origin: str = "") -> tuple[list[Backup], list[str]]:
+    """Like `list_backups`, but also return a sentence on each unreadable backup: of all, or of this origin."""
     try:
-        names = os.listdir(folder)
+        names = sorted(filter(is_backup_name, os.listdir(folder)))
     except FileNotFoundError:
-        return []
-    return newest_first([found for name in names if (found := read_backup(folder / name)) is not None])
+        return [], []
+    found, problems = [], []
+    for name in names:
+        if (backup := read_backup(folder / name)) is not None:
+            found.append(backup)
+        elif name.endswith(f"{origin}.snapshot") and os.path.lexists(folder / name):
+            problems.append(f"{folder / name} is damaged, or belongs to another user")
+    return newest_first(found), problems
 
 
 def newest_first(backups: list[Backup]) -> list[Backup]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from peercron.cli.options import Options
 from peercron.cli.output import Column, format_instant, print_data_line, print_line, print_rows
 from peercron.cli.progress import format_size, with_progress
-from peercron.client.backup_files import FOLDER, backup_view, is_backup_name, list_backups, newest_first
+from peercron.client.backup_files import FOLDER, backup_view, is_backup_name, newest_first, read_folder
 from peercron.errors import PeercronError, Refused, Unreachable
 from peercron.system.text.control_characters import printable
 
@@ -65,11 +65,9 @@ def in_directory(directory: Path) -> Listing:
     for folder in (directory, directory / FOLDER, *(each / FOLDER for each in inner)):
         try:
             with suppress(NotADirectoryError):
-                backups = list_backups(folder)
+                backups, unreadable = read_folder(folder)
                 found += backups
-                names = set(filter(is_backup_name, os.listdir(folder))) if os.path.isdir(folder) else set()
-                unread = sorted(names - {each.path.name for each in backups})
-                problems += [f"{folder / name} is damaged, or belongs to another user" for name in unread]
+                problems += unreadable
         except OSError as error:
             problems.append(f"cannot read {folder}: {error.strerror}")
     return Listing([{**backup_view(each), "file": str(each.path)} for each in newest_first(found)], problems)
@@ -77,11 +75,12 @@ def in_directory(directory: Path) -> Listing:
 
 def print_list(options: Options, listing: Listing) -> None:
     rows = listing.rows
-    has_several_clusters = len({row["cluster"] for row in rows}) > 1
+    has_foreign = any(map(_is_foreign, rows))
+    has_several_clusters = has_foreign or len({row["cluster"] for row in rows}) > 1
     columns: tuple[Column[dict[str, Any]], ...] = (
         Column("BACKUP", lambda row: row["file"]),
         Column("SAVED", lambda row: format_instant(row["saved_at"], options), priority=1),
-        Column("CLUSTER", lambda row: row["cluster"], wide=not has_several_clusters),
+        Column("CLUSTER", lambda row: row["cluster"] + " *" * _is_foreign(row), wide=not has_several_clusters),
         Column("JOBS", lambda row: str(row["jobs"])),
         Column("KEYS", lambda row: str(row["keys"]), priority=3),
         Column("SIZE", lambda row: format_size(row["size"]), priority=2),
@@ -92,10 +91,16 @@ def print_list(options: Options, listing: Listing) -> None:
     for problem in listing.problems:
         print_line(f"peercron: {problem}", err=True)
     if options.for_people and rows:
-        example = shlex.quote(rows[0]["file"]) if len(rows) == 1 else "BACKUP"
+        if has_foreign:
+            print_data_line("* saved by another cluster, or by a removed member")
+        example = shlex.quote(rows[0]["file"]) if len(rows) == 1 and not has_foreign else "BACKUP"
         print_data_line(f"to restore one: peercron snapshot restore {example} --force")
     elif options.for_people and not listing.problems:
-        print_data_line("no backups found; a member saves its first one once the cluster has jobs or other data")
+        print_data_line("no backups found; a member with jobs or other data saves one within an hour")
+
+
+def _is_foreign(row: dict[str, Any]) -> bool:
+    return not row.get("by_member", True)
 
 
 @contextmanager

@@ -44,6 +44,8 @@ class Backups:
     def __init__(self, node: NodePort, clock: Clock) -> None:
         self._node, self._clock = node, clock
         self.folder = backup_folder(node.settings.data_dir, node.settings.backup_dir)
+        #: Where its backups are. The default folder still has those from before `--backup-dir` was set.
+        self.folders = tuple(dict.fromkeys((backup_folder(node.settings.data_dir, None), self.folder)))
         self._store = BackupStore(self.folder, node.settings.data_dir)
         self._threads, self._calls = asyncio.Semaphore(THREADS_MAX), Tasks()
         self._last: Last | None = None

@@ -53,6 +53,7 @@ class BackupView(TypedDict):
     path: where the file is on the member's host
     saved_by: the member that has saved it
     size: in bytes
+    by_member: false if no present member has saved it, but another cluster or a removed member
     """
 
     name: str
@@ -65,6 +66,7 @@ class BackupView(TypedDict):
     jobs: Count
     runs: Count
     keys: Count
+    by_member: NotRequired[bool]
 
 
 class NodeBackups(TypedDict):

@@ -15,6 +15,8 @@ from aiohttp import web
 
 from peercron.cli import options, progress
 from peercron.cli.administration import snapshots
+from peercron.client.backup_files import read_folder
+from peercron.daemon.http.routes.administration import backups as backup_routes
 from peercron.daemon.http.routes.administration import snapshots as snapshot_routes
 from peercron.errors import OutcomeUnknown
 from tests.cli.cluster.test_members import Terminal
@@ -266,6 +268,15 @@ def test_the_backups_in_a_directory_are_listed_without_a_node(shell: Shell, tmp_
         assert (result.exit_code, result.stdout, f"{bad} is damaged" in result.stderr) == (0, f"{good}\n", True)
     assert f"peercron snapshot restore {good} --force" in shell.ok("snapshot", "list", str(folder))
     assert shell("snapshot", "list", str(tmp_path / "none")).exit_code == 1
+
+
+def test_the_backup_of_another_cluster_is_marked_and_not_recommended(
+    shell: Shell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backup_routes, "read_folder", lambda _, origin: read_folder(tmp_path, origin))
+    (tmp_path / "20270115T080000Z-n1-0123abcd.snapshot").write_bytes(SMALL)
+    shown = shell.ok("snapshot", "list")
+    assert (f"{HEADER.cluster} *" in shown, "restore BACKUP --force" in shown) == (True, True)
 
 
 def test_a_backup_that_no_member_has_is_not_found(shell: Shell) -> None:

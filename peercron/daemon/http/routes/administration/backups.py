@@ -13,7 +13,15 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from peercron.client.backup_files import backup_view, is_backup_name, list_backups, read_backup
+from peercron.client.backup_files import (
+    Backup,
+    backup_view,
+    is_backup_name,
+    newest_first,
+    origin_of,
+    read_backup,
+    read_folder,
+)
 from peercron.core.model.members import Member
 from peercron.core.queries.late_founders import joined_members
 from peercron.daemon.background.outgoing_session import url_of
@@ -26,6 +34,7 @@ from peercron.daemon.http.routes.cluster.members import require_member
 from peercron.errors import Busy, Refused
 from peercron.formats.api import snapshots as api
 from peercron.formats.api.endpoint import NoQuery
+from peercron.node.backup_store import BACKUPS_MAX
 
 #: How long a member may take to list its folder, and how long this node waits for its answer.
 LIST_S: Final = 2.0
@@ -54,14 +63,23 @@ async def list_of_members(request: web.Request, _: NoQuery) -> api.BackupList:
 
 async def _list_here(request: web.Request) -> api.NodeBackups:
     node, backups = node_of(request), request.app[BACKGROUND].backups
-    try:
-        found = await backups.in_thread(LIST_S, list_backups, backups.folder)
-    except OSError as error:
-        return _failure(node.name, f"cannot read {backups.folder}: {error.strerror or error}")
-    problem = node.counters.backup_problem
-    if len(found) > LISTED_MAX and not problem:
-        problem = f"only the newest {LISTED_MAX} of the {len(found)} backups in {backups.folder} are listed"
-    return {"node": node.name, "backups": [backup_view(each) for each in found[:LISTED_MAX]], "problem": problem}
+    origins = {each.info.name: origin_of(each.info.incarnation) for each in node.state.members.values()}
+    found: list[Backup] = []
+    problems = [node.counters.backup_problem]
+    for folder in backups.folders:
+        try:
+            listed, unreadable = await backups.in_thread(LIST_S, read_folder, folder, origins.get(node.name, ""))
+        except OSError as error:
+            listed, unreadable = [], [f"cannot read {folder}: {error.strerror or error}"]
+        found += listed
+        problems += unreadable[:BACKUPS_MAX]
+    found = newest_first(list({each.path.name: each for each in found}.values()))
+    if len(found) > LISTED_MAX:
+        problems.append(f"only the newest {LISTED_MAX} of the {len(found)} backups in {backups.folder} are listed")
+    views: list[api.BackupView] = [
+        {**backup_view(each), "by_member": each.origin in origins.values()} for each in found[:LISTED_MAX]
+    ]
+    return {"node": node.name, "backups": views, "problem": "; ".join(filter(None, problems))}
 
 
 async def _list_there(request: web.Request, member: Member) -> api.NodeBackups:
@@ -120,12 +138,15 @@ async def get_backup(request: web.Request, query: api.BackupQuery) -> web.Stream
 async def _pieces_here(request: web.Request, name: str) -> AsyncGenerator[bytes]:
     """Yield an empty piece once the file is found, and then its bytes."""
     backups = request.app[BACKGROUND].backups
-    try:
-        backup = await backups.in_thread(PIECE_S, read_backup, backups.folder / name)
-    except OSError as error:
-        raise Busy(f"cannot read {backups.folder / name}: {error.strerror or error}") from None
-    if backup is None:
-        raise _not_found(name, node_of(request).name)
+    failure: Exception = _not_found(name, node_of(request).name)
+    for folder in backups.folders:
+        try:
+            if (backup := await backups.in_thread(PIECE_S, read_backup, folder / name)) is not None:
+                break
+        except OSError as error:
+            failure = Busy(f"cannot read {folder / name}: {error.strerror or error}")
+    else:
+        raise failure
     yield b""
     for offset in range(0, backup.size, PIECE_BYTES):
         yield await backups.in_thread(PIECE_S, _read_piece, backup.path, offset)

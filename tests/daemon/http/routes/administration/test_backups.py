@@ -10,6 +10,7 @@ import pytest
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
+from peercron.core.row_copies import replace
 from peercron.daemon.http.interfaces import BACKGROUND
 from peercron.daemon.http.routes.administration import snapshots
 from peercron.errors import NoLeader
@@ -35,6 +36,29 @@ async def test_a_member_lists_and_fetches_the_backup_of_another_without_a_leader
     assert found == [("n1", [], ""), ("n2", [str(file)], "")]
     assert (await one.get(f"/v1/backups/{file.name}?node=n2")).body == file.read_bytes()
     assert (await one.get(f"/v1/backups/{file.name}")).status == 404
+
+
+async def test_the_backups_from_before_a_backup_dir_stay_in_reach(pair, start_site, tmp_path):
+    _, _, file = pair
+    moved = await start_site("n3", data_dir=str(tmp_path / "n2"), backup_dir=str(share := tmp_path / "share"))
+    for problem in ("", f"cannot read {share}: Not a directory"):
+        own = (await moved.get("/v1/backups")).json["nodes"][-1]
+        assert ([row["path"] for row in own["backups"]], own["problem"]) == ([str(file)], problem)
+        assert (await moved.get(f"/v1/backups/{file.name}")).body == file.read_bytes()
+        share.touch()
+
+
+async def test_a_member_names_its_damaged_backup_and_marks_those_of_strangers(pair):
+    one, _, file = pair
+    members = one.node.state.members
+    members["id-n2"] = replace(members["id-n2"], info=replace(members["id-n2"].info, incarnation="two"))
+    (foreign := file.with_name("20200101T000000Z-n2-0123abcd.snapshot")).write_bytes(file.read_bytes())
+    file.with_name("20200102T000000Z-n2-0123abcd.snapshot").touch()
+    own = (await one.get("/v1/backups")).json["nodes"][-1]
+    assert {row["name"]: row["by_member"] for row in own["backups"]} == {file.name: True, foreign.name: False}
+    assert own["problem"] == ""
+    file.write_bytes(b"")
+    assert f"{file} is damaged" in (await one.get("/v1/backups")).json["nodes"][-1]["problem"]
 
 
 async def test_only_backups_are_served(pair):
