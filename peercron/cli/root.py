@@ -103,13 +103,13 @@ SECTIONS = {
             "peercron.cli.administration.authority:authority", "Print the certificate or the pin of --tls auto."
         ),
         "snapshot": LazyCommand(
-            "peercron.cli.administration.snapshots:snapshot", "Save the whole cluster to a file, or restore it."
+            "peercron.cli.administration.snapshots:snapshot", "List backups, save the cluster to a file, or restore it."
         ),
         "rewind": LazyCommand(
             "peercron.cli.administration.rewinds:rewind", "Take the cluster's time back after a clock was ahead."
         ),
         "recover": LazyCommand(
-            "peercron.cli.administration.recover:recover", "Start a new cluster from one node if the majority is lost."
+            "peercron.cli.administration.recover:recover", "Repair damaged data, or start a new cluster from one node."
         ),
         "config": LazyCommand(
             "peercron.cli.administration.show_config:config",

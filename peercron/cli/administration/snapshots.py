@@ -103,7 +103,7 @@ def inspect(file: Path) -> None:
 @yes_option
 @common()
 def restore(file: Path, force: bool, yes: bool) -> None:
-    """Restore the snapshot in FILE into a new cluster.
+    """Restore the snapshot in FILE.
 
     FILE may also be the name of a backup in `peercron snapshot list`, on whichever member it is. If the cluster already
     has data, the restore is refused unless --force is given.
