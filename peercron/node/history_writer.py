@@ -29,7 +29,7 @@ from peercron.clock import SystemClock
 from peercron.core import rules
 from peercron.core.apply.ledger import entries_kept
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import DELETED_JOBS_KEPT
+from peercron.core.limits import DELETED_JOBS_KEPT, GENERATION_SHIFT
 from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident, Unwritten
 from peercron.core.model.rewinds import Rewind
 from peercron.core.queries.history_rows import known_moves, known_rows
@@ -110,6 +110,8 @@ class History:
         self._generation = machine.generation
         #: Why the file cannot be written. Empty: no problem.
         self.problem = ""
+        #: See `HistoryPort`.
+        self.copy_problem = ""
         #: True during the pause after a failed write. Queries then do not wait for the pending rows.
         self._is_pausing = False
         #: The state as of the last turn. A snapshot from the leader replaces this object.
@@ -117,6 +119,8 @@ class History:
         #: True: the node has not applied a part of the log, and other nodes may have rows of it that the state lacks.
         self._has_skipped = False
         self._audit = AuditBacklog(machine.state)
+        #: The index and the time of the snapshot from which the node starts. None: the file was compared with them.
+        self._start: tuple[int, int] | None = machine.state.index, machine.state.now_ms
         #: How many syncs were asked for, and how many of those are done.
         self._syncs_asked = self._syncs_done = 0
         #: When the file is trimmed next. It is trimmed earlier if it is too large, unless that has not helped before.
@@ -409,6 +413,9 @@ class History:
     async def _write(self, file: HistoryFile) -> None:
         """Write the pending rows. If the file lacks earlier rows, first copy those from the ledger in the state."""
         loop, syncs = asyncio.get_running_loop(), self._syncs_asked
+        if self._start is not None:
+            await loop.run_in_executor(self._writer, _note_lost_log, file, *self._start)
+            self._start = None
         await self._write_audit(file, is_forced=self.is_behind or syncs > self._syncs_done)
         while (until_ms := self._behind_to_ms) is not None:
             state = self._machine.state
@@ -472,6 +479,15 @@ class History:
             file.add_gap(since_ms, gap_to_ms)
         file.add(rows, until_ms)
         file.begin_generation(state.generation)
+
+
+def _note_lost_log(file: HistoryFile, index: int, now_ms: int) -> None:
+    """Add a gap if the snapshot with this index and time begins a generation that the file has not seen.
+
+    Such a snapshot replaces a damaged log. Other members may have runs from the entries that were lost.
+    """
+    if index % (1 << GENERATION_SHIFT) == 0 and file.audit_through < index and file.through_ms < now_ms:
+        file.add_gap(file.through_ms, now_ms)
 
 
 def _follow_rewind(file: HistoryFile, rewind: Rewind) -> None:

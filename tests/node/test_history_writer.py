@@ -14,7 +14,7 @@ import pytest
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import DeleteJob
 from peercron.core.commands.rewinds import RewindTime
-from peercron.core.limits import RUNS_KEPT_PER_JOB
+from peercron.core.limits import GENERATION_SHIFT, RUNS_KEPT_PER_JOB
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.policies import Keep
@@ -700,3 +700,19 @@ async def test_a_copy_that_arrives_while_the_node_stops_is_refused(tmp_path: Pat
     await member.close()
     with pytest.raises(Refused, match="closed"):
         await member.history.fill(lambda _: None)
+
+
+async def test_the_time_that_a_damaged_log_has_lost_becomes_a_gap_once(member: Member, tmp_path: Path) -> None:
+    member.run(1)
+    await member.close()
+    written, first = member.state.index, 2 << GENERATION_SHIFT
+    recovered = from_snapshot(first)
+    recovered.generation, recovered.now_ms = 3, NOW + HOUR
+    for expected in ([Gap(NOW + 1_000, NOW + HOUR)], []):
+        again = Member(recovered, closed_file(tmp_path))
+        try:
+            assert await again.gaps() == expected
+            assert (await audit_of(again))[1][-1] == (written + 1, first)
+            await again.history.fill(lambda file: file.settle_gap(Gap(NOW + 1_000, NOW + HOUR), []))
+        finally:
+            await again.close()
