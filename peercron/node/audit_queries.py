@@ -61,6 +61,8 @@ async def find_holes(node: NodePort, through: int, since_ms: int) -> tuple[list[
                 why = "no other node has them" if gap.final else "this node is copying them from other nodes"
                 if gap is unwritten:
                     why = f"this node has not written them: {node.history.problem or 'it is still adding them'}"
+                elif node.history.copy_problem and not gap.final:
+                    why = f"this node cannot copy them: {node.history.copy_problem}"
                 holes.append(_hole(gap.first, min(gap.last, through), period, f"entries may be missing; {why}"))
         return holes
 

@@ -49,7 +49,7 @@ def unknown_periods(
     connection: sqlite3.Connection, history: HistoryPort, since_ms: int, until_ms: int
 ) -> list[MissingTime]:
     """Return the periods in which runs may be missing although the limits of the history would keep them."""
-    found = [_gap_view(gap) for gap in gaps(connection, since_ms, until_ms)]
+    found = [_gap_view(gap, history.copy_problem) for gap in gaps(connection, since_ms, until_ms)]
     if history.problem:
         found.append(_missing(None, until_ms, f"this node cannot write its history: {history.problem}"))
     elif history.is_behind:
@@ -66,8 +66,10 @@ def unknown_lines(node: str, periods: Sequence[MissingTime], since_ms: int) -> l
     return [ReportLine("history", node, since_ms, why, Look())]
 
 
-def _gap_view(gap: Gap) -> MissingTime:
+def _gap_view(gap: Gap, copy_problem: str) -> MissingTime:
     rest = "no other node has these runs" if gap.final else "this node is copying runs from other nodes"
+    if copy_problem and not gap.final:
+        rest = f"this node cannot copy them: {copy_problem}"
     return _missing(gap.from_ms or None, gap.through_ms, f"runs may be missing, or lack their duration; {rest}")
 
 

@@ -30,6 +30,8 @@ class HistoryPort(Protocol):
 
     #: Why the history cannot be written at the moment. Empty: there is no problem.
     problem: str
+    #: Why gaps cannot be filled from other members, and what to do. Empty: no known reason. The copier sets it.
+    copy_problem: str
     #: The periods whose runs may be missing in the file.
     gaps: Sequence[Gap]
     audit_gaps: Sequence[AuditGap]

@@ -265,7 +265,13 @@ def _change(options: Options, name: str, *, is_drained: bool, wait: bool = False
 
 def _wait_until_idle(options: Options, row: MemberView) -> MemberView:
     """Return the row of a drained member when it has no live attempt. Raises Refused if its drain ends first."""
+    was_online = True
     while row.get("running"):
+        is_online = row.get("session_open", row.get("open", True))
+        if was_online and not is_online:
+            why = f"{row['name']} is offline, so its runs count as active until it returns or their lost_after passes"
+            print_line(f"waiting: {why}; if its host is off: peercron member confirm-down {row['name']}", err=True)
+        was_online = is_online
         time.sleep(DRAIN_POLL_S)  # noqa: TID251 - the command line has no event loop
         listed: MemberList = options.get("/v1/members")
         found = next((each for each in listed["members"] if each["id"] == row["id"]), None)

@@ -16,7 +16,7 @@ import aiohttp
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role
-from peercron.daemon.background.history_handover import only_here
+from peercron.daemon.background.history_handover import only_here, stays
 from peercron.daemon.background.output_sender import OutputSender
 from peercron.errors import Refused
 from peercron.node.port import NodePort
@@ -40,7 +40,7 @@ class OnlyHere(NamedTuple):
 def has_taker(state: ClusterState, name: str) -> bool:
     """Return whether another member can take what the member with this name hands over."""
     others = (member for member in state.members.values() if member.info.name != name and member.open)
-    return any(each.info.id not in state.drained and each.info.role is not Role.WITNESS for each in others)
+    return any(stays(state, each) and each.info.role is not Role.WITNESS for each in others)
 
 
 class Handover:

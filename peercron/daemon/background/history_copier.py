@@ -21,7 +21,7 @@ import aiohttp
 
 from peercron.clock import Clock
 from peercron.core.model.members import Member
-from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, OtherHistories
+from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, OtherHistories, copy_problem
 from peercron.errors import Refused
 from peercron.formats.api.history import ROWS_PER_COPY_MAX
 from peercron.node.history.audit_table import AuditGap, audit_gaps, count_entries
@@ -100,6 +100,7 @@ class HistoryCopier:
         """Fill the gaps, unless this check must be skipped after a failure."""
         state, history = self._node.state, self._node.history
         roster = [(id_, member.session, member.open, id_ in state.drained) for id_, member in state.members.items()]
+        history.copy_problem = copy_problem(self._node)
         self._looks += 1
         if roster != self._roster:
             self._roster, self._rests, self._next_rests, self._final_look = roster, 0, 1, 0

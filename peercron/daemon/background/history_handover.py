@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 import aiohttp
 
 from peercron.clock import Clock
+from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
 from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, NotReady, OtherHistories
 from peercron.errors import Refused
@@ -43,6 +44,12 @@ class _Holding(NamedTuple):
 _Ask = Callable[[Member, Range], Awaitable[_Holding | None]]
 
 
+def stays(state: ClusterState, member: Member) -> bool:
+    """Return whether a member is neither drained nor removed. A removed one keeps its row until its session ends."""
+    id_ = member.info.id
+    return id_ not in state.drained and (id_ in state.seats or id_ not in state.removed)
+
+
 async def only_here(
     node: NodePort, clock: Clock, peers: aiohttp.ClientSession, certificates: NodeCertificates | None
 ) -> tuple[int, int]:
@@ -54,7 +61,7 @@ async def only_here(
         Refused: this node cannot read its history now.
     """
     others = OtherHistories(node, clock, peers, certificates)
-    members = [member for member in others.members() if member.info.id not in node.state.drained]
+    members = [member for member in others.members() if stays(node.state, member)]
 
     async def ask_for_runs(member: Member, period: Range) -> _Holding | None:
         if (page := await others.runs(member, period, 1)) is None:

@@ -59,6 +59,13 @@ class NotReady(NotCopied):
     """Another node has answered, but its history is not up to date."""
 
 
+def copy_problem(node: NodePort) -> str:
+    """Return why the other members refuse all HTTP requests of this node, and what to do. Empty: no known reason."""
+    if node.settings.secret or not node.access().required or len(node.state.members) < 2:
+        return ""
+    return "the cluster has access tokens, but no secret; restart all members with the same --secret-file"
+
+
 class OtherHistories:
     """The histories of the other members. A request raises NotCopied, and returns None if the member has no such."""
 

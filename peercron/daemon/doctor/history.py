@@ -25,7 +25,11 @@ def history_findings(where: str, history: HistoryPort, data_dir: Path, now_ms: i
     loss, gaps = history.loss, history.gaps
     cause = f"the history file {loss.why} at {_second(loss.at_ms)}; " if loss is not None else ""
     whole_from = _second(max((gap.through_ms + 999 for gap in gaps), default=0))
-    if not all(gap.final for gap in gaps):
+    lacks_runs = not all(gap.final for gap in gaps)
+    if history.copy_problem and (lacks_runs or not all(gap.final for gap in history.audit_gaps)):
+        what = f"{cause}runs or audit entries may be missing, and the node cannot copy them from other members"
+        yield (note if loss is None else warning)("history_incomplete", where, what, history.copy_problem)
+    elif lacks_runs:
         what = f"{cause}runs before {whole_from} may be missing until the node has copied them from another node"
         advice = "wait; if this stays, check that all members are online and reach each other's HTTP ports"
         yield (note if loss is None else warning)("history_incomplete", where, what, advice)

@@ -10,10 +10,11 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from peercron.core.model.members import Member, Role
+from peercron.core.model.members import Member
 from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.daemon.background.handover import OnlyHere, has_taker
+from peercron.daemon.background.history_pages import copy_problem
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, PEERS, node_of
@@ -29,12 +30,14 @@ async def hand_over(request: web.Request, member_id: str, timeout_s: float) -> a
     """Hasten the handover of a member, and return how far it has come."""
     node = node_of(request)
     name, member = name_of(node.state, member_id), joined_members(node.state).get(member_id)
-    if member is None or member.info.role is Role.WITNESS:  # it has never started, or keeps none of these
+    if member is None:  # it has never started
         return _view(name, OnlyHere(), can_go_on=True)
     try:
         async with asyncio.timeout(timeout_s):
             if name == node.name:
                 left = await request.app[BACKGROUND].handover.left()
+                if any(left) and (problem := copy_problem(node)):  # the others cannot even say what they have
+                    return _unknown(name, f"is refused by the other members ({problem})")
                 return _view(name, left, can_go_on=has_taker(node.state, name))
             if not member.open or FORWARDED in request.headers:
                 return _unknown(name, "is offline")

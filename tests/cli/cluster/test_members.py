@@ -212,3 +212,33 @@ def test_remove_says_that_an_offline_member_hands_nothing_over(cluster: Shell) -
     done(cluster.node.state, ExpireSession("id-n2", 1))
     removed = cluster("member", "remove", "n2")
     assert (removed.exit_code, "n2 is offline, so it cannot hand over" in removed.stderr) == (0, True)
+
+
+def test_a_witness_hands_over_its_history_too(cluster: Shell, handovers: list[OnlyHere]) -> None:
+    rows = cluster.node.state.members
+    rows["id-n1"] = replace(rows["id-n1"], info=replace(rows["id-n1"].info, role=Role.WITNESS))
+    handovers.append(OnlyHere(audit_entries=5))
+    assert "warning: only n1 has 5 audit entries" in cluster("member", "drain", "n1", "--wait").stderr
+    assert "warning: only n1 has 5 audit entries" in cluster("member", "remove", "n1").stderr
+
+
+def test_drain_says_at_once_that_members_with_tokens_need_a_secret(
+    cluster: Shell, handovers: list[OnlyHere], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PEERCRON_TOKEN", cluster.json("token", "create", "ops", "--scope", "admin")["token"])
+    cluster.node.settings = replace(cluster.node.settings, secret=None)
+    handovers += [OnlyHere(runs=1), OnlyHere()]
+    result = cluster("member", "drain", "n1", "--wait")
+    assert (result.exit_code, "--secret-file" in result.stderr, "lack" in result.stdout) == (0, True, False)
+
+
+def test_drain_says_once_that_it_waits_for_an_offline_member(cluster: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    state = cluster.node.state
+    put(state)
+    done(state, RunJob("default/job"))
+    done(state, replace(started(only_run(state)), lost_after_ms=60_000))
+    done(state, ExpireSession("id-n1", state.members["id-n1"].session))
+    steps = [DrainMember("id-n1", is_drained) for is_drained in (True, True, False)]
+    monkeypatch.setattr(members, "time", SimpleNamespace(sleep=lambda _: done(state, steps.pop(0))))
+    said = cluster("member", "drain", "n1", "--wait").stderr
+    assert (said.count("n1 is offline"), "peercron member confirm-down n1" in said, steps) == (1, True, [])

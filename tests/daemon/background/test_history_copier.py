@@ -8,17 +8,22 @@ import pytest
 
 from peercron.core.commands.members import DrainMember
 from peercron.core.model.history_rows import Incident
+from peercron.core.model.tokens import KnownTokens
 from peercron.core.row_copies import replace
 from peercron.daemon.background import history_copier, history_pages
+from peercron.daemon.background.handover import has_taker
 from peercron.daemon.background.history_copier import HistoryCopier
 from peercron.daemon.background.history_handover import only_here
 from peercron.daemon.background.history_pages import ALWAYS_MS, CopyPage
+from peercron.daemon.doctor.history import history_findings
 from peercron.daemon.overview.activity_report import report_since
+from peercron.node.audit_queries import find_holes
 from peercron.node.history import audit_table
 from peercron.node.history.audit_table import AuditBatch, AuditGap
 from peercron.node.history.damage import Loss
 from peercron.node.history.history_file import Gap
 from peercron.node.history.queries import Window, dropped_ms, gaps, incidents, newest_runs
+from peercron.node.history_queries import unknown_periods
 from tests.daemon.http.conftest import Site, StartSite
 from tests.node.history.rows import MINUTE, MONDAY, entry, row
 
@@ -290,3 +295,29 @@ async def test_what_another_member_has_deleted_for_its_age_need_not_be_handed_ov
         site.node.history.file.add_audit(AuditBatch([entry(1)], 0, 30))
     other.node.history.file.trim(END + other.node.history.file.retention.keep_audit_ms)
     assert (await slots(other), await entries(other), await alone(leaving)) == (set(), [], (0, 0))
+
+
+@pytest.mark.parametrize(("has_tokens", "secret"), [(True, None), (True, b"s" * 32), (False, None)])
+async def test_a_gap_says_that_members_with_tokens_need_a_secret(start_site: StartSite, has_tokens, secret) -> None:
+    site, _ = await with_files(start_site, 2)
+    node, history = site.node, site.node.history
+    node.settings, node.logged_tokens = replace(node.settings, secret=secret), KnownTokens({}, required=has_tokens)
+    await copier(site).look()
+    history.file.add_gap(0, END)
+    history.file.add_audit(AuditBatch([], 30, 30, END))
+    history.audit_gaps = await audit_gaps_of(site)
+    (hole,), _ = await find_holes(node, 30, 0)
+    (period,) = await history.ask(lambda found: unknown_periods(found, history, 0, END))
+    advice = str(list(history_findings("n1", history, node.settings.data_dir, END)))
+    for text in (hole.view["why"], period["why"], advice):
+        assert ("--secret-file" in text) == (has_tokens and not secret)
+
+
+async def test_a_removed_member_neither_holds_nor_takes_the_history(start_site: StartSite) -> None:
+    """The row of a member's predecessor even has the same address, so that the member would ask itself."""
+    leaving, removed = await with_files(start_site, 2)
+    for site in (leaving, removed):
+        site.node.history.file.add([row(MONDAY)])
+    state = leaving.node.state
+    state.removed |= {id_: state.index for id_, member in state.members.items() if member.info.name == "n2"}
+    assert (await alone(leaving), has_taker(state, "n1")) == ((1, 0), False)

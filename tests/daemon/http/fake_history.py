@@ -24,6 +24,7 @@ class FakeHistory:
         AFTER_TEST.callback(self.file.close)
 
     is_behind, gaps, audit_gaps, loss = False, (), (), None
+    copy_problem = ""
 
     async def flush(self) -> bool:
         return True
