@@ -196,6 +196,7 @@ class Node:
             clock=self.clock,
             state=self._state,
             requests=self._leader_requests,
+            submit=self.proposals.submit,
             resign=self._resign,
             session_reported=self._session_reported,
         )

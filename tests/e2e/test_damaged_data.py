@@ -200,3 +200,13 @@ def test_one_command_replaces_the_data_of_a_member_from_its_peers(tmp_path: Path
         assert list(node.data_dir.glob("damaged-*/log/wal-*.log"))
         third.stop()
         put(cluster, "third")
+
+
+def test_a_member_that_was_drained_while_it_was_down_stays_drained(tmp_path: Path) -> None:
+    with running(Cluster(tmp_path, flags=WAN)) as cluster:
+        node, other, _ = cluster.nodes
+        node.stop()
+        assert command_at(other, "member", "drain", "n1").returncode == 0
+        assert peercron(f"peercron recover --from-peers --data-dir {node.data_dir} --confirm peercron").exit_code == 0
+        cluster.start()
+        assert [member["name"] for member in node.status()["members"] if member["drained"]] == ["n1"]

@@ -13,6 +13,7 @@ from peercron.errors import ConfigError, DataDirError, PeerRejected, Problem, Re
 from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.node.membership.non_member_requests import ask_member
+from peercron.node.membership.successor import read_predecessor, store_drain
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import is_local, split_address
 from peercron.system.net.host_addresses import cannot_listen, is_missing_address
@@ -67,7 +68,7 @@ async def join(
         what = f"{settings.self_address} is the address of this node; give the address of a member of the cluster"
         raise ConfigError([Problem("--join", what)])
     log.info("joining", extra={"via": ", ".join(settings.join), "id": identity.member})
-    answer = await _Joiner(settings, identity, certificates).ask_until_admitted()
+    answer = await _Joiner(settings, data_dir, identity, certificates).ask_until_admitted()
     cluster = str(answer["cluster"])
     if cluster_name(cluster) != settings.cluster:  # a member of release 0.2.0 does not compare the names
         raise DataDirError(f"the cluster is named {cluster_name(cluster)}, but --cluster is {settings.cluster}")
@@ -81,9 +82,11 @@ async def join(
 class _Joiner:
     """Asks one member after the other to admit this node, in rounds."""
 
-    def __init__(self, settings: Settings, identity: Identity, certificates: NodeCertificates | None) -> None:
+    def __init__(
+        self, settings: Settings, data_dir: DataDir, identity: Identity, certificates: NodeCertificates | None
+    ) -> None:
         self._settings, self._identity, self._certificates = settings, identity, certificates
-        self._addresses = settings.join
+        self._data_dir, self._addresses = data_dir, settings.join
         self._rng = random.Random()
         #: Address of a member -> the last logged reason why that member did not admit this node.
         self._logged: dict[str, str] = {}
@@ -131,6 +134,9 @@ class _Joiner:
                 return answer
             case "refused":
                 raise Refused(str(answer["code"]), f"the cluster refused this node: {answer['detail']}")
+            case "later" if "drained" in answer:
+                store_drain(self._data_dir, drained=bool(answer["drained"]))
+                return None
             case _:
                 self._addresses = _merged(self._addresses, answer.get("members", ()))
                 self._log(address, f"{address}: {answer.get('detail') or 'try again later'}")
@@ -146,6 +152,8 @@ class _Joiner:
         name = settings.name if settings.name_given else ""
         own = {"id": self._identity.member, "name": name, "address": settings.self_address, "role": settings.role}
         more = {"cluster": settings.cluster} | ({"rejoin": True} if settings.rejoin else {})
+        if (old := read_predecessor(self._data_dir)) is not None:
+            more["drained"] = old.drained
         return {"type": "admit", **own, **more}
 
     def _log(self, address: str, reason: str) -> None:

@@ -12,9 +12,11 @@ from peercron.node.data_dir import Identity
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.membership.changes import MembershipChanges
 from peercron.node.membership.dead_removal import DeadMemberRemoval
+from peercron.node.membership.inherited_drains import InheritedDrains
 from peercron.node.membership.last_seen import LastSeen
 from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership
+from peercron.node.proposals import Submit
 from peercron.system.config.settings import Settings
 
 #: How long the leader waits for the removal of a dead member before it tries again.
@@ -31,6 +33,7 @@ class Membership:
         clock: monotonic time.
         state: returns the replicated state.
         requests: sends requests to the leader.
+        submit: proposes a command.
         resign: starts to hand leadership to another member.
         session_reported: called when a peer suspects that a second process uses this node's id. The argument is the
             number of the session that the second process opened.
@@ -45,6 +48,7 @@ class Membership:
         clock: Clock,
         state: Callable[[], ClusterState],
         requests: LeaderRequests,
+        submit: Submit,
         resign: Callable[[], None],
         session_reported: Callable[[int], None],
     ) -> None:
@@ -55,6 +59,7 @@ class Membership:
             identity=identity,
             driver=driver,
             requests=requests,
+            drains=InheritedDrains(driver, state, submit, clock),
             state=state,
             on_reconfigured=changes.reconfigured,
             logged_incarnations=incarnations(driver.replica.unapplied, state().recoveries),

@@ -18,6 +18,7 @@ from peercron.node.data_dir import Identity, cluster_name, is_of_copy
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.membership import last_reports
 from peercron.node.membership.bootstrap import Member
+from peercron.node.membership.inherited_drains import InheritedDrains
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import split_address
 
@@ -49,6 +50,7 @@ class OwnMembership:
         identity: the node's identity, from its data directory.
         driver: the node's consensus.
         requests: sends requests to the leader.
+        drains: passes the drain of a member on to its successor.
         state: returns the replicated state.
         on_reconfigured: called when a new configuration is active or committed.
         logged_incarnations: member id -> id of its data directory, taken from log entries that are not applied yet.
@@ -64,6 +66,7 @@ class OwnMembership:
         identity: Identity,
         driver: Driver,
         requests: LeaderRequests,
+        drains: InheritedDrains,
         state: Callable[[], ClusterState],
         on_reconfigured: Callable[[], None],
         logged_incarnations: Mapping[str, str],
@@ -71,7 +74,7 @@ class OwnMembership:
     ) -> None:
         self._settings, self._identity, self._driver, self._requests = settings, identity, driver, requests
         self._state, self._on_reconfigured, self._logged_incarnations = state, on_reconfigured, logged_incarnations
-        self._session_reported = session_reported
+        self._session_reported, self._drains = session_reported, drains
         self._connections: Connections | None = None
         #: Why this node no longer belongs to the cluster. Empty: this node is a member, or is joining.
         self.expelled = ""
@@ -231,9 +234,15 @@ class OwnMembership:
             if wanted not in (None, own):
                 detail = f"the cluster is named {own}, but --cluster is {wanted}"
                 return {"type": "refused", "code": "conflict", "detail": detail}
+            drained = request.get("drained")  # only a successor sends it
+            if drained is not None and await self._drains.of_predecessor(body[0], body[2]) not in (None, drained):
+                detail = f"the old member is {'no longer ' * bool(drained)}drained"
+                return {"type": "later", "detail": detail, "members": members, "drained": not drained}
             if request.get("rejoin"):
                 await self._remove_predecessor(body[0], body[2])
             answer = await self._requests.ask("admit", body, ADMIT_S)
+            if drained:
+                await self._drains.drain(body[0])
         except (TypeError, KeyError):
             detail = "the member that got the request runs another version of peercron, and cannot read the request"
             return {"type": "refused", "code": "invalid", "detail": detail}
@@ -312,7 +321,12 @@ class OwnMembership:
         assert self._connections is not None
         seats = self._driver.replica.configuration.seats
         peers = {seat.id: split_address(seat.address) for seat in seats if seat.id != self._identity.member}
-        self._connections.set_peers(peers, self._hints)
+        if self.seat is None:
+            # A new member replays old configurations. Their addresses may now belong to other members, or to itself.
+            hints = (split_address(seat.address) for seat in seats if seat.address != self._identity.address)
+            self._connections.set_peers({}, tuple(dict.fromkeys((*self._hints, *hints))))
+        else:
+            self._connections.set_peers(peers, self._hints)
 
     def _seat_differs(self) -> bool:
         seat, role = self.seat, self._settings.role

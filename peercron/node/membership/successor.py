@@ -6,11 +6,11 @@ the cluster removes the old member at its address first.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Final
 
 import msgspec
 
+from peercron.core.row_copies import replace
 from peercron.errors import ConfigError, Problem
 from peercron.node.data_dir import DataDir
 from peercron.system.config.settings import Settings
@@ -26,10 +26,28 @@ class Predecessor(msgspec.Struct, frozen=True):
     role: str = ""
     #: The addresses of the other members.
     peers: tuple[str, ...] = ()
+    #: The cluster corrects this, if it still has the old member; see `inherited_drains`.
+    drained: bool = False
 
 
 def predecessor_text(predecessor: Predecessor) -> str:
     return msgspec.json.encode(predecessor).decode()
+
+
+def read_predecessor(data_dir: DataDir) -> Predecessor | None:
+    """Return the old member, or None if the node replaces none."""
+    if (text := data_dir.read_note(PREDECESSOR)) is None:
+        return None
+    try:
+        return msgspec.json.decode(text, type=Predecessor)
+    except msgspec.DecodeError:
+        return Predecessor()
+
+
+def store_drain(data_dir: DataDir, *, drained: bool) -> None:
+    """Store whether the old member is drained. Raises DataDirError."""
+    if (old := read_predecessor(data_dir)) is not None:
+        data_dir.write_note(PREDECESSOR, predecessor_text(replace(old, drained=drained)))
 
 
 def as_successor(settings: Settings, data_dir: DataDir) -> Settings:
@@ -38,15 +56,11 @@ def as_successor(settings: Settings, data_dir: DataDir) -> Settings:
     Raises:
         ConfigError: the node knows no other member.
     """
-    if (text := data_dir.read_note(PREDECESSOR)) is None:
+    if (old := read_predecessor(data_dir)) is None:
         return settings
     if (identity := data_dir.read()) is None or identity.cluster:
         data_dir.remove_note(PREDECESSOR)
         return settings
-    try:
-        old = msgspec.json.decode(text, type=Predecessor)
-    except msgspec.DecodeError:
-        old = Predecessor()
     if old.name and not settings.name_given:
         settings = replace(settings, name=old.name, name_given=True)
     settings = replace(settings, role=settings.role or old.role, rejoin=True)

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.formats.wire.frames import Claim
@@ -37,6 +39,7 @@ def membership_of(at: Any, clock: ManualClock, ask: Callable[..., Any] = no_answ
         clock=clock,
         state=ClusterState,
         requests=requests,
+        submit=lambda *_: pytest.fail("nothing is proposed"),
         resign=nothing,
         session_reported=nothing,
     )

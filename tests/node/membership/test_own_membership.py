@@ -5,16 +5,18 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from peercron.clock import SystemClock
 from peercron.consensus.configurations import encode
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
-from peercron.core.commands.members import OpenSession
+from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.errors import NoLeader, Refused
@@ -23,6 +25,7 @@ from peercron.formats.wire.frames import Claim
 from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.data_dir import SESSION_STEP, Identity
 from peercron.node.membership import own_membership
+from peercron.node.membership.inherited_drains import InheritedDrains
 from peercron.node.membership.member_data_dirs import incarnations
 from peercron.node.membership.own_membership import OwnMembership
 from peercron.system.config.settings import load
@@ -76,11 +79,14 @@ class Stage:
         self.changes, self.reported = 0, list[int]()
         consensus: Any = self.driver
         requests: Any = self.requests
+        consensus.read_barrier = AsyncMock()
+        submit = AsyncMock(side_effect=lambda command, _: apply(self.state, command, 0))
         self.own = OwnMembership(
             settings=settings,
             identity=identity,
             driver=consensus,
             requests=requests,
+            drains=InheritedDrains(consensus, lambda: self.state, submit, SystemClock()),
             state=lambda: self.state,
             on_reconfigured=self.count_change,
             logged_incarnations={"b": "kept"},
@@ -321,6 +327,22 @@ async def test_a_node_that_lost_its_data_replaces_the_member_at_its_address() ->
     assert at.requests.asked == [("admit", ("b", "", B, "witness"))], "a member that repeats its request is not removed"
 
 
+@pytest.mark.parametrize("drained", [True, False])
+async def test_a_successor_learns_of_the_drain_before_the_old_member_is_removed(drained: bool) -> None:
+    at = Stage()
+    apply(at.state, DrainMember("b", drained), 0)
+    answer = await at.own.answer_guest({**REQUEST, "address": B, "rejoin": True, "drained": not drained})
+    assert (answer["type"], answer["drained"], at.requests.asked) == ("later", drained, [])
+
+
+async def test_a_drained_successor_asks_again_until_its_drain_is_stored() -> None:
+    at, request = Stage(), {**REQUEST, "rejoin": True, "drained": True}
+    at.requests.answers = [{"name": "nine", "members": [A]}] * 2
+    assert (await at.own.answer_guest(request))["type"] == "later"
+    configure(at.state, Configuration((Seat("a", "one", A), Seat("cafe", "nine", NEW))))
+    assert ((await at.own.answer_guest(request))["type"], list(at.state.drained)) == ("admitted", ["cafe"])
+
+
 async def test_a_node_that_looks_for_its_cluster_learns_whether_there_was_a_leader() -> None:
     at = Stage()
     assert await at.own.answer_guest({"type": "look"}) == {
@@ -393,3 +415,10 @@ async def test_the_removal_of_a_node_that_leaves_is_no_error(
     at.own.leaves = leaves
     at.own.refused("b", "removed", "removed from this cluster")
     assert [(record.levelname, record.message) for record in caplog.records] == logged
+
+
+def test_a_new_member_expects_no_id_of_a_configuration_from_before_its_admission() -> None:
+    at = Stage()
+    at.seat(predecessor=Seat("old", "one", A), maybe_replaced=Seat("c", "three", NEW))
+    at.own.after_turn(reconfigured=True)
+    assert (at.connections.peers, at.connections.hints) == ({}, (("127.0.0.1", 2), ("127.0.0.1", 9)))
