@@ -27,6 +27,7 @@ from peercron.core import rules
 from peercron.core.apply.tokens import revoke_token
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
+from peercron.core.commands.members import DrainMember
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import RevokeToken
 from peercron.core.model.members import Configuration, Role, Seat
@@ -108,6 +109,45 @@ class Remains:
         later = self.log.entries_after(max(self.configured_at, part.last_index if part else 0))
         return all(self.configuration.seat(proposal.member) for proposal in _proposals(later))
 
+    @property
+    def peers_may_have_more(self) -> bool:
+        """Whether another member, also a learner, may have changes that the intact part of the log lacks."""
+        if not self.was_alone:
+            return True
+        if not self.others:
+            return False
+        part = self.log.intact_part(was_alone=True)
+        return part is None or part.last_index < self.log.last_index or self.log.has_unreadable_end
+
+    @property
+    def first_step(self) -> str:
+        """The advice that lets the others admit this node again, or "" if they have a majority without it."""
+        voters = self.configuration.voters
+        if self.was_alone and self.others:
+            names = " or ".join(seat.name for seat in self.others)
+            survivor = f"the learner with the newest log ({names})" if self.others[1:] else f"the learner {names}"
+        elif len(voters) == 2 and self.seat is None:
+            survivor = "the other voter or witness"
+        elif len(voters) == 2 and self.seat is not None and self.seat.id in voters:
+            survivor = next(f"the {seat.role} {seat.name}" for seat in self.others if seat.id in voters)
+        else:
+            return ""
+        start = "start it with --role voter" if len(voters) == 1 else "start it"
+        further = "; each further member then needs --from-peers too" * (len(self.configuration.seats) > 2)
+        return (
+            f"there is no majority without this node, so first stop {survivor}, "
+            f"run `peercron recover --force-new-cluster --data-dir DIR` there, and {start}{further}"
+        )
+
+
+def first_step_of_kept(path: Path) -> str:
+    """Return `Remains.first_step` for a node that has given up its data, or "" if the kept files are gone."""
+    if (kept := last_kept(path)) is None:
+        return ""
+    remains = Remains(kept)
+    with closing(remains.disk):
+        return remains.first_step
+
 
 def advice_for(settings: Settings) -> str:
     """Return the way out for the damaged data of a node with these settings."""
@@ -115,15 +155,15 @@ def advice_for(settings: Settings) -> str:
     try:
         remains = Remains(settings.data_dir)
         with closing(remains.disk):
-            has_peers, voters = not remains.was_alone, len(remains.configuration.voters)
-        if not voters:  # no list of the members is readable
+            has_peers, first = remains.peers_may_have_more, remains.first_step
+        if not remains.configuration.voters:  # no list of the members is readable
             has_peers = bool({*settings.peers, *settings.join} - {settings.self_address})
     except (OSError, DataDirError, TooOld):
-        has_peers, voters = False, 0
+        has_peers, first = False, ""
     if has_peers:
         command = shlex.join(["peercron", "recover", "--from-peers", *folder])
-        first = "; the other voter has no majority alone, so it first needs --force-new-cluster" * (voters == 2)
-        return f"to get the data from the other members, run `{command}`, then start this node again{first}"
+        advice = f"to get the data from the other members, run `{command}`, then start this node again"
+        return f"{first}; {advice}" if first else advice
     backups = ["--backup-dir", str(settings.backup_dir.absolute())] if settings.backup_dir else []
     return f"to see what can be saved, run `{shlex.join(['peercron', 'recover', *folder, *backups])}`"
 
@@ -244,7 +284,8 @@ class DamagedMember:
         peers = (*(each.address for each in self.remains.others), *(known.founders if known else ()))
         old = Predecessor(peers=tuple(dict.fromkeys(peers)))
         if seat is not None:
-            old = Predecessor(seat.name, (seat.becomes if seat.role is Role.LEARNER else seat.role).value, old.peers)
+            role = seat.becomes if seat.role is Role.LEARNER else seat.role
+            old = Predecessor(seat.name, role.value, old.peers, drained=self._was_drained(seat.id))
         identity = Identity("", secrets.token_hex(8), self._incarnation, known.address if known else "", (), 0)
         with replacement(self._data_dir.path, now_ms) as new:
             for folder in ("log", "slices"):
@@ -253,6 +294,16 @@ class DamagedMember:
             write_atomically(new / CLUSTER_SEEN, b"", durable=True)
             self._write_identity(new, identity)
         return new.parent
+
+    def _was_drained(self, member: str) -> bool:
+        """Return whether the member is drained, as far as its readable data tell."""
+        commands = (each.command for each in _proposals(self.remains.log.entries_after(0)))
+        if drains := [each.drained for each in commands if isinstance(each, DrainMember) and each.member == member]:
+            return drains[-1]
+        with suppress(OSError, TooOld):
+            if states := [offer.state for offer in (self.from_log(), self.from_backup()) if offer]:
+                return member in max(states, key=lambda state: state.index).drained
+        return False
 
     def _member_of(self, state: ClusterState) -> tuple[Identity, Seat]:
         """Return the identity and the seat of this node. A lost identity is made again from the state."""

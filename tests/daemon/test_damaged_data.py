@@ -21,11 +21,11 @@ from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore, with_header
 from peercron.core.commands import Proposal
-from peercron.core.commands.members import OpenSession
+from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.limits import GENERATION_SHIFT
-from peercron.core.model.members import Configuration, MemberInfo, Seat
+from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.daemon.damaged_data import SKIPPED_GENERATIONS, advice_for
 from peercron.daemon.replicas import prepare_data_dir
 from peercron.formats.wire.codec import pack_proposal
@@ -35,6 +35,7 @@ from peercron.node.data_dir import DataDir, stored_identity
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.open_data_dir import founders
 from peercron.node.state_machine import StateMachine
+from peercron.system.config.service_steps import Installation, service_steps
 from peercron.system.config.settings import Settings, load
 from peercron.system.config.timeouts import PROFILES
 from tests.daemon.test_recovery import content, recover
@@ -69,8 +70,8 @@ class Member:
             self.propose(PutKey("default", key, b"1"))
         return self
 
-    def admit(self, *addresses: str) -> None:
-        seats = (*self.configuration.seats, *(Seat(each, f"new{each[-1]}", each) for each in addresses))
+    def admit(self, *addresses: str, role: Role = Role.VOTER) -> None:
+        seats = (*self.configuration.seats, *(Seat(each, f"new{each[-1]}", each, role) for each in addresses))
         self.configuration = Configuration(seats)
         self.journal.add(encode(self.configuration), self.journal.last[0] + 1, 1)
         self.journal.flush()
@@ -380,3 +381,61 @@ def test_a_member_that_has_given_up_its_data_can_still_found_a_cluster_from_them
     assert keys(member.path) == ["k1"]
     settings = settings_of(member.path)
     assert not prepare_data_dir(settings, NodeDependencies(settings)).join
+
+
+# Members without which the others have no majority.
+
+
+def with_others(member: Member, *roles: Role) -> Member:
+    for address, role in zip((B, C), roles, strict=False):
+        member.admit(address, role=role)
+    return member
+
+
+@pytest.mark.parametrize(
+    ("roles", "named"),
+    [
+        ((Role.LEARNER,), "the learner new2"),
+        ((Role.WITNESS,), "the witness new2"),
+        ((Role.VOTER,), "the voter new2"),
+        ((Role.LEARNER, Role.WITNESS), "the witness new3"),
+        ((Role.LEARNER, Role.LEARNER), "the learner with the newest log (new2 or new3)"),
+    ],
+)
+def test_each_advice_names_the_member_that_must_first_become_a_cluster(
+    member: Member, roles: tuple[Role, ...], named: str
+) -> None:
+    with_others(member, *roles).put("k1", "k2").flip("log/wal-*", b"k1")
+    assert recover(member.path, "--from-log", *CONFIRM).exit_code != 0
+    at_start = advice_for(settings_of(member.path))
+    results = [recover(member.path, *flags) for flags in ((), ("--from-peers",), ("--from-peers",), ())]
+    assert [result.exit_code for result in results] == [0] * 4
+    for advice in (at_start, *(result.stderr for result in results)):
+        assert f"stop {named}, run `peercron recover --force-new-cluster --data-dir DIR`" in advice
+        assert "To lose the least" not in advice
+    there, here = service_steps(f"/d is damaged: x; {at_start}", Installation(is_own=True))
+    assert (named in there, "--force-new-cluster" in there, "--from-peers" in here) == (True, True, True)
+
+
+@pytest.mark.parametrize("role", [Role.VOTER, Role.LEARNER])
+def test_no_new_cluster_is_advised_if_the_others_have_a_majority(member: Member, role: Role) -> None:
+    member.configuration = Configuration((Seat(A, "a", A, role),))
+    member.admit(B, C)
+    member.put("k1", "k2").flip("log/wal-*", b"k1")
+    assert "--force" not in advice_for(settings_of(member.path)) + recover(member.path, "--from-peers").output
+
+
+def test_the_only_voter_prefers_its_log_to_a_learner_if_the_log_loses_nothing(member: Member) -> None:
+    with_others(member, Role.LEARNER).put("k1").snapshot(keeps_entries=True).put("k2").flip("log/wal-*", b"k1")
+    assert "--from-peers" not in advice_for(settings_of(member.path))
+    assert "To lose the least, run: peercron recover --from-log" in recover(member.path).stderr
+    assert recover(member.path, "--from-log", *CONFIRM).exit_code == 0
+
+
+@pytest.mark.parametrize(("before", "after"), [(True, None), (False, None), (True, False), (False, True)])
+def test_a_successor_remembers_the_last_readable_drain(member: Member, before: bool, after: bool | None) -> None:
+    with_others(member, Role.VOTER).propose(DrainMember(A, before))
+    member.snapshot().put("k1", "k2").propose(DrainMember(B) if after is None else DrainMember(A, after))
+    member.flip("log/wal-*", b"k1")
+    assert recover(member.path, "--from-peers").exit_code == 0
+    assert json.loads((member.path / "predecessor.json").read_text())["drained"] == (before if after is None else after)

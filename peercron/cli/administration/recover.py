@@ -125,6 +125,7 @@ def _carry_out(recovery: Any, request: _Request) -> int:
         recovery.request_recovery(request.data_dir)
         print_line("The running replica is asked to recover the cluster; its log says when it has done so.", err=True)
         return OK
+    damaged_data = import_module("peercron.daemon.damaged_data")
     damage, has_given_up = "", False
     try:
         with closing(recovery.SurvivingMember(request.data_dir)) as survivor:
@@ -137,9 +138,9 @@ def _carry_out(recovery: Any, request: _Request) -> int:
         damage = error.damage
     except recovery.AwaitsPeers as error:
         if request.source == "peers":
+            _advise_first(damaged_data.first_step_of_kept(request.data_dir))
             return _advise(f"{error}. {START}")
         damage, has_given_up = "the node waits for the data of its peers; these are the files that it has kept", True
-    damaged_data = import_module("peercron.daemon.damaged_data")
     member = damaged_data.DamagedMember(
         request.data_dir, request.backup_dir, request.confirm, has_given_up=has_given_up
     )
@@ -165,12 +166,13 @@ def _show_or_recover_survivor(survivor: Any, request: _Request) -> int:
         return request.unconfirmed
     survivor.force_new_cluster(SystemClock().wall_ms())
     print_line(f"{found.member} is now the only member of a new cluster {found.cluster}.", err=True)
+    print_line("A member with damaged data keeps its data directory, and returns with --from-peers.", err=True)
     return _advise(f"{START} Start the other nodes with empty data directories and --join.")
 
 
 def _show_damage(member: Any, request: _Request, damage: str) -> int:
     """Print the ways out, each with its command."""
-    was_alone, last_ms = member.remains.was_alone, member.last_change_ms
+    needs_peers, last_ms = member.remains.peers_may_have_more, member.last_change_ms
     offers = {"log": _offer_row(member.from_log()), "backup": _offer_row(member.from_backup())}
     row = {
         "cluster": member.cluster,
@@ -178,43 +180,53 @@ def _show_damage(member: Any, request: _Request, damage: str) -> int:
         "members": [seat.name for seat in member.remains.configuration.seats],
         "damage": damage,
         "last_change": None if last_ms is None else format_instant(last_ms),
-        "from_peers": not was_alone,
+        "from_peers": needs_peers,
         **{f"from_{source}": offer for source, offer in offers.items()},
         "backup_error": member.backup_error,
     }
     no_backup = member.backup_error or f"{member.backup_folder} has no intact backup of this node"
     if request.backup_dir is None:
         no_backup += "\ngive --backup-dir if the node has one"
+    from_peers = "loses nothing, but needs a majority of the voters without this one"
+    only_if = "Only if no other member has intact data"
+    if member.remains.was_alone:
+        from_peers = "loses only the changes that no learner had received"
+        only_if = "Only if no learner has newer intact data"
+    elif member.remains.first_step:
+        from_peers = "loses nothing, but another member must first become a cluster of its own"
     lines = [
         ("cluster", member.cluster),
         ("members", ", ".join(row["members"]) or "unknown"),
         ("damage", damage),
         ("last change", options_of().zone.phrase(row["last_change"]) if last_ms else "unknown"),
-        ("--from-peers", "" if was_alone else "loses nothing, but needs a majority of the voters without this one"),
+        ("--from-peers", from_peers if needs_peers else ""),
         ("--from-log", _offer_text(offers["log"]) or "no part of the log is intact"),
         ("--from-backup", _offer_text(offers["backup"]) or no_backup),
     ]
     print_record(options_of(), row, lines, name="member")
     found = [source for source, offer in offers.items() if offer]
     best = max(found, key=lambda source: (offers[source] or {})["index"], default="")
-    advice = [] if was_alone else [f"Run: {request.command('--from-peers')}"]
+    advice = [f"Run: {request.command('--from-peers')}"] if needs_peers else []
     if member.backup_error:
         advice.append(BACKUPS_UNKNOWN)
-    elif best and was_alone:
+    elif best and not needs_peers:
         advice = [CONSEQUENCES, f"To lose the least, run: {request.command(f'--from-{best}')}"]
     elif best:
         command = request.command(f"--from-{best}", "--force-new-cluster")
-        advice.append(f"Only if no other member has intact data, run: {command}")
+        advice.append(f"{only_if}, run: {command}")
     else:
-        advice.append(NOTHING_LEFT if was_alone else f"If no member has intact data, do this on each. {NOTHING_LEFT}")
-    for line in ("Nothing was changed.", *advice):
+        advice.append("If no member has intact data, do this on each. " * needs_peers + NOTHING_LEFT)
+    print_line("Nothing was changed.", err=True)
+    if needs_peers:
+        _advise_first(member.remains.first_step)
+    for line in advice:
         print_line(line, err=True)
-    return OK if (best or not was_alone) and not request.force_new_cluster else FAILED
+    return OK if (best or needs_peers) and not request.force_new_cluster else FAILED
 
 
 def _go_on(member: Any, request: _Request) -> int:
     """Make a new cluster of the intact part of the log, or of a backup."""
-    if not (member.remains.was_alone or request.force_new_cluster):
+    if member.remains.peers_may_have_more and not request.force_new_cluster:
         raise DataDirError(
             f"other members may have all of the data, so nothing was changed; run `{request.command('--from-peers')}`, "
             "or add --force-new-cluster if they are gone for good"
@@ -236,15 +248,17 @@ def _go_on(member: Any, request: _Request) -> int:
 
 
 def _give_up_data(member: Any, request: _Request, *, is_damaged: bool) -> int:
-    if member.remains.was_alone:
+    if member.remains.was_alone and not member.remains.others:
         why = "this node was the only voter, so no other member can give it the data"
         raise DataDirError(f"{why}; nothing was changed; see `{request.command()}`")
     # Giving up intact data may cost the cluster its majority.
     warning = "The data of this node is intact. Without it, the other voters must have a majority."
     if not is_damaged and not _is_confirmed(member.cluster, request.confirm, warning):
         return request.unconfirmed
+    first_step = member.remains.first_step  # it reads the files, which are about to move
     print_line(f"The old files are kept in {member.give_up_data(SystemClock().wall_ms())}.", err=True)
     print_line(f"If no other member has intact data, see `{request.command()}`.", err=True)
+    _advise_first(first_step)
     return _advise(f"{START} It takes the place of its old member, and gets the data from the others.")
 
 
@@ -276,6 +290,11 @@ def _offer_text(row: Mapping[str, Any] | None) -> str:
     else:
         loss = f"loses {after}; their number is unknown" if row["may_lose_more"] else "loses nothing"
     return "\n".join(filter(None, (row["file"], has, loss)))
+
+
+def _advise_first(step: str) -> None:
+    if step:
+        _advise(f"Unless another member was already recovered, {step}.")
 
 
 def _advise(advice: str) -> int:

@@ -22,6 +22,7 @@ _TOKEN: Final = re.compile(r"start (the worker|each worker) with(:| a token)")
 _RECOVER: Final = re.compile(r"peercron recover\b(?! --(force|data))")
 #: The advice of a node with damaged data has its whole command.
 _DAMAGED: Final = re.compile(r" is damaged: .*run `(peercron recover .*)`")
+_SURVIVOR: Final = re.compile(r"first stop (the [^,]+), run `peercron recover --force-new-cluster")
 _IN_USE: Final = re.compile(r"is in use by another peercron node")
 _RESTART: Final = re.compile(
     r"(^|[;,:] |\b(then|and|or) )restart\b"
@@ -78,11 +79,14 @@ def service_steps(advice: str, service: Installation, *, of_command: bool = Fals
     """
     if "sudo " in advice:
         return []
+    first = _survivor_steps(advice, service)
     if damaged := _DAMAGED.search(advice):
         command, unit = f"sudo {damaged[1]}", service.unit
         if "--from-peers" not in command:
             return [f"under the service, to see what can be saved: {command}"]
-        return [f"under the service, to get the data: {command} && sudo systemctl restart {unit}"]
+        return [*first, f"under the service, to get the data: {command} && sudo systemctl restart {unit}"]
+    if first:
+        return first
     advice = _ABOUT_A_RUN.sub("", advice)
     steps = _steps(advice, service, names_settings=not of_command or bool(_SETTING.search(advice)))
     return [f"under the service, {purpose}: {command}" for purpose, command in steps]
@@ -98,6 +102,15 @@ def steps_of_finding(where: str, advice: str, data_dir: str) -> list[str]:
 
 def is_about_workers(advice: str) -> bool:
     return bool(re.search(r"\bworkers?\b", advice)) and not re.search(r"\b(member|node)s?\b", advice)
+
+
+def _survivor_steps(advice: str, service: Installation) -> list[str]:
+    """Return the step on the member that must become a cluster before a damaged node can join it, if there is one."""
+    if (survivor := _SURVIVOR.search(advice)) is None:
+        return []
+    recover = f"sudo peercron recover --force-new-cluster --data-dir {shlex.quote(service.folder)}"
+    start = f"{service.install} --role voter" if "--role voter" in advice else f"sudo systemctl start {service.unit}"
+    return [f"under the service, first, on {survivor[1]}: sudo systemctl stop {service.unit} && {recover} && {start}"]
 
 
 def _steps(advice: str, service: Installation, *, names_settings: bool) -> Iterator[tuple[str, str]]:
