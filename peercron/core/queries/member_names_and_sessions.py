@@ -18,6 +18,12 @@ def node_of(state: ClusterState, node_id: str) -> Member:
     return state.members.get(node_id) or state.workers[node_id]
 
 
+def stays(state: ClusterState, member: Member) -> bool:
+    """Return whether a member is neither drained nor removed. A removed one keeps its row until its session ends."""
+    id_ = member.info.id
+    return id_ not in state.drained and (id_ in state.seats or id_ not in state.removed)
+
+
 def name_of(state: ClusterState, member_id: str) -> str:
     """Return the name of a member or a worker, also of a removed one. If the name is not known, return the id."""
     member, seat = find_node(state, member_id), state.seats.get(member_id)

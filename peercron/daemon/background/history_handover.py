@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 import aiohttp
 
 from peercron.clock import Clock
-from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
+from peercron.core.queries.member_names_and_sessions import stays
 from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, NotReady, OtherHistories
 from peercron.errors import Refused
 from peercron.formats.api.history import INDEX_MAX
@@ -42,12 +42,6 @@ class _Holding(NamedTuple):
 
 
 _Ask = Callable[[Member, Range], Awaitable[_Holding | None]]
-
-
-def stays(state: ClusterState, member: Member) -> bool:
-    """Return whether a member is neither drained nor removed. A removed one keeps its row until its session ends."""
-    id_ = member.info.id
-    return id_ not in state.drained and (id_ in state.seats or id_ not in state.removed)
 
 
 async def only_here(

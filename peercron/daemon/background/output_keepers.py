@@ -17,6 +17,7 @@ from peercron.clock import Clock
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
+from peercron.core.queries.member_names_and_sessions import stays
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.formats.api.credentials import root_credential
 from peercron.formats.api.runs import CHECK_OUTPUTS, HOLDER, WRITTEN, OutputsChecked
@@ -36,16 +37,14 @@ class CannotCheck(Exception):
 def keepers(state: ClusterState, run_id: str, owner: str) -> list[Member]:
     """Return the nodes that may keep a copy of the output of a run, the best one first.
 
-    `owner`: id of the member that has the output. Nodes at another site than this member come first, and drained
-    nodes last.
+    `owner`: id of the member that has the output. Nodes at another site than this member come first, and those
+    that leave last.
     """
     ran = state.members.get(owner)
     site = ran.info.dc if ran is not None else ""
     others = [member for member in state.members.values() if member.info.id != owner and member.open]
     usable = [member for member in others if member.info.role is not Role.WITNESS]
-    return sorted(
-        usable, key=lambda each: (each.info.id in state.drained, each.info.dc == site, _rank(run_id, each.info.id))
-    )
+    return sorted(usable, key=lambda each: (not stays(state, each), each.info.dc == site, _rank(run_id, each.info.id)))
 
 
 def _rank(run_id: str, member_id: str) -> bytes:

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from peercron.clock import Clock
 from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt
+from peercron.core.queries.member_names_and_sessions import stays
 from peercron.core.queries.run_finder import RunFinder
 from peercron.daemon.background.output_keepers import TRIED_MAX, CannotCheck, KeeperRequests, keepers
 from peercron.execution.outputs.holdings import Holdings, Packed
@@ -206,7 +207,7 @@ class OutputReplicator:
         state, now_s, before = self._node.state, self._clock.monotonic(), self._view
         own_id = next((each.info.id for each in state.members.values() if each.info.name == self._node.name), "")
         peers = {
-            each.info.id: Peer(each.session, each.open, each.info.id not in state.drained)
+            each.info.id: Peer(each.session, each.open, stays(state, each))
             for each in state.members.values()
             if each.info.id != own_id and each.info.role is not Role.WITNESS
         }

@@ -8,7 +8,7 @@ from peercron.core.apply import apply
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.commands.members import ExpireSession
 from peercron.core.model.members import Configuration
-from peercron.core.queries.member_names_and_sessions import has_open_session, name_of, name_to_store
+from peercron.core.queries.member_names_and_sessions import has_open_session, name_of, name_to_store, stays
 from tests.core.builders import cluster, done
 from tests.core.queries.test_job_nodes import seated
 
@@ -37,3 +37,9 @@ def test_only_the_last_session_of_a_member_can_be_open() -> None:
     assert not has_open_session(state, "id-gone", 1)
     done(state, ExpireSession("id-a", 1))
     assert not has_open_session(state, "id-a", 1)
+
+
+def test_neither_a_drained_nor_a_removed_member_stays() -> None:
+    state = cluster("a", "b", "c")
+    state.drained["id-b"] = state.removed["id-c"] = state.index
+    assert [stays(state, member) for member in state.members.values()] == [True, False, False]

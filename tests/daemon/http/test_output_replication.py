@@ -126,6 +126,15 @@ async def test_a_member_hands_over_only_to_online_members_that_stay(members):
     assert (await members.sender("n1").hand_over(), members.holders(path)) == (0, ["n1", "n2", "n4"])
 
 
+async def test_a_member_that_leaves_does_not_rely_on_a_removed_one_that_still_runs(members):
+    _, path = await members.run("n1")
+    await members.settle()
+    members.state.removed[f"id-{members.holders(path)[1]}"] = members.state.index
+    await members.do(DrainMember("id-n1", drained=True))
+    await members.sender("n1").send_new()
+    assert (await members.sender("n1").hand_over(), members.holders(path)) == (0, ["n1", "n2", "n3"])
+
+
 async def test_a_member_that_leaves_does_not_rely_on_a_damaged_copy(members):
     _, path = await members.run("n1")
     await members.settle()
