@@ -30,6 +30,7 @@ from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import RevokeToken
+from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.daemon.recovery import next_cluster
 from peercron.errors import DataDirError, SnapshotDamaged, SnapshotTooNew, TooOld
@@ -263,6 +264,10 @@ class DamagedMember:
         state.generation = self._last_generation(offer) + SKIPPED_GENERATIONS  # the recovery begins the next one
         # A node reads the audit log from its history file only up to the index of its snapshot.
         state.index = max(state.index, int(self._about.get("audit_through", 0)))
+        if self.remains.others or not self.remains.was_alone:
+            # Other members may have history from the lost entries. Skip past them, so that they become a gap.
+            state.index = max(state.index, (state.generation - 1) << GENERATION_SHIFT)
+            state.now_ms = max(state.now_ms, at_ms)
         index, term = max(log.last_index, 1) + 1, log.term + 1
         with replacement(self._data_dir.path, now_ms) as new, closing(FolderDisk(new / "log")) as disk:
             writer = SnapshotStore(disk).writer(index, term)

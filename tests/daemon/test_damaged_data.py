@@ -439,3 +439,12 @@ def test_a_successor_remembers_the_last_readable_drain(member: Member, before: b
     member.flip("log/wal-*", b"k1")
     assert recover(member.path, "--from-peers").exit_code == 0
     assert json.loads((member.path / "predecessor.json").read_text())["drained"] == (before if after is None else after)
+
+
+def test_the_new_snapshot_lies_after_all_that_other_members_may_have_recorded(tmp_path: Path) -> None:
+    member = Member(tmp_path / "a", (A, B))
+    member.put("k1", "k2", "k3").flip("log/wal-*", b"k2")
+    assert recover(member.path, "--from-log", "--force-new-cluster", *CONFIRM).exit_code == 0
+    event_log = started(member.path).state.event_log
+    assert event_log is not None
+    assert event_log.audit.floor[0] == SKIPPED_GENERATIONS << GENERATION_SHIFT
