@@ -188,9 +188,17 @@ class Page:
         if self.by_keyboard:
             await self._tab_to(f"document.querySelector({selector!r})")
         else:
-            await self.click(selector)
+            await self._click_into(selector)
         await self.press("a", control=True)
         await (self.tell("Input.insertText", text=text) if text else self.press("Backspace"))
+
+    async def _click_into(self, selector: str) -> None:
+        """Click a field until it has the focus. A live page can move between the aim and the click."""
+        for _ in range(3):
+            await self.click(selector)
+            if await self.look(f"document.activeElement.matches({selector!r})"):
+                return
+        raise AssertionError(f"a click does not put the focus into {selector}")
 
     async def focus(self, selector: str) -> None:
         """Go to the first part of a field with several parts, such as one for a time."""
