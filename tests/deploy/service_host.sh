@@ -11,7 +11,14 @@ mkdir -p "$root/opt/source"
 cp -r --preserve=timestamps "$repository"/{peercron,deploy,pyproject.toml} "$root/opt/source/"
 libraries=$("$python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 python=$(readlink -f "$python")
-if [[ $system != / ]]; then
+if [[ $system == / ]]; then
+  # Jobs and tests signal to each other by files in /tmp. So of this machine's /tmp, the host gets only the Python.
+  mkdir -m 1777 "$scratch/tmp"
+  for folder in "${python%/bin/*}" "$libraries"; do
+    [[ $folder != /tmp/* ]] || mount --mkdir --bind "$root$folder" "$scratch$folder"
+  done
+  mount --rbind "$scratch/tmp" "$root/tmp"
+else
   mount --mkdir -o bind,ro "${python%/bin/*}" "$root${python%/bin/*}"
   # Without this file, systemd would enable all usual units, as at a first boot.
   : >"$root/etc/machine-id"
