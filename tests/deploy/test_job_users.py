@@ -8,6 +8,7 @@ import shlex
 import pytest
 import trustme
 
+from tests.deploy.long_job import finish_long_run, start_long_run
 from tests.deploy.service_hosts import install, service_host
 from tests.deploy.systemd_host import Host
 from tests.style.docs_pages import code_blocks
@@ -73,8 +74,6 @@ connection.request("POST", "/v1/hooks/fed", headers=headers, body='{"food": "app
 answer = connection.getresponse()
 assert answer.status == 202, answer.read()
 """
-#: Lasts until the test lets it end.
-LONG_JOB = "echo started >> /tmp/starts; until [ -e /tmp/go ]; do sleep .2; done; peercron job list && touch /tmp/done"
 #: Has a process in another session, which only KILL ends.
 STUBBORN = """setsid sh -c 'trap "" TERM; touch /tmp/running; sleep 1002' & sleep 1002"""
 
@@ -113,11 +112,9 @@ def test_jobs_take_the_named_users_and_no_others(system, tmp_path):
         host.run("! pgrep -fx 'sleep 1001' && ! ls /tmp/loaded")
         assert host.run("find /tmp -maxdepth 1 -name 'peercron-*' -user ann") == ""
 
-        host.run(f"peercron job add long --user ann --shell '{LONG_JOB}' && peercron job run long")
-        host.wait_for("test -s /tmp/starts")
-        host.run(f"{INSTALL} --dc fra && touch /tmp/go")
-        host.wait_for("test -e /tmp/done && peercron job show long | grep succeeded")
-        assert host.run("cat /tmp/starts") == "started\n"
+        start_long_run(host, "--user ann")
+        host.run(f"{INSTALL} --dc fra")
+        finish_long_run(host)
 
         host.run("peercron job run polite")
         start_stubborn(host, "stopped")

@@ -7,6 +7,7 @@ import shlex
 
 import pytest
 
+from tests.deploy.long_job import finish_long_run, start_long_run
 from tests.deploy.service_hosts import service_host
 
 pytestmark = pytest.mark.root
@@ -16,8 +17,6 @@ TEXT = "a \"b\" 'c' \\n $HOME %h `x` #"
 PEERCRON = shlex.quote(f"{ENVIRONMENT}/bin/peercron")
 INSTALL = "peercron service install"
 MAIN_PID = "systemctl show --property=MainPID --value peercron"
-#: Lasts until the test lets it end, and then calls the cluster with the credential of its run.
-LONG_JOB = "echo started >> /tmp/starts; until [ -e /tmp/go ]; do sleep .2; done; peercron job list && touch /tmp/done"
 
 PRINTS = """echo dump started; echo '{"rows": 3}'"""
 #: No driver has this number, so the kernel answers "No such device" to those who may open it.
@@ -40,11 +39,6 @@ def node(system, tmp_path_factory):
         up.run("useradd --system --groups tape peercron")
         up.run(f"{PEERCRON} service install --peers cronhost --log-job-output")
         yield up
-
-
-def start_long_run(host):
-    host.run(f"peercron job add long --shell '{LONG_JOB}' && peercron job run long")
-    host.wait_for("test -s /tmp/starts")
 
 
 def finds_lines_in_the_journal(host):
@@ -76,9 +70,7 @@ def test_a_node_is_installed_changed_and_removed(host):
 
     host.run(f"{INSTALL} --tag {shlex.quote(f'x={TEXT}')}")
     assert f"\0PEERCRON_TAG=x={TEXT}\0" in host.run(f"cat /proc/$({MAIN_PID})/environ")
-    host.run("touch /tmp/go")
-    host.wait_for("test -e /tmp/done")
-    assert host.run("cat /tmp/starts") == "started\n"
+    finish_long_run(host)
 
     finds_lines_in_the_journal(host)
 
@@ -94,8 +86,8 @@ def test_a_run_outlives_a_change_of_the_secret_and_an_upgrade(host):
     host.run("cp /etc/peercron/secret /root/old; head -c 32 /dev/urandom | base64 > /root/new")
     host.run(f"{INSTALL} --second-secret-file /root/new")
     host.run(f"{INSTALL} --secret-file /root/new --second-secret-file /root/old")
-    host.run("peercron service upgrade && touch /tmp/go")
-    host.wait_for("test -e /tmp/done")
+    host.run("peercron service upgrade")
+    finish_long_run(host)
     host.run(f"{INSTALL} --second-secret-file '' && cmp /root/new /etc/peercron/secret && peercron status")
     assert host.run("cat /tmp/starts") == "started\n"
 
