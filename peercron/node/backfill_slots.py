@@ -127,8 +127,9 @@ class _Evidence:
 
 
 async def _read_history(node: NodePort, jobs: Sequence[Job], slots: Sequence[int]) -> list[Recorded]:
+    copy_problem = node.history.copy_problem
     try:
-        return await node.history.ask(lambda connection: recorded_slots(connection, jobs, slots))
+        return await node.history.ask(lambda connection: recorded_slots(connection, jobs, slots, copy_problem))
     except Refused as refused:  # the ledger alone may be enough
         return [Recorded([], [Lack(refused.detail)])] * len(jobs)
 

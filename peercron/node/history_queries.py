@@ -67,9 +67,7 @@ def unknown_lines(node: str, periods: Sequence[MissingTime], since_ms: int) -> l
 
 
 def _gap_view(gap: Gap, copy_problem: str) -> MissingTime:
-    rest = "no other node has these runs" if gap.final else "this node is copying runs from other nodes"
-    if copy_problem and not gap.final:
-        rest = f"this node cannot copy them: {copy_problem}"
+    rest = gap.copy_status(copy_problem)
     return _missing(gap.from_ms or None, gap.through_ms, f"runs may be missing, or lack their duration; {rest}")
 
 

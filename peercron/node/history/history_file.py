@@ -75,6 +75,14 @@ class Gap(NamedTuple):
     through_ms: int
     final: bool = False
 
+    def copy_status(self, copy_problem: str) -> str:
+        """Return whether the missing runs will come, in words. `copy_problem`: why this node cannot copy, or ""."""
+        if self.final:
+            return "no other node has these runs"
+        if copy_problem:
+            return f"this node cannot copy them: {copy_problem}"
+        return "this node is copying runs from other nodes"
+
 
 @as_struct
 class Retention:

@@ -31,13 +31,15 @@ class Recorded(NamedTuple):
     lacks: list[Lack]
 
 
-def recorded_slots(connection: sqlite3.Connection, jobs: Sequence[Job], slots: Sequence[int]) -> list[Recorded]:
+def recorded_slots(
+    connection: sqlite3.Connection, jobs: Sequence[Job], slots: Sequence[int], copy_problem: str
+) -> list[Recorded]:
     """Return the records of each job for these slots, in the order of `jobs`."""
     (written_ms,) = connection.execute("SELECT MAX(value) FROM about WHERE key = 'through_ms'").fetchone()
     shared = [Lack("this node has not written all runs to its history yet", (written_ms or 0) + 1)]
     for gap in gaps(connection, min(slots), FOR_EVER_MS):
-        rest = "no other node has the runs" if gap.final else "the node is copying the runs from other nodes"
-        shared.append(Lack(f"the history of this node has a gap, and {rest}", gap.from_ms, gap.through_ms))
+        why = f"the history of this node has a gap in its runs, and {gap.copy_status(copy_problem)}"
+        shared.append(Lack(why, gap.from_ms, gap.through_ms))
     return [Recorded(_outcomes(connection, job, slots), [*_deleted(connection, job), *shared]) for job in jobs]
 
 

@@ -310,3 +310,17 @@ async def test_the_backfill_of_a_later_step_is_refused_with_advice(site: Site) -
     await site.ask("PUT", "/v1/jobs/hello", {"name": "hello", "after": ["first"], "shell": "true"})
     refused = await fill(site)
     assert (refused.status, "backfill the scheduled job before it" in refused.json["detail"]) == (422, True)
+
+
+@pytest.mark.usefixtures("small_ledger")
+async def test_a_refused_backfill_says_why_a_gap_cannot_be_filled(site: Site) -> None:
+    await site.put_job(every="1h")
+    await fill(site)
+    await end_runs(site)
+    await push_out_of_ledger(site)
+    lose_history(site, "gap")
+    assert "is copying" in (await fill(site)).json["detail"]
+    site.node.history.copy_problem = "the cluster has no secret"
+    detail = (await fill(site)).json["detail"]
+    assert "cannot copy them: the cluster has no secret" in detail
+    assert "is copying" not in detail
