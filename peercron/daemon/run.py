@@ -16,7 +16,6 @@ from peercron.clock import SystemClock
 from peercron.consensus.raft import KernelMismatch
 from peercron.core import rules
 from peercron.core.command_result import Refusal
-from peercron.core.model.idempotency import Once
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.damaged_data import advice_for
 from peercron.daemon.disconnect_when_killed import free_memory_last
@@ -458,16 +457,13 @@ async def _create_first_token(node: Node, api: NodeApi) -> None:
         return
     log.info("access_token_required", extra={"file": str(node.settings.first_token)})
     await _wait_ready(api)
-    first, founds = node.first_token, node.first_token.founds(node.driver.replica.journal[:])
-    since_s = node.clock.monotonic()
+    first, since_s = node.first_token, node.clock.monotonic()
     while not api.state.tokens:
-        if founds and api.state.level in rules.TOKENS:
-            with suppress(ProposalError):  # for example, there is no leader: try again
-                # Each founder of the cluster sends this request. The idempotency key "first-token" lets the cluster
-                # carry it out only once. So a late founder does not create the token again after it was revoked.
-                await api.propose(first.command, SEED_TIMEOUT_S, Once("first-token", first.command.digest))
+        with suppress(ProposalError):  # for example, there is no leader: try again
+            if await api.store_first_token(node.clock.monotonic() + SEED_TIMEOUT_S):
                 break
-        elif not founds and node.clock.monotonic() - since_s > FOUNDING_S and api.state.level in rules.TOKENS:
+        waited_s = node.clock.monotonic() - since_s
+        if first.is_wanted is False and waited_s > FOUNDING_S and api.state.level in rules.TOKENS:
             reason = (
                 "the cluster already ran without a token, so requests need none;"
                 " create one with `peercron token create NAME --scope admin`"

@@ -16,7 +16,7 @@ from peercron.core.feature_level import awaits_founders, with_missing_members
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import KnownTokens
 from peercron.core.reasons import words
-from peercron.errors import NoLeader
+from peercron.errors import NoLeader, OutcomeUnknown
 from peercron.errors import Refused as RefusedError
 from peercron.execution.supervisor import application_of
 from peercron.formats.api.cluster import Status
@@ -97,7 +97,7 @@ class NodeApi:
     async def propose(self, command: Command, timeout_s: float, once: Once | None = None, by: str = "") -> Done:
         """Wait for a leader and for this node's session, then submit the command. Retry if the session was replaced.
 
-        In the first moments of a new cluster, also wait for its feature level.
+        In the first moments of a new cluster, also wait for its feature level and its first token.
         """
         node = self._node
         until_s = node.clock.monotonic() + timeout_s
@@ -108,7 +108,9 @@ class NodeApi:
             if not node.sessions.is_open:
                 await self._wait_for_session(until_s)
             if awaits_founders(self.state):
-                await node.late_founders.wait_for_level(until_s)
+                await node.late_founders.wait_for_level(until_s, is_audited=bool(by))
+            if by:
+                await self.store_first_token(until_s)
             left_s = max(0.0, until_s - node.clock.monotonic())
             supported_once = once if self.state.level in rules.IDEMPOTENCY_KEYS else None
             supported_by = by if self.state.level in rules.AUDIT else ""
@@ -129,6 +131,24 @@ class NodeApi:
         await self._node.driver.read_barrier(until_s)
         if awaits_founders(self.state):
             await self._node.late_founders.wait_for_level(until_s)
+        await self.store_first_token(until_s)
+
+    async def store_first_token(self, until_s: float) -> bool:
+        """Store the token of --first-token if that is due, and return whether it was.
+
+        The node accepts that token from its start. So each request must find it stored, such as one that revokes it.
+        """
+        node, first = self._node, self._node.first_token
+        if first is None or self.state.tokens or not node.sessions.is_open:
+            return False
+        if first.is_wanted is None:
+            first.is_wanted = first.founds(node.driver.replica.journal[:])
+        if is_due := first.is_wanted and self.state.level in rules.TOKENS:
+            try:
+                await self.propose(first.command, max(0.0, until_s - node.clock.monotonic()), first.once)
+            except OutcomeUnknown:  # the request that waits for it has not been sent
+                raise NoLeader("the new cluster has not confirmed its first token yet; try again") from None
+        return is_due
 
     async def wait_changed(self, index: int, timeout_s: float) -> None:
         await self._node.state_waiters.wait_beyond(index, timeout_s)

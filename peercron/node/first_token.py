@@ -20,6 +20,7 @@ from typing import Final
 
 from peercron.consensus.log_entry import BATCH, Entry
 from peercron.core.commands.tokens import CreateToken
+from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import FIRST_TOKEN, KnownTokens, Scope, Token
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import digest_of, founding_token, is_token, split_pin, with_pin
@@ -49,6 +50,10 @@ class FirstToken:
         self._data_dir, self._begun_ms = data_dir, begun_ms
         digest, scopes = digest_of(token), (Scope.ADMIN,)
         self.command = CreateToken(NAME, digest, scopes)
+        #: Each founder sends the command. With this key, a late one does not bring back a token that was revoked.
+        self.once = Once("first-token", digest)
+        #: The result of `founds` from when the node has joined. A compaction of the log would change it.
+        self.is_wanted: bool | None = None
         #: The tokens that this node accepts until the cluster has stored the first token.
         self.known = KnownTokens({digest: Token(NAME, scopes, begun_ms)}, required=True)
 

@@ -18,10 +18,17 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import ExpireSession, OpenSession
-from peercron.core.feature_level import LATE_FOUNDER_LEVEL, awaits_founders, can_skip_founders, missing_seats
+from peercron.core.feature_level import (
+    LATE_FOUNDER_LEVEL,
+    awaits_founders,
+    can_skip_founders,
+    missing_seats,
+    with_missing_members,
+)
 from peercron.core.model.members import MemberInfo
 from peercron.core.names import is_valid_name
 from peercron.core.queries.late_founders import PLACEHOLDER_VERSION, joined_members
+from peercron.errors import NoLeader
 from peercron.formats.wire.codec import pack_proposal
 
 log = logging.getLogger(__name__)
@@ -76,10 +83,16 @@ class LateFounders:
                 self._driver.schedule_turn()
             await asyncio.sleep(CHECK_S)
 
-    async def wait_for_level(self, until_s: float) -> None:
-        """Wait for the level of the new cluster. Leaves half of the time until `until_s` to the request itself."""
+    async def wait_for_level(self, until_s: float, *, is_audited: bool = False) -> None:
+        """Wait for the level of the new cluster. Leaves half of the time until `until_s` to the request itself.
+
+        Level 1 has no audit log. So a request that `is_audited` always waits, and gets NoLeader if that is in vain.
+        """
         now_s = self._clock.monotonic()
         self._requests_wait_until_s = min(self._requests_wait_until_s, now_s + REQUESTS_WAIT_S)
-        end_s = min(self._requests_wait_until_s, (now_s + until_s) / 2)
+        end_s = min(now_s + REQUESTS_WAIT_S if is_audited else self._requests_wait_until_s, (now_s + until_s) / 2)
         while awaits_founders(self._state()) and self._clock.monotonic() < end_s:  # noqa: ASYNC110 - rare and short
             await asyncio.sleep(CHECK_S)
+        if is_audited and awaits_founders(self._state()):
+            refusal = "nothing was changed: the new cluster waits for its founders, and has no audit log until then"
+            raise NoLeader(with_missing_members(self._state(), refusal))

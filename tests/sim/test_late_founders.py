@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
 from peercron.core import rules
+from peercron.core.commands.members import DrainMember
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.snapshot_restore import BeginRestore
+from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.feature_level import LEVEL
+from peercron.core.model.tokens import Scope
 from peercron.core.queries.late_founders import real_problems
-from peercron.errors import Refused
+from peercron.errors import NoLeader, Refused
 from peercron.formats.wire.codec import pack_proposal
+from peercron.node.first_token import FirstToken
 from peercron.node.late_founders import placeholder_proposals
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
@@ -185,3 +189,50 @@ def test_requests_wait_only_once_for_a_level_that_does_not_rise() -> None:
     assert scene.seconds_of(host, put) < 3
     assert scene.seconds_of(host, put) < 0.5
     assert host.api.state.level == 1
+
+
+def by_first(command):
+    return lambda node: node.propose(command, 5.0, None, "first")
+
+
+def test_a_named_caller_is_audited_although_earlier_requests_have_waited_in_vain() -> None:
+    scene = Founding(second_name="n1")  # the cluster refuses one of the two sessions
+    scene.run(8)
+    (host,) = [host for host in scene.cluster.up if host.node.sessions.is_open]
+    scene.ask(host, write(PutKey("default", "k", b"1")))
+    drain = by_first(DrainMember(host.address))
+    with pytest.raises(NoLeader, match=r"waits for its founders.* start the missing member at "):
+        scene.ask(host, drain)
+    assert not host.api.state.drained
+    scene.late.switch_on()
+    scene.run(1)
+    assert host.api.state.level == 1
+    scene.ask(host, drain)
+    assert [dict(event.facts)["by"] for event in host.api.state.event_log.audit.changes.last(9)] == ["first"]
+
+
+@pytest.mark.parametrize(
+    ("asked", "names"),
+    [
+        (by_first(CreateToken("ci", bytes(32), (Scope.READ,))), {"first", "ci"}),
+        (by_first(CreateToken("ops", bytes(32), (Scope.ADMIN,))), {"first", "ops"}),
+        (by_first(RevokeToken("first", True)), set()),
+        (lambda node: node.read_barrier(5.0), {"first"}),
+    ],
+)
+def test_the_first_token_is_stored_before_the_first_request_and_only_once(asked, names) -> None:
+    scene = Founding()
+    for host in scene.first, scene.second:
+        host.node.first_token = FirstToken(Mock(), "pcr_" + "0" * 40, 0)
+    scene.ask(scene.first, asked)
+    assert {token.name for token in scene.first.api.state.tokens.values()} == names
+    scene.ask(scene.second, lambda node: node.read_barrier(5.0))
+    assert {token.name for token in scene.second.api.state.tokens.values()} == names
+
+
+def test_a_request_gives_no_first_token_to_a_cluster_that_ran_without_one() -> None:
+    scene = Founding()
+    node = scene.first.node
+    node.first_token = FirstToken(Mock(), "pcr_" + "0" * 40, node.clock.wall_ms() + 3_600_000)
+    scene.ask(scene.first, by_first(PUT_ITEM))
+    assert not scene.first.api.state.tokens
