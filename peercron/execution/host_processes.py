@@ -28,22 +28,40 @@ class Process(NamedTuple):
 
 def find_process(pid: int) -> Process | None:
     """Return the process with this pid, or None. A zombie is returned with `alive` False."""
+    return _parse_stat(pid, _read_stat(pid))
+
+
+def is_running(process: Process) -> bool:
+    found = find_process(process.pid)
+    return found is not None and found.start == process.start and found.alive
+
+
+def catches(process: Process, signum: int) -> bool:
+    """Return whether the process has a handler for the signal."""
+    fields = _fields_of(_read_stat(process.pid))
+    return len(fields) > 31 and bool(int(fields[31]) >> (signum - 1) & 1)
+
+
+def _read_stat(pid: int) -> bytes:
     try:
         descriptor = os.open(f"/proc/{pid}/stat", os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
-        return None
+        return b""
     try:
-        line = os.read(descriptor, 4096)
+        return os.read(descriptor, 4096)
     except OSError:  # the process ended between open and read
-        return None
+        return b""
     finally:
         os.close(descriptor)
-    return _parse_stat(pid, line)
+
+
+def _fields_of(line: bytes) -> list[bytes]:
+    # The command's name is in parentheses, and may itself contain parentheses and spaces.
+    return line[line.rfind(b")") + 2 :].split()
 
 
 def _parse_stat(pid: int, line: bytes) -> Process | None:
-    # The command's name is in parentheses, and may itself contain parentheses and spaces.
-    fields = line[line.rfind(b")") + 2 :].split()
+    fields = _fields_of(line)
     if len(fields) < 20:
         return None
     # If only the first thread of a process has ended, the process looks like a zombie but is alive.

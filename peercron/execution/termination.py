@@ -5,7 +5,14 @@ from __future__ import annotations
 import signal
 
 from peercron.execution.constants import SWEEP_S_MAX, SWEEP_S_MIN
-from peercron.execution.host_processes import descendants, kill_descendants, send_signal_to_all
+from peercron.execution.host_processes import (
+    Process,
+    catches,
+    descendants,
+    is_running,
+    kill_descendants,
+    send_signal_to_all,
+)
 
 
 class KillBackoff:
@@ -27,23 +34,38 @@ class KillBackoff:
 class Termination:
     """Ends all descendants of one process, but not the process itself.
 
-    The caller checks whether any descendant is left. As long as there is one, the caller calls `advance` at `wake_at`.
+    The caller checks whether any descendant is left. As long as there is one, the caller calls `advance` at `wake_at`,
+    and when one has exited.
     """
 
     def __init__(self, root: int) -> None:
         self._root = root
-        self._term_sent = False
+        #: The processes that have got TERM and may still run.
+        self._signalled: list[Process] = []
+        self._may_clean_up = False
         self._backoff = KillBackoff()
         self.wake_at = 0.0
 
     def advance(self, now: float, kill_at: float) -> None:
         """Send the signal that is due. A later call may give an earlier `kill_at`."""
         if now < kill_at:
-            if not self._term_sent:  # only once: a second TERM would interrupt the cleanup that the first one started
-                send_signal_to_all(descendants(self._root), signal.SIGTERM)
-            self._term_sent = True
+            self._send_term()
             self.wake_at = kill_at
         elif now >= self._backoff.retry_at:
             kill_descendants(self._root)
             self._backoff.tried(now)
             self.wake_at = self._backoff.retry_at
+
+    def _send_term(self) -> None:
+        """Send TERM to all descendants. When they have ended, send it to those that they forked just before it came.
+
+        If one has a handler, a new process may be part of its cleanup, which a TERM would interrupt.
+        """
+        if self._may_clean_up:
+            return
+        while self._signalled and not is_running(self._signalled[-1]):
+            self._signalled.pop()
+        if not self._signalled:
+            self._signalled = descendants(self._root)
+            self._may_clean_up = any(catches(process, signal.SIGTERM) for process in self._signalled)
+            send_signal_to_all(self._signalled, signal.SIGTERM)

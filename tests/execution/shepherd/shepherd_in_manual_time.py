@@ -109,8 +109,10 @@ class ShepherdInManualTime:
         monkeypatch.setattr(shepherds, "stay_with_background", self._stay)
         monkeypatch.setattr(shepherds, "cpu_ms_of", lambda _: 400.0)
         monkeypatch.setattr(host_processes, "find_process", lambda pid: Process(pid, 1, 3, alive=True))
-        for module in (host_processes, termination):
-            monkeypatch.setattr(module, "descendants", lambda _: [Process(pid, 1, 1, alive=True) for pid in self.left])
+        monkeypatch.setattr(host_processes, "descendants", lambda _: _processes(self.left))
+        monkeypatch.setattr(termination, "descendants", lambda _: _processes({*self._children, *self.left}))
+        monkeypatch.setattr(termination, "is_running", lambda process: process.pid in {*self._children, *self.left})
+        monkeypatch.setattr(termination, "catches", lambda *_: False)
         monkeypatch.setattr(host_processes, "name_of", lambda process: self.left[process.pid])
         monkeypatch.setattr(termination, "send_signal_to_all", self._signal_all)
         monkeypatch.setattr(termination, "kill_descendants", lambda _: self._record("kernel", signal.SIGKILL))
@@ -216,12 +218,17 @@ class ShepherdInManualTime:
             raise ChildProcessError
         return 0, 0, Usage()
 
-    def _signal_all(self, _processes: Iterable[Process], signum: int) -> None:
-        self._record("kernel", signum)
+    def _signal_all(self, processes: Iterable[Process], signum: int) -> None:
+        if processes:
+            self._record("kernel", signum)
 
     def _stay(self, output: int) -> None:
         assert output == self.shepherd._output_pipe
         self.kept_background += 1
+
+
+def _processes(pids: Iterable[int]) -> list[Process]:
+    return [Process(pid, 1, 1, alive=True) for pid in pids]
 
 
 def _read(end: socket.socket | None) -> bytes | None:
