@@ -72,6 +72,21 @@ def test_a_member_follows_its_advice(host):
     host.wait_for("peercron job list | grep new")
 
 
+def test_a_damaged_one_of_two_voters_follows_its_advice(host):
+    host.run(OTHER)
+    host.wait_for("peercron status | grep '2/2 voters'")
+    host.run("peercron job add flipped --shell true && peercron job add later --shell true && systemctl stop peercron")
+    host.run("LC_ALL=C sed -i s/flipped/flopped/ /var/lib/peercron/log/*")
+    host.attempt("systemctl start peercron")
+    printed = last_words(host, "peercron")
+    assert "first stop the voter b" in printed
+    there, here = (re.findall(rf"`(peercron recover --{flag}[^`]*)`", printed)[-1] for flag in ("force", "from-peers"))
+    host.run(f"systemctl stop other; {there.replace('DIR', '/root/b')} --confirm peercron && {OTHER}")
+    follow(host, host.run(here), "to restart it")
+    host.wait_for("peercron status | grep '2/2 voters'")
+    assert {"kept", "flipped", "later"} <= set(host.run("peercron job list").split())
+
+
 def test_a_worker_follows_its_advice(host):
     created = host.run("peercron token create w --scope worker --group web --out /root/token")
     token = host.run("cat /root/token")
