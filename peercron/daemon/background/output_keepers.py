@@ -20,7 +20,15 @@ from peercron.core.model.members import Member, Role
 from peercron.core.queries.member_names_and_sessions import stays
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.formats.api.credentials import root_credential
-from peercron.formats.api.runs import CHECK_OUTPUTS, HOLDER, WRITTEN, OutputsChecked
+from peercron.formats.api.runs import (
+    CHECK_OUTPUTS,
+    HOLDER,
+    KEEP_OUTPUTS,
+    WRITTEN,
+    OutputsChecked,
+    OutputsToKeep,
+    OutputToKeep,
+)
 from peercron.formats.outputs.packing import for_release_0_4
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
@@ -76,6 +84,17 @@ class KeeperRequests:
             async with (
                 asyncio.timeout(SEND_S_MAX),
                 self._request("PUT", member, f"/v1/outputs/{quote(name)}", headers, data=io.BytesIO(data)) as response,
+            ):
+                return response.status == 200
+        return False
+
+    async def put_all(self, member: Member, copies: list[OutputToKeep]) -> bool:
+        """Send outputs that this node keeps too. Returns whether the member has stored all; release 0.5 stores none."""
+        body = msgspec.to_builtins(OutputsToKeep(copies, self._node.name))
+        with suppress(aiohttp.ClientError, OSError, TimeoutError):
+            async with (
+                asyncio.timeout(SEND_S_MAX),
+                self._request("POST", member, KEEP_OUTPUTS.path, {}, json=body) as response,
             ):
                 return response.status == 200
         return False

@@ -22,7 +22,7 @@ from peercron.core.queries.run_finder import RunFinder
 from peercron.daemon.background.output_keepers import TRIED_MAX, CannotCheck, KeeperRequests, keepers
 from peercron.execution.outputs.holdings import Holdings, Packed
 from peercron.execution.outputs.search import attempt_of
-from peercron.formats.api.runs import CHECKED_NAMES_MAX, OutputsChecked
+from peercron.formats.api.runs import BATCH_COPIES_MAX, CHECKED_NAMES_MAX, OutputsChecked, OutputToKeep
 from peercron.formats.outputs.losses import Incomplete
 from peercron.node.port import NodePort
 from peercron.system.background_tasks import Tasks
@@ -43,6 +43,8 @@ FAILURES_MAX: Final = 3
 CHECK_EVERY_S: Final = 6 * 3_600.0
 #: A member answers for no further output once it has read this much for one request.
 CHECKED_BYTES_MAX: Final = 32 << 20
+#: Outputs up to this size are sent in batches. A full batch must fit into the body of a request.
+BATCHED_BYTES_MAX: Final = 8 << 10
 #: How long `hand_over` waits for the copies, and how long the member counts as leaving after that call.
 HAND_OVER_WAIT_S, LEAVING_S = 2.0, 30.0
 
@@ -92,6 +94,8 @@ class OutputReplicator:
         #: The members that cannot tell what they have, and the failures of each member in this round.
         self._old_members: set[str] = set()
         self._failures: Counter[str] = Counter()
+        #: The members that have not taken a batch in this round.
+        self._unbatched: set[str] = set()
         self._check_at_s, self._leaving_until_s = clock.monotonic() + CHECK_EVERY_S, float("-inf")
         self._tasks, self._round, self._listing = Tasks(), asyncio.Lock(), asyncio.Lock()
 
@@ -156,6 +160,7 @@ class OutputReplicator:
         async with self._round:
             await self._update()
             self._failures.clear()
+            self._unbatched.clear()
             if not any(peer.is_online for peer in self._view.peers.values()):
                 return
             await self._report_damage()
@@ -164,6 +169,7 @@ class OutputReplicator:
                 page = [name for name in names[start : start + CHECKED_NAMES_MAX] if self._is_due(name)]
                 for member in self._online():
                     await self._ask(member, [name for name in page if self._is_to_ask(name, member.info.id)])
+                await self._copy_in_batches(page)
                 for name in page:
                     await self._settle(name)
                 await asyncio.sleep(0)
@@ -292,6 +298,46 @@ class OutputReplicator:
             with suppress(CannotCheck):
                 await self._requests.check(member, (), damaged)
 
+    def _keepers(self, name: str) -> list[Member]:
+        """Return the members on which a copy of this output is wanted, the best one first."""
+        members = keepers(self._node.state, attempt_of(name)[1], self._view.own_id)
+        if not (self._view.is_leaving or name in self._new):
+            members = [each for each in members if each.info.id not in self._old_members]
+        return [each for each in members if self._counts(each.info.id)]
+
+    def _is_ready(self, name: str, member_id: str) -> bool:
+        return member_id in self._held.get(name, {}) and self._failures[member_id] < FAILURES_MAX
+
+    async def _copy_in_batches(self, names: Sequence[str]) -> None:
+        """Send the short, whole outputs together, which saves requests and syncs. `_settle` copies all that is left."""
+        wanted: dict[str, list[str]] = {}
+        for name in names:
+            if name not in self._unusable and not self._is_safe(name):
+                ready = (each.info.id for each in self._keepers(name) if self._is_ready(name, each.info.id))
+                if member_id := next(ready, None):
+                    wanted.setdefault(member_id, []).append(name)
+        for member in self._online():
+            left = wanted.get(member.info.id, [])
+            while len(left) > 1 and member.info.id not in self._old_members | self._unbatched:
+                await self._copy_batch(member, left[:BATCH_COPIES_MAX])
+                left = left[BATCH_COPIES_MAX:]
+
+    async def _copy_batch(self, member: Member, names: Sequence[str]) -> None:
+        member_id, attempts = member.info.id, {name: self.attempt(name) for name in names}
+        # If the members change meanwhile, or one reports damage, these entries are replaced and the answer is void.
+        held = {name: self._held.get(name, {}) for name in names}
+        short = await asyncio.to_thread(self._holdings.packed_short, attempts, BATCHED_BYTES_MAX)
+        if not short:
+            return
+        copies = [OutputToKeep(name, packed.data, packed.written_ms) for name, packed in short.items()]
+        if await self._requests.put_all(member, copies):
+            self._failures[member_id] = 0
+            for name in short:
+                held[name][member_id] = Held.YES
+        else:
+            self._failures[member_id] += 1
+            self._unbatched.add(member_id)
+
     async def _settle(self, name: str) -> None:
         """Copy an output if it needs that. It stays open if a later round can do more."""
         if name not in self._open:
@@ -300,11 +346,8 @@ class OutputReplicator:
         if self._is_safe(name):
             is_done = not any(self._is_to_ask(name, each) and self._view.peers[each].is_online for each in held)
         elif name not in self._unusable:
-            members = keepers(self._node.state, attempt_of(name)[1], self._view.own_id)
-            if not (self._view.is_leaving or name in self._new):
-                members = [each for each in members if each.info.id not in self._old_members]
-            members = [each for each in members if self._counts(each.info.id)]
-            ready = [each for each in members if each.info.id in held and self._failures[each.info.id] < FAILURES_MAX]
+            members = self._keepers(name)
+            ready = [each for each in members if self._is_ready(name, each.info.id)]
             is_done = await self._copy(name, ready[:TRIED_MAX]) if ready else not members
         # Otherwise the members have changed meanwhile, or one has reported damage.
         if is_done and self._held.get(name) is held:

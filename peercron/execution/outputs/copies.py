@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import re
 import threading
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from itertools import islice
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.core.model.runs import Run
@@ -18,11 +18,12 @@ from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.outputs.checksums import checked_pieces
 from peercron.execution.outputs.pieces import size_of
 from peercron.execution.outputs.retention import prune
+from peercron.execution.outputs.syncer import sync_files
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.losses import Incomplete, Loss, unknown_end
 from peercron.formats.outputs.packing import PIECES_MAX, has_known_end, pack, unpack
 from peercron.formats.outputs.pieces import Piece
-from peercron.system.host.atomic_files import atomic_file, make_folders
+from peercron.system.host.atomic_files import atomic_file, make_folders, sync_folder
 from peercron.system.host.file_status import is_file
 
 #: Names of output files, as `file_stem` makes them.
@@ -39,6 +40,14 @@ class Extent(NamedTuple):
     end: int
     kept_bytes: int
     is_end_known: bool
+
+
+class NewCopy(NamedTuple):
+    """A compressed output that is to be stored, with the time of its last byte."""
+
+    name: str
+    data: bytes
+    written_ms: int
 
 
 class OutputCopies:
@@ -71,11 +80,40 @@ class OutputCopies:
         with self._writing:
             make_folders(self.folder, mode=0o700)
             store_copy(self.folder / f"{name}{SUFFIX}", data, extent, written_ms=written_ms)
-            self._added += 1
-            self._added_bytes += len(data)
-            if self._added >= PRUNE_EVERY or self._added_bytes >= PRUNE_EVERY_BYTES:
-                self._added = self._added_bytes = 0
-                prune(self.folder, keep=(), files_max=OUTPUT_FILES_MAX, bytes_max=self._bytes_max)
+            self._prune_if_due(added=1, added_bytes=len(data))
+
+    def add_all(self, copies: Sequence[NewCopy]) -> None:
+        """Like `add` for each copy, but the new files are synced together. After a ValueError, none is stored."""
+        if len({copy.name for copy in copies if NAME.fullmatch(copy.name)}) < len(copies):
+            raise ValueError("must have the names of different outputs")
+        extents = [check_copy(copy.data) for copy in copies]
+        with self._writing:
+            make_folders(self.folder, mode=0o700)
+            missing = {}
+            for copy, extent in zip(copies, extents, strict=True):
+                if not _sync_if_as_good(path := self.folder / f"{copy.name}{SUFFIX}", extent):
+                    missing[path] = copy
+            self._write_all(missing)
+            sync_folder(self.folder)
+            self._prune_if_due(added=len(copies), added_bytes=sum(len(copy.data) for copy in copies))
+
+    def _write_all(self, copies: Mapping[Path, NewCopy]) -> None:
+        """Write and sync temporary files, and only then give them their names. One file is open at a time."""
+        with ExitStack() as renames:
+            temporaries = []
+            for path, copy in copies.items():
+                with renames.enter_context(atomic_file(path)) as file:
+                    _write(file, copy.data, copy.written_ms)
+                temporaries.append(file.name)
+            if errors := sync_files(self.folder, temporaries):
+                raise errors[0]
+
+    def _prune_if_due(self, *, added: int, added_bytes: int) -> None:
+        self._added += added
+        self._added_bytes += added_bytes
+        if self._added >= PRUNE_EVERY or self._added_bytes >= PRUNE_EVERY_BYTES:
+            self._added = self._added_bytes = 0
+            prune(self.folder, keep=(), files_max=OUTPUT_FILES_MAX, bytes_max=self._bytes_max)
 
 
 def store_copy(
@@ -85,15 +123,27 @@ def store_copy(
 
     `written_ms` is the time of the output's last byte. So an output does not become younger by being copied.
     """
+    if _sync_if_as_good(path, extent):
+        sync_folder(path.parent)  # an earlier try may have failed before this step
+        return
+    with atomic_file(path, durable=True, shared_folder=shared_folder) as file:
+        _write(file, data, written_ms)
+
+
+def _sync_if_as_good(path: Path, extent: Extent) -> bool:
+    """Return whether the file is an intact copy that has at least as much. It is synced then."""
     with suppress(OSError, ValueError), path.open("rb") as present:
         if check_copy(present.read()) >= extent:
             os.fsync(present.fileno())  # release 0.5 has not synced it
-            return
-    with atomic_file(path, durable=True, shared_folder=shared_folder) as file:
-        file.write(data)
-        if written_ms is not None:
-            file.flush()
-            os.utime(file.name, ns=(written_ms * 1_000_000,) * 2)
+            return True
+    return False
+
+
+def _write(file: BinaryIO, data: bytes, written_ms: int | None) -> None:
+    file.write(data)
+    if written_ms is not None:
+        file.flush()
+        os.utime(file.name, ns=(written_ms * 1_000_000,) * 2)
 
 
 def check_copy(data: bytes) -> Extent:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -97,6 +98,17 @@ class Holdings:
             raise failure
         return max(found)
 
+    def packed_short(self, attempts: Mapping[str, Attempt | None], bytes_max: int) -> dict[str, Packed]:
+        """Return those of the named outputs that are whole, and have at most `bytes_max` on the disk and packed."""
+        found = {}
+        for name, attempt in attempts.items():
+            with suppress(OSError):
+                if self._first_file_bytes(name) <= bytes_max:
+                    packed = self.packed(name, attempt)
+                    if packed.extent.is_end_known and len(packed.data) <= bytes_max:
+                        found[name] = packed
+        return found
+
     def verify(self, name: str, attempt: Attempt | None) -> Verdict:
         """Read an output, and return whether its original or its copy is whole."""
         is_whole, read_bytes = None, 0
@@ -112,6 +124,12 @@ class Holdings:
             if is_whole := _is_whole(attempt, end, loss):
                 break
         return Verdict(is_whole, read_bytes)
+
+    def _first_file_bytes(self, name: str) -> int:
+        try:
+            return (self.own.folder / name).stat().st_size
+        except FileNotFoundError:
+            return (self.copies.folder / f"{name}{SUFFIX}").stat().st_size
 
     def _packed_original(self, name: str, attempt: Attempt | None) -> Packed:
         path = self.own.folder / name

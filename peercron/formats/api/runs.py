@@ -3,7 +3,7 @@
 import re
 from typing import Annotated, Any, Final, NotRequired, TypedDict, final
 
-from msgspec import Meta
+from msgspec import Meta, ValidationError, convert
 
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
@@ -329,6 +329,53 @@ class OutputsChecked(TypedDict):
     damaged: list[str]
 
 
+#: One request carries at most this many copies.
+BATCH_COPIES_MAX: Final = 50
+
+
+class OutputToKeep(JsonObject):
+    """A copy of an output.
+
+    base64: the output, compressed with gzip
+    written_ms: the Unix time of its last byte
+    """
+
+    name: Annotated[str, Meta(pattern=f"^{OUTPUT_NAME}$")]
+    base64: bytes
+    written_ms: Count
+
+
+_Copies = Annotated[list[OutputToKeep], Meta(max_length=BATCH_COPIES_MAX)]
+
+
+def _parse_copies(given: object) -> list[OutputToKeep]:
+    try:
+        copies: list[OutputToKeep] = convert(given, _Copies)
+    except ValidationError:
+        form = f"a list of at most {BATCH_COPIES_MAX} objects with name, base64 and written_ms"
+        raise ValueError(f"must be {form}") from None
+    return copies
+
+
+class OutputsToKeep(JsonObject):
+    """The copies that a member sends to another one together.
+
+    holder: the name of a member that has these outputs too
+    """
+
+    copies: Annotated[_Copies, parsed_by(_parse_copies)]
+    holder: str
+
+
+class OutputsKept(TypedDict):
+    """The copies that this node has stored.
+
+    copies: their number
+    """
+
+    copies: Count
+
+
 class RunsQuery(Query):
     """Which runs are listed.
 
@@ -419,6 +466,9 @@ KEEP_OUTPUT: Final = Endpoint[NoQuery, OutputKept](
     Scope.ADMIN,
     body=Content(kinds={"application/gzip": ANYTHING}),
     extra_errors=(413,),
+)
+KEEP_OUTPUTS: Final = Endpoint[OutputsToKeep, OutputsKept](
+    "keepOutputs", "POST", "/v1/outputs:keep", Scope.ADMIN, example={"copies": [], "holder": "a"}
 )
 CHECK_OUTPUTS: Final = Endpoint[OutputsToCheck, OutputsChecked](
     "checkOutputs", "POST", "/v1/outputs:check", Scope.ADMIN, example={"names": ["42-7f%2Fm9.log"], "damaged": []}

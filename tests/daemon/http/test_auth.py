@@ -94,7 +94,7 @@ ROUTES_BY_SCOPE = {
     "admin": """
         PUT /v1/alerts/cluster | PUT /v1/channels/{name} | DELETE /v1/channels/{name} | POST /v1/channels/{name}:test
         | POST /v1/members | DELETE /v1/members/{name} | POST /v1/members/{name}:drain | POST /v1/members/{name}:undrain
-        | POST /v1/members/{name}:hand-over | GET /v1/backups/{name} | POST /v1/outputs:check
+        | POST /v1/members/{name}:hand-over | GET /v1/backups/{name} | POST /v1/outputs:check | POST /v1/outputs:keep
         | POST /v1/members/{name}:confirm-down | DELETE /v1/workers/{name} | POST /v1/workers:remove-offline
         | POST /v1/workers/{name}:drain | POST /v1/workers/{name}:undrain | POST /v1/workers/{name}:confirm-down
         | POST /v1/leader:transfer | PUT /v1/snapshot | POST /v1/cluster:pause | PUT /v1/outputs/{name}

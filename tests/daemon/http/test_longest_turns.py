@@ -13,6 +13,7 @@ import gzip
 import http.client
 import json
 import time
+from base64 import b64encode
 from collections.abc import Awaitable, Iterator
 from contextlib import closing, contextmanager
 from hashlib import sha256
@@ -197,6 +198,9 @@ async def use_runs(walk: Walk) -> None:
     await walk.site.node.finish_attempt(run.id)
     await walk.ask(f"POST /v1/runs/{run.id}:retry")
     await walk.ask(f"PUT /v1/outputs/{token}-run.log", gzip.compress(b"a line\n" * 100_000), "application/octet-stream")
+    copy = {"base64": b64encode(gzip.compress(bytes(8_000), 0)).decode(), "written_ms": 0}
+    copies = [{"name": f"{n}-short.log", **copy} for n in range(50)]
+    await walk.ask("POST /v1/outputs:keep", {"copies": copies, "holder": "n1"})
     await walk.ask("POST /v1/outputs:check", {"names": [f"{token}-run.log"], "damaged": []})
     await walk.ask("GET /v1/relay")
     await walk.ask("POST /v1/relay", b'{"type": "Beat"}', "application/octet-stream")

@@ -3,6 +3,8 @@
 import gzip
 import os
 import shutil
+from base64 import b64encode
+from dataclasses import replace
 from urllib.parse import quote
 
 import pytest
@@ -13,15 +15,16 @@ from peercron.core.limits import OUTPUT_SEGMENT_BYTES as MIB
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.members import Role
 from peercron.core.model.runs import AttemptState
-from peercron.daemon.background import output_sender
+from peercron.daemon.background import output_keepers, output_sender
 from peercron.daemon.background.output_keepers import CannotCheck, KeeperRequests
-from peercron.daemon.background.output_replicator import CHECK_EVERY_S, RECENT_S
+from peercron.daemon.background.output_replicator import BATCHED_BYTES_MAX, CHECK_EVERY_S, RECENT_S
 from peercron.daemon.http.interfaces import BACKGROUND
 from peercron.daemon.http.outputs.stored import FORWARDED
 from peercron.daemon.http.routes.monitoring import log_search
 from peercron.execution.outputs.checksums import add_checksums
 from peercron.execution.outputs.output import Output
 from peercron.execution.process_attempts import file_stem
+from peercron.formats.api.runs import BATCH_COPIES_MAX, KEEP_OUTPUTS, OutputToKeep
 from tests.core.builders import info
 from tests.daemon.http.conftest import NOW_MS
 
@@ -275,3 +278,61 @@ async def test_only_names_of_outputs_are_checked(members):
         assert (await members["n1"].ask("POST", "/v1/outputs:check", {"names": names, "damaged": []})).status == 422
     answer = await members["n1"].ask("POST", "/v1/outputs:check", {"names": ["1-a.log"], "damaged": []})
     assert answer.json == {"checked": 1, "whole": [], "damaged": []}
+
+
+@pytest.fixture
+def sent(monkeypatch):
+    """The number of copies in each request that carries some."""
+    counts, request = [], KeeperRequests._request
+
+    def count(self, method, *rest, **body):
+        if number := 1 if method == "PUT" else len(body["json"].get("copies", ())):
+            counts.append(number)
+        return request(self, method, *rest, **body)
+
+    monkeypatch.setattr(KeeperRequests, "_request", count)
+    return counts
+
+
+@pytest.mark.parametrize("has_route", [True, False])
+async def test_short_outputs_go_in_batches_to_a_member_that_takes_them(members, sent, monkeypatch, has_route):
+    if not has_route:
+        monkeypatch.setattr(output_keepers, "KEEP_OUTPUTS", replace(KEEP_OUTPUTS, path="/v1/outputs:unknown"))
+    members.remove("n3")
+    paths = [(await members.run("n1", b"%d\n" % n))[1] for n in range(BATCH_COPIES_MAX + 2)]
+    await members.settle()
+    assert sent == [BATCH_COPIES_MAX, *([2] if has_route else [1] * len(paths))]
+    for path in paths:
+        copy = members.folder / "n2" / "output-copies" / f"{path.name}.gz"
+        assert (gzip.decompress(copy.read_bytes()), copy.stat().st_mtime) == (path.read_bytes(), path.stat().st_mtime)
+
+
+async def test_a_batch_has_no_output_that_is_long_or_damaged_or_has_an_unknown_end(members, sent):
+    members.remove("n3")
+    paths = [(await members.run("n1", text))[1] for text in (b"damaged", b"a", b"b", b"x" * (BATCHED_BYTES_MAX + 1))]
+    paths.append((await members.run("n1", b"c", is_reported=False))[1])
+    flip(paths[0], 0)
+    await members.sender("n1").send_new()
+    assert (sent, [len(members.holders(path)) for path in paths]) == ([2, 1, 1], [1, 2, 2, 2, 2])
+
+
+async def test_the_largest_batch_fits_into_a_request_and_no_copy_is_from_the_future(members):
+    data = gzip.compress(bytes(BATCHED_BYTES_MAX), 0)
+    copies = [OutputToKeep(f"{n:018}-{'a' * 180}.log", data, 2 * NOW_MS) for n in range(BATCH_COPIES_MAX)]
+    assert await members.sender("n1").requests.put_all(members.state.members["id-n2"], copies)
+    written_ms = [path.stat().st_mtime_ns // 1_000_000 for path in members.folder.glob("n2/output-copies/*")]
+    assert written_ms == [members["n2"].clock.wall_ms()] * BATCH_COPIES_MAX
+
+
+async def test_a_batch_with_an_invalid_copy_is_refused_as_a_whole(members):
+    good = {"name": "1-a.log", "base64": b64encode(gzip.compress(b"hi")).decode(), "written_ms": 0}
+    for more, status in (
+        ([good], 400),
+        ([good | {"name": "2-a.log\n"}], 400),
+        ([good | {"name": "2-a.log", "base64": "aGk="}], 400),
+        ([good | {"name": "../2-a.log"}], 422),
+        ([good | {"name": "2-a.log", "written_ms": -1}], 422),
+        ([good | {"name": f"{n}-b.log"} for n in range(BATCH_COPIES_MAX)], 422),
+    ):
+        answer = await members["n1"].ask("POST", KEEP_OUTPUTS.path, {"copies": [good, *more], "holder": "n2"})
+        assert (answer.status, list(members.folder.glob("*/output-copies/*"))) == (status, [])

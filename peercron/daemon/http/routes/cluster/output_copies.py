@@ -9,6 +9,7 @@ from aiohttp import web
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import BACKGROUND, CLOCK, OUTPUT_COPIES
+from peercron.execution.outputs.copies import NewCopy
 from peercron.formats.api import runs as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
@@ -36,6 +37,23 @@ async def put_output(request: web.Request, _: NoQuery) -> api.OutputKept:
         raise BadRequest("body", str(error)) from None
     request.app[BACKGROUND].output_sender.replicator.note_copy(name, request.headers.get(api.HOLDER, ""))
     return {"bytes": len(data)}
+
+
+@serves(api.KEEP_OUTPUTS)
+async def keep_outputs(request: web.Request, body: api.OutputsToKeep) -> api.OutputsKept:
+    """Keep copies of several short outputs. The answer comes when all are synced.
+
+    If one copy is invalid, none is stored. An intact copy is replaced only by one that has more.
+    """
+    now_ms = request.app[CLOCK].wall_ms()
+    copies = [NewCopy(each.name, each.base64, min(each.written_ms, now_ms)) for each in body.copies]
+    try:
+        await asyncio.to_thread(request.app[OUTPUT_COPIES].add_all, copies)
+    except ValueError as error:
+        raise BadRequest("copies", str(error)) from None
+    for copy in copies:
+        request.app[BACKGROUND].output_sender.replicator.note_copy(copy.name, body.holder)
+    return {"copies": len(copies)}
 
 
 @serves(api.CHECK_OUTPUTS)
