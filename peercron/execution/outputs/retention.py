@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peercron.core.model.policies import Keep
-from peercron.execution.outputs.segments import parse_name
+from peercron.execution.outputs.segments import TIMES_SUFFIX, parse_name
 
 #: The last segment may have only one byte, so the end of an output is this many segments.
 END_SEGMENTS: Final = 2
@@ -76,7 +76,11 @@ def prune(folder: Path, *, keep: Collection[str], files_max: int, bytes_max: int
     The job with the most outputs or bytes is always the next to lose some. So a job that writes much does not displace
     the output of a job that writes little. `files_max` counts outputs. `keep` names the live outputs; see `_Job`.
     """
-    jobs = _jobs(folder, keep).values()
+    files = _list(folder)
+    outputs_at_most = len({name.removesuffix(TIMES_SUFFIX) for name in files})
+    if outputs_at_most <= files_max and sum(map(_size, files.values())) <= bytes_max:
+        return 0  # grouping the files costs more than listing them
+    jobs = _jobs(files, keep).values()
     job_of = {output.ends.paths[0]: job for job in jobs for output in job.ended}
     counts = [(len(job.ended), iter([output.ends for output in job.ended])) for job in jobs]
     removed = [job_of[ends.paths[0]].ended.popleft().whole() for ends in _excess(counts, files_max, lambda _: 1)]
@@ -92,7 +96,7 @@ def remove_expired(
     that do not set their own. `keep` names the live outputs; see `_Job`.
     """
     removed: list[_Files] = []
-    for uid, job in _jobs(folder, keep).items():
+    for uid, job in _jobs(_list(folder), keep).items():
         limits = limits_of(uid)
         if job_keep_ms := limits.output_ms or keep_ms:
             before_ns = (now_ms - job_keep_ms) * 1_000_000
@@ -103,15 +107,23 @@ def remove_expired(
     return _remove(removed)
 
 
-def _jobs(folder: Path, keep: Collection[str]) -> dict[str, _Job]:
-    """Return the outputs in a folder, by the uid of their job."""
-    found: defaultdict[str, defaultdict[int, list[_Files]]] = defaultdict(lambda: defaultdict(list))
+def _list(folder: Path) -> dict[str, _Files]:
+    """Return each file in a folder, by its name."""
+    files = {}
     with os.scandir(folder) as entries:
         for entry in entries:
-            name, number, _ = parse_name(entry.name) or (entry.name, 0, False)
             with suppress(FileNotFoundError):  # its writer or another thread has removed the file
                 status = entry.stat()
-                found[name][number].append(_Files(status.st_mtime_ns, [entry.path], status.st_size))
+                files[entry.name] = _Files(status.st_mtime_ns, [entry.path], status.st_size)
+    return files
+
+
+def _jobs(files: dict[str, _Files], keep: Collection[str]) -> dict[str, _Job]:
+    """Return the outputs that these files make up, by the uid of their job."""
+    found: defaultdict[str, defaultdict[int, list[_Files]]] = defaultdict(lambda: defaultdict(list))
+    for file_name, file in files.items():
+        name, number, _ = parse_name(file_name) or (file_name, 0, False)
+        found[name][number].append(file)
     outputs = [(name, _Output(segments)) for name, segments in found.items()]
     jobs: defaultdict[str, _Job] = defaultdict(_Job)
     for name, output in sorted(outputs, key=lambda each: each[1].ends):
