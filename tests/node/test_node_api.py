@@ -89,7 +89,7 @@ async def test_a_command_has_only_the_fields_that_all_members_know() -> None:
     for level in range(1, LEVEL + 1):
         node: Any = SimpleNamespace(
             first_token=None,
-        clock=ManualClock(),
+            clock=ManualClock(),
             membership=SimpleNamespace(own=SimpleNamespace(expelled="")),
             leadership=SimpleNamespace(leader="a"),
             sessions=SimpleNamespace(is_open=True),
