@@ -24,7 +24,7 @@ from peercron.core.model.jobs import Cursor, Job
 from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.leases import Lease
 from peercron.core.model.locks import Grant, Lock, Waiter
-from peercron.core.model.members import Invitation, Member, Seat
+from peercron.core.model.members import Invitation, Member, Recovery, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
 from peercron.core.model.repairs import BackfillRow, Repair
@@ -317,6 +317,10 @@ class ClusterState:
     rewind: Rewind | None = since(6, default=None)
     #: When this cluster took over from another, by a recovery or a restore. 0: never. See `queries.unknown_attempts`.
     took_over_ms: int = since(6, default=0)
+    #: The last RECOVERIES_KEPT forced recoveries, the oldest first.
+    last_recoveries: tuple[Recovery, ...] = since(6, default=())
+    #: Addresses of drained members that a recovery has dropped, at most REMOVED_KEPT. The next member there is drained.
+    drained_addresses: tuple[str, ...] = since(6, default=())
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

@@ -251,6 +251,8 @@ EVENT_TEXT_LENGTH_MAX = 128
 LEFT_OUT_NAMED_MAX = 64
 #: How many removed members the cluster remembers. If one of them comes back, it is told that it was removed.
 REMOVED_KEPT = 256
+#: For how many forced recoveries the members still merge their histories.
+RECOVERIES_KEPT = 8
 #: How many names of former members are kept. The history and job definitions can still refer to these members.
 FORMER_NAMES_KEPT = 1_000
 #: A restored snapshot or a recovery begins a new generation of the cluster. The low GENERATION_SHIFT bits of a log

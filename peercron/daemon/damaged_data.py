@@ -17,11 +17,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from peercron.client.backup_files import PIECE_BYTES, Backup, backup_folder, list_backups, origin_of, verify
-from peercron.consensus.configurations import decode, encode, founding
+from peercron.consensus.configurations import encode, founding
 from peercron.consensus.damaged_log import DamagedLog
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import Journal
-from peercron.consensus.log_entry import BATCH, CONFIGURATION, NO_OP, Entry
+from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.consensus.snapshot_store import SnapshotStore, split_header, with_header
 from peercron.core import rules
 from peercron.core.apply.tokens import revoke_token
@@ -32,7 +32,7 @@ from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import RevokeToken
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, Role, Seat
-from peercron.daemon.recovery import next_cluster
+from peercron.daemon.recovery import apply_entry, next_cluster
 from peercron.errors import DataDirError, SnapshotDamaged, SnapshotTooNew, TooOld
 from peercron.formats.wire import snapshot
 from peercron.formats.wire.codec import UnknownRow, unpack_proposal
@@ -224,11 +224,8 @@ class DamagedMember:
                 machine.restore(split_header(log.store.contents(part.snapshot))[1])
             except snapshot.SnapshotUnreadable:
                 return None
-        for command, index, _ in part.entries:
-            if command[:1] == CONFIGURATION:
-                machine.configured(decode(command))
-            elif command[:1] == BATCH:
-                machine.apply(index, *unpack(command[len(BATCH) :])[1:])
+        for entry in part.entries:
+            apply_entry(machine, entry)
         self._revoke_again(machine.state, log.entries_after(part.last_index))
         return Offer(machine.state, log.last_index - part.last_index, is_loss_known=not log.has_unreadable_end)
 

@@ -11,21 +11,24 @@ from __future__ import annotations
 
 import hashlib
 import random
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from peercron.consensus.configurations import encode
+from peercron.consensus.configurations import decode, encode
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import JournalDamaged
+from peercron.consensus.log_entry import BATCH, CONFIGURATION, Entry
 from peercron.consensus.log_storage import LogStorage
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
 from peercron.core import rules
 from peercron.core.model.members import Configuration, Role
 from peercron.core.struct_rows import as_struct
-from peercron.errors import DataDirError
+from peercron.errors import DataDirError, TooOld
 from peercron.formats.wire.snapshot import SnapshotUnreadable
+from peercron.formats.wire.untyped_msgpack import unpack
 from peercron.node.data_dir import IDENTITY, RETIRED, DataDir, Identity, IdentityDamaged, cluster_name
 from peercron.node.data_replacement import finish_replacement, is_being_replaced, restore_owner
 from peercron.node.membership.successor import PREDECESSOR
@@ -132,7 +135,7 @@ class SurvivingMember:
             now_ms: the wall clock, for the events of the recovery. 0: they get the time of the last command.
         """
         configuration = self._alone()
-        if self._machine.state.level in rules.DATED_CONFIGURATIONS:  # the level of the newest snapshot
+        if self._may_date():
             configuration = replace(configuration, at_ms=now_ms)
         self._data_dir.remove_note(RETIRED)
         self._data_dir.write(replace(self._identity, cluster=next_cluster(self._identity, configuration.recoveries)))
@@ -172,6 +175,15 @@ class SurvivingMember:
         storage = LogStorage(self._journal, store)
         return Replica(self._identity.member, storage, machine, PROFILES["lan"], random.Random(0), now_s=0.0)
 
+    def _may_date(self) -> bool:
+        """Return whether the feature level at the end of the log lets a configuration carry its time."""
+        with suppress(TooOld):  # the node reports such an entry when it starts
+            for entry in self._replica.unapplied:
+                if self._machine.state.level in rules.DATED_CONFIGURATIONS:
+                    break
+                apply_entry(self._machine, entry)
+        return self._machine.state.level in rules.DATED_CONFIGURATIONS
+
     def _alone(self) -> Configuration:
         before = self._replica.configuration
         seat = before.seat(self._identity.member)
@@ -181,6 +193,15 @@ class SurvivingMember:
                 "it was removed, or has not received its first snapshot yet"
             )
         return Configuration((replace(seat, role=Role.VOTER),), before.recoveries + 1)
+
+
+def apply_entry(machine: StateMachine, entry: Entry) -> None:
+    """Apply an entry of a stopped node's log. Raises TooOld."""
+    command, index, _ = entry
+    if command[:1] == CONFIGURATION:
+        machine.configured(decode(command))
+    elif command[:1] == BATCH:
+        machine.apply(index, *unpack(command[len(BATCH) :])[1:])
 
 
 def next_cluster(identity: Identity, recoveries: int) -> str:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import logging
 import math
+from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from peercron.clock import Clock
@@ -107,6 +108,8 @@ class NodeSessions:
         self._member_id = identity.member
         self._machine, self._driver, self._proposals = machine, driver, proposals
         self._timers, self._clock = timers, clock
+        #: Called right after each request for a session. Its proposals follow that request in the log.
+        self.on_request: Callable[[], None] = lambda: None
         # Data about this node's own session.
         self.lease = SessionLease()
         self._length = LeaseLength(timers, growth_max_ms)
@@ -293,7 +296,9 @@ class NodeSessions:
             adopt = self._attempts_to_adopt() if level in rules.LOST_AFTER else ()
             command = OpenSession(info_in_level(self._describe(), level), self.identity.session, adopt)
             try:
-                verdict = await self._proposals.submit(command, OPEN_TIMEOUT_S)
+                opening = self._proposals.submit(command, OPEN_TIMEOUT_S)
+                self.on_request()
+                verdict = await opening
             except NoLeader:
                 pass
             except ProposalError as error:

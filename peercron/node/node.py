@@ -43,6 +43,7 @@ from peercron.node.leader_requests import LeaderRequests
 from peercron.node.leadership import HANDOVER_S, Leadership
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership import disk_use
+from peercron.node.membership.inherited_drains import OwnDrain
 from peercron.node.membership.last_reports import LastReport, LastReports, send_report
 from peercron.node.membership.membership import Membership
 from peercron.node.membership.own_membership import FINAL
@@ -161,10 +162,10 @@ class Node:
         self._assignments = self._build_assignments()
         self._reconciler = self._build_reconciler()
         self.slices = self._build_slices(SliceJournal(dependencies.slice_disk()))
+        self._drain = self._build_drain()
         self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms)
         self._health = HealthReporter(self.member_id, self.machine, self.proposals.submit, dependencies.prober())
         self.late_founders = LateFounders(self.driver, self._state, self.clock)
-
         self._snapshots = EarlySnapshots(self.machine, self.driver, self.history, self._data_dir, dependencies.disk_use)
         self._build_leader_duties()
         self._tasks = Tasks()
@@ -260,6 +261,11 @@ class Node:
             can_report=self._can_propose,
             supervisor=self.supervisor,
         )
+
+    def _build_drain(self) -> OwnDrain:
+        drain = OwnDrain(self.member_id, self._identity.address, self._data_dir, self.machine, self.proposals.submit)
+        self.sessions.on_request, self.slices.inherits_drain = drain.propose, drain.is_due
+        return drain
 
     def _build_planning(self) -> planning.Planning:
         built = planning.Planning(self.driver, self.planner, self.sessions, self.clock.monotonic)
@@ -485,6 +491,8 @@ class Node:
         self.leadership.after_turn()
         self.membership.own.after_turn(reconfigured=out.reconfigured)
         self.sessions.after_turn()
+        if self.sessions.is_open:
+            self._drain.settle()
         self.workers.after_turn()
         self._start_statistics()
         self._reconciler.after_turn(self.sessions.identity.session)

@@ -51,6 +51,8 @@ class StateMachine:
         self.has_new_level = False
         #: The generation and the time of the state after the last entry from before this process, and that entry.
         self.before_start, self._last_old_index = (0, 0), 0
+        #: Address -> whether the last member there was drained at its removal. It lacks those that a snapshot covers.
+        self.drained_at_removal: dict[str, bool] = {}
         #: (session, sequence number, verdict) of this member's proposals. The node takes them after each turn of the
         #: consensus loop.
         self.verdicts: list[tuple[int, int, Verdict]] = []
@@ -86,6 +88,9 @@ class StateMachine:
         """Apply a change of the cluster's members. Raises TooOld like `apply`."""
         before = self.state.level
         self._check_level("a configuration", self.state)
+        if self._me not in self.state.members:  # only a new member needs this
+            gone = [seat for seat in self.state.seats.values() if configuration.seat(seat.id) is None]
+            self.drained_at_removal |= {seat.address: seat.id in self.state.drained for seat in gone}
         configure(self.state, configuration)
         self._note_new_level(before)
 
@@ -111,7 +116,7 @@ class StateMachine:
         """Replace the state like `restore`, but with a `state` that was already read from a snapshot."""
         self._check_level("the snapshot", state)
         counting, unwritten = self.state.statistics is not None, self.state.unwritten
-        self.state = state
+        self.state, self.drained_at_removal = state, {}
         state.event_log = EventLog(state.index)
         state.unwritten = unwritten
         if counting:

@@ -14,8 +14,8 @@ from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.apply.workers.rows import return_name
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, REMOVED_KEPT
-from peercron.core.model.members import Configuration, Seat
+from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, RECOVERIES_KEPT, REMOVED_KEPT
+from peercron.core.model.members import Configuration, Recovery, Seat
 from peercron.core.queries.disconnected_attempts import all_disconnected
 from peercron.core.queries.unknown_attempts import NOT_YET
 from peercron.core.reconciler.lost_after import lost_after_range
@@ -29,11 +29,13 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
     member may still be running jobs.
     """
     state.index += 1
+    first_index, from_ms = state.index, state.now_ms
     state.now_ms = max(state.now_ms, configuration.at_ms)
     if configuration.recoveries != state.recoveries:
         state.recoveries = configuration.recoveries
         _forget_directories(state)
         begin_generation(state, state.generation + 1)
+        _record_recovery(state, Recovery(first_index, state.index, from_ms, state.now_ms), configuration)
         await_workers(state)
         if state.level in rules.PATIENCE:
             state.took_over_ms = NOT_YET
@@ -50,6 +52,7 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
     for seat in configuration.seats:
         state.invitations.pop(seat.address, None)
     _record_seat_events(state, before)
+    _inherit_drains(state, before)
     state.roster_revision = state.index
     renamed = {before[id_].name: seat.name for id_, seat in state.seats.items() if id_ in before}
     if any(old != new for old, new in renamed.items()):
@@ -89,6 +92,26 @@ def forget_if_removed(state: ClusterState, member_id: str) -> None:
         state.floors.pop(member_id, None)
         drop_results_about(state, member_id)
         state.wellness.pop(member_id, None)
+
+
+def _record_recovery(state: ClusterState, recovery: Recovery, configuration: Configuration) -> None:
+    """Remember what a recovery has skipped, and which of the members that it drops are drained."""
+    if state.level not in rules.RECOVERY_RECORDS:
+        return
+    state.last_recoveries = (*state.last_recoveries, recovery)[-RECOVERIES_KEPT:]
+    dropped = [seat for seat in state.seats.values() if configuration.seat(seat.id) is None]
+    drained = [seat.address for seat in dropped if seat.id in state.drained]
+    state.drained_addresses = (*state.drained_addresses, *drained)[-REMOVED_KEPT:]
+
+
+def _inherit_drains(state: ClusterState, before: Mapping[str, Seat]) -> None:
+    """Drain each new member that has the address of a drained one which a recovery has dropped."""
+    for seat in state.seats.values():
+        if seat.address in state.drained_addresses:
+            state.drained_addresses = tuple(each for each in state.drained_addresses if each != seat.address)
+            if seat.id not in before:
+                state.drained[seat.id] = state.index
+                state.record_event("member", "drained", seat.name or seat.address)
 
 
 def _record_seat_events(state: ClusterState, before: dict[str, Seat]) -> None:

@@ -107,6 +107,11 @@ class _Events:
             self.floor = self._events[SLACK - 1].position
             del self._events[:SLACK]
 
+    def drop_through(self, index: int) -> None:
+        """Drop the events of the commands up to this index."""
+        self.floor = max(self.floor, (index, END_OF_COMMAND))
+        self._events = [event for event in self._events if event.index > index]
+
     def after(self, position: Position, most: int | None = None) -> list[Event] | None:
         """Return up to `most` events after this position.
 

@@ -51,6 +51,24 @@ class Invitation:
 
 
 @as_struct
+class Recovery:
+    """The indexes and the time that a forced recovery has skipped. The old cluster may have used them."""
+
+    first_index: int
+    last_index: int
+    from_ms: int
+    through_ms: int
+
+    @property
+    def indexes(self) -> tuple[int, int]:
+        return self.first_index, self.last_index
+
+    @property
+    def period(self) -> tuple[int, int]:
+        return self.from_ms, self.through_ms
+
+
+@as_struct
 class Configuration:
     """All members of the cluster, as one log entry lists them.
 

@@ -90,6 +90,8 @@ def local_ineligibility(state: ClusterState, plan: SlicePlan, name: str) -> str:
     """Return why this node cannot run the job, according to its copy of the state, or "" if no reason is known."""
     if state.stage is not None and state.stage.ending:
         return coded("restoring")
+    if any(seat.name == name and seat.id in state.drained for seat in state.seats.values()):
+        return coded("node_drained", name)  # a successor is drained before it has a row in `members`
     member = next((member for member in state.members.values() if member.info.name == name), None)
     if member is None:
         return ""

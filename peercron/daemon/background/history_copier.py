@@ -21,6 +21,7 @@ import aiohttp
 
 from peercron.clock import Clock
 from peercron.core.model.members import Member
+from peercron.daemon.background.history_merger import HistoryMerger
 from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, OtherHistories, copy_problem
 from peercron.errors import Refused
 from peercron.formats.api.history import ROWS_PER_COPY_MAX
@@ -87,6 +88,9 @@ class HistoryCopier:
         self, node: NodePort, clock: Clock, peers: aiohttp.ClientSession, certificates: NodeCertificates | None
     ) -> None:
         self._node, self._others = node, OtherHistories(node, clock, peers, certificates)
+        self._merger = HistoryMerger(node, self._others)
+        #: True: the merger has finished since the members last changed.
+        self._is_merged = False
         #: How many checks are still to be skipped, and how many are skipped after the next failure.
         self._rests, self._next_rests = 0, 1
         #: The number of the checks so far, and that of the check which asks for final gaps again.
@@ -104,14 +108,16 @@ class HistoryCopier:
         self._looks += 1
         if roster != self._roster:
             self._roster, self._rests, self._next_rests, self._final_look = roster, 0, 1, 0
+            self._is_merged = False
         if self._rests:
             self._rests -= 1
             return
+        self._is_merged = self._is_merged or await self._merger.merge()
         has_gap = not all(gap.final for gap in history.gaps) or not all(gap.final for gap in history.audit_gaps)
-        if not has_gap and self._looks % READ_LOOKS:
+        if self._is_merged and not has_gap and self._looks % READ_LOOKS:
             return
         again, is_urgent = self._looks >= self._final_look, any(id_ in state.drained for id_ in state.members)
-        if await self.fill_gaps(final_too=again):
+        if await self.fill_gaps(final_too=again) and self._is_merged:
             self._next_rests = 1
             if again:
                 self._final_look = self._looks + (READ_LOOKS if is_urgent else FINAL_LOOKS)

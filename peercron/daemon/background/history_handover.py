@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial, reduce
 from typing import Final, NamedTuple
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import aiohttp
 
 from peercron.clock import Clock
-from peercron.core.model.members import Member
+from peercron.core.model.members import Member, Recovery
 from peercron.core.queries.member_names_and_sessions import stays
 from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, NotReady, OtherHistories
 from peercron.errors import Refused
@@ -60,12 +60,14 @@ async def only_here(
     async def ask_for_runs(member: Member, period: Range) -> _Holding | None:
         if (page := await others.runs(member, period, 1)) is None:
             return None
-        return _Holding([gap[:2] for gap in page.gaps], page.held, page.kept_since_ms, page.applied_ms)
+        lacking = [gap[:2] for gap in page.gaps] + [each.period for each in _unmerged(node, page.merged)]
+        return _Holding(lacking, page.held, page.kept_since_ms, page.applied_ms)
 
     async def ask_for_entries(member: Member, indexes: Range) -> _Holding | None:
         if (page := await others.audit(member, indexes, entries=False)) is None:
             return None
-        return _Holding([gap[:2] for gap in page.gaps], page.held, page.deleted.through + 1, page.applied)
+        lacking = [gap[:2] for gap in page.gaps] + [each.indexes for each in _unmerged(node, page.merged)]
+        return _Holding(lacking, page.held, page.deleted.through + 1, page.applied)
 
     async def count(
         ask: _Ask, applied: int, end: int, own_gaps: list[Range], count_in: Callable[[sqlite3.Connection, Range], int]
@@ -93,6 +95,12 @@ async def only_here(
             raise
         return 0, 0
     return runs, entries
+
+
+def _unmerged(node: NodePort, merged: Mapping[str, int]) -> list[Recovery]:
+    """Return the recoveries for which another member has yet to copy this node's rows; see `history_merger`."""
+    own = next((id_ for id_, member in node.state.members.items() if member.info.name == node.name), "")
+    return [each for each in node.state.last_recoveries if each.last_index > merged.get(own, 0)]
 
 
 def _own_gaps(connection: sqlite3.Connection) -> tuple[list[Range], list[Range]]:

@@ -38,6 +38,7 @@ class CopyPage(msgspec.Struct):
     kept_since_ms: int = 0
     held: int = 0
     dropped: list[DroppedRuns] = []
+    merged: dict[str, int] = {}
 
 
 class AuditCopyPage(msgspec.Struct):
@@ -49,6 +50,7 @@ class AuditCopyPage(msgspec.Struct):
     applied: int
     deleted: Deleted
     held: int
+    merged: dict[str, int] = {}
 
 
 class NotCopied(Exception):

@@ -124,6 +124,7 @@ class HistoryCopy(TypedDict):
     applied_ms: time of the last change that this node has applied, in milliseconds since 1970
     kept_since_ms: this node has deleted the runs before this time because of their age
     held: number of the rows that this node has in its gaps; only on the first page
+    merged: id of a member -> index of the last forced recovery for which this node has copied the rows of that member
     dropped: jobs that have lost runs to other limits of this node, each as [uid, key, to]; only on the last page
     """
 
@@ -134,6 +135,7 @@ class HistoryCopy(TypedDict):
     applied_ms: int
     kept_since_ms: NotRequired[int]
     held: NotRequired[Count]
+    merged: NotRequired[dict[str, int]]
     dropped: NotRequired[list[tuple[str, str, int]]]
 
 
@@ -146,6 +148,7 @@ class AuditCopy(TypedDict):
     deleted: what the limits of this node have deleted: all entries up to an index and a time, and those for started
         runs up to a time
     held: number of the entries that this node has in its gaps; only on the first page
+    merged: id of a member -> index of the last forced recovery for which this node has copied the rows of that member
     """
 
     entries: list[dict[str, Any]]
@@ -154,6 +157,7 @@ class AuditCopy(TypedDict):
     applied: Count
     deleted: tuple[int, int, int]
     held: Count
+    merged: dict[str, int]
 
 
 _TROUBLES: Final = (KINDS.keys() - {"node_lost", "no_leader"}) | {"lost", "running", "history", "repeated"}

@@ -50,17 +50,26 @@ OWN_FLOW: Final = "="
 JOBS_REMEMBERED_MAX: Final = 10_000
 #: A query checks its time limit each time SQLite's virtual machine has executed this many steps.
 _STEPS: Final = 100_000
+#: In the table `about`, a member's id follows this prefix.
+_MERGED: Final = "merged "
 
 _ADD_INCIDENT: Final = "INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)"
 #: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
-#: lacks such details, for example the start time and the exit code.
+#: lacks such details, for example the start time and the exit code. A run also replaces a row without attempts: after a
+#: recovery, the cluster counts slots as missed that another member has seen run.
 _ADD_RUN: Final = """
 INSERT INTO runs (job, slot_ms, name, manual, outcome, ended_ms, started_ms, attempts, exit_code, cpu_ms, peak_bytes,
   nodes, reason, flow, last_line, token, revision_number, is_repeated)
 VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms, exit_code = excluded.exit_code,
   cpu_ms = excluded.cpu_ms, peak_bytes = excluded.peak_bytes, nodes = excluded.nodes, flow = excluded.flow,
-  last_line = excluded.last_line, is_repeated = excluded.is_repeated
+  last_line = excluded.last_line, is_repeated = excluded.is_repeated,
+  outcome = CASE attempts WHEN 0 THEN excluded.outcome ELSE outcome END,
+  ended_ms = CASE attempts WHEN 0 THEN excluded.ended_ms ELSE ended_ms END,
+  reason = CASE attempts WHEN 0 THEN excluded.reason ELSE reason END,
+  token = CASE attempts WHEN 0 THEN excluded.token ELSE token END,
+  revision_number = CASE attempts WHEN 0 THEN excluded.revision_number ELSE revision_number END,
+  attempts = CASE attempts WHEN 0 THEN excluded.attempts ELSE attempts END
 WHERE started_ms IS NULL AND excluded.started_ms IS NOT NULL
 """
 
@@ -294,6 +303,10 @@ class HistoryFile:
         self._note("generation", generation)
         self.generation = generation
 
+    def note_merged(self, member: str, index: int) -> None:
+        """Record that the file has this member's rows from before the recoveries up to an index."""
+        self._note(_MERGED + member, index)
+
     def first_ms(self) -> int | None:
         """Return the earliest `ended_ms` in the table `runs`. None: the table is empty."""
         (found,) = self._connected().execute("SELECT MIN(ended_ms) FROM runs").fetchone()
@@ -444,6 +457,12 @@ class HistoryFile:
     def _check_inodes(self) -> None:
         if (opened := self._inodes) and opened != inodes(self.path):
             raise Damaged("was deleted or replaced")
+
+
+def merged_members(connection: sqlite3.Connection) -> dict[str, int]:
+    """Return member id -> index, as `HistoryFile.note_merged` has recorded them."""
+    found = connection.execute("SELECT key, value FROM about WHERE key LIKE ?", (f"{_MERGED}%",))
+    return {key.removeprefix(_MERGED): index for key, index in found}
 
 
 def _replace_gaps(connection: sqlite3.Connection, old: Iterable[Gap], new: Iterable[Gap]) -> None:

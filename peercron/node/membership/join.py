@@ -12,8 +12,8 @@ from typing import Any, Final
 from peercron.errors import ConfigError, DataDirError, PeerRejected, Problem, Refused
 from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity, cluster_name
+from peercron.node.membership.inherited_drains import Inheritance, read_inheritance, store_inheritance
 from peercron.node.membership.non_member_requests import ask_member
-from peercron.node.membership.successor import read_predecessor, store_drain
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import is_local, split_address
 from peercron.system.net.host_addresses import cannot_listen, is_missing_address
@@ -87,11 +87,14 @@ class _Joiner:
     ) -> None:
         self._settings, self._identity, self._certificates = settings, identity, certificates
         self._data_dir, self._addresses = data_dir, settings.join
+        self._old = read_inheritance(data_dir)
         self._rng = random.Random()
         #: Address of a member -> the last logged reason why that member did not admit this node.
         self._logged: dict[str, str] = {}
 
     async def ask_until_admitted(self) -> Mapping[str, Any]:
+        if self._old.drained:
+            self._remember(self._old)
         delay_s, rejected = PAUSE_S[0], 0
         while True:
             rejections: dict[str, PeerRejected] = {}
@@ -132,15 +135,22 @@ class _Joiner:
         match answer.get("type"):
             case "admitted":
                 return answer
+            case "refused" if answer["code"] == "conflict" and self._settings.rejoin and not self._old.was_member:
+                self._remember(Inheritance(drained=self._old.drained, was_member=True))
+                return await self._ask(address, rejections)
             case "refused":
                 raise Refused(str(answer["code"]), f"the cluster refused this node: {answer['detail']}")
             case "later" if "drained" in answer:
-                store_drain(self._data_dir, drained=bool(answer["drained"]))
+                self._remember(Inheritance(drained=bool(answer["drained"]), was_member=True))
                 return None
             case _:
                 self._addresses = _merged(self._addresses, answer.get("members", ()))
                 self._log(address, f"{address}: {answer.get('detail') or 'try again later'}")
                 return None
+
+    def _remember(self, old: Inheritance) -> None:
+        store_inheritance(self._data_dir, old)
+        self._old = old
 
     async def _request(self, address: str) -> Mapping[str, Any]:
         settings = self._settings
@@ -151,10 +161,9 @@ class _Joiner:
         settings = self._settings
         name = settings.name if settings.name_given else ""
         own = {"id": self._identity.member, "name": name, "address": settings.self_address, "role": settings.role}
-        more = {"cluster": settings.cluster} | ({"rejoin": True} if settings.rejoin else {})
-        if (old := read_predecessor(self._data_dir)) is not None:
-            more["drained"] = old.drained
-        return {"type": "admit", **own, **more}
+        # The node asks for a removal only after a conflict. So it learns from any release whether it replaces a member.
+        more = {"rejoin": self._old.was_member, "drained": self._old.drained} if settings.rejoin else {}
+        return {"type": "admit", **own, "cluster": settings.cluster, **more}
 
     def _log(self, address: str, reason: str) -> None:
         """Log why the member at this address did not admit the node, unless the reason is the same as before."""

@@ -234,11 +234,13 @@ class OwnMembership:
             if wanted not in (None, own):
                 detail = f"the cluster is named {own}, but --cluster is {wanted}"
                 return {"type": "refused", "code": "conflict", "detail": detail}
-            drained = request.get("drained")  # only a successor sends it
-            if drained is not None and await self._drains.of_predecessor(body[0], body[2]) not in (None, drained):
-                detail = f"the old member is {'no longer ' * bool(drained)}drained"
-                return {"type": "later", "detail": detail, "members": members, "drained": not drained}
+            drained = request.get("drained")  # release 0.5.0 never sends it
             if request.get("rejoin"):
+                if drained is None:
+                    drained = await self._drains.is_due(body[0], body[2])
+                elif await self._drains.of_predecessor(body[0], body[2]) not in (None, drained):
+                    detail = f"the old member is {'no longer ' * bool(drained)}drained"
+                    return {"type": "later", "detail": detail, "members": members, "drained": not drained}
                 await self._remove_predecessor(body[0], body[2])
             answer = await self._requests.ask("admit", body, ADMIT_S)
             if drained:

@@ -44,12 +44,6 @@ def read_predecessor(data_dir: DataDir) -> Predecessor | None:
         return Predecessor()
 
 
-def store_drain(data_dir: DataDir, *, drained: bool) -> None:
-    """Store whether the old member is drained. Raises DataDirError."""
-    if (old := read_predecessor(data_dir)) is not None:
-        data_dir.write_note(PREDECESSOR, predecessor_text(replace(old, drained=drained)))
-
-
 def as_successor(settings: Settings, data_dir: DataDir) -> Settings:
     """Return settings that make the node join in the place of its old member, if it has yet to do so.
 

@@ -17,7 +17,7 @@ from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX, TIME_A
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.queries.rewinds import has_run_early
-from peercron.core.reasons import stored
+from peercron.core.reasons import coded, stored
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot, decide, local_ineligibility, plan_of
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_for_all
@@ -120,6 +120,8 @@ class SliceRunner:
         self._last_problem = (0, "")
         #: True: the node is shutting down and starts no more slots.
         self.stopping = False
+        #: Returns whether this node is drained, although the state does not say so yet.
+        self.inherits_drain: Callable[[], bool] = lambda: False
 
     def start(self) -> None:
         """Start the runner. Slots that the previous process had begun but not ended are recorded as lost."""
@@ -361,6 +363,7 @@ class SliceRunner:
         slots = own.between(self._known(own, after_ms).through_ms, now_ms, GAP_SLOTS_MAX)
         slots = tuple([slot_ms for slot_ms in slots if not has_run_early(plan.cursor, slot_ms)])
         refusal = self._problem and f"node {self._name()} refuses its slices: {self._problem}"
+        refusal = refusal or (coded("node_drained", self._name()) if self.inherits_drain() else "")
         refusal = refusal or local_ineligibility(self._machine.state, plan, self._name())
         alive = sum(live.uid == uid for live in self._running.values())
         local_node = LocalNode(self._name(), now_ms, self._started_ms, refusal, alive, *self._last_problem)

@@ -246,6 +246,13 @@ def test_role_drain_and_filters_keep_a_node_from_its_slices() -> None:
     assert words(local_ineligibility(state, of, "a")) == "a snapshot is being restored"
 
 
+def test_a_drained_member_starts_no_slices_before_its_first_session() -> None:
+    state = cluster("a")
+    configure(state, Configuration((Seat("id-a", "a", "a:7400"), Seat("new", "d", "d:7400"))))
+    done(state, DrainMember("new"))
+    assert words(local_ineligibility(state, plan(), "d")) == "node d is drained"
+
+
 def test_without_a_raft_configuration_the_role_of_the_member_counts() -> None:
     state = cluster("a")
     done(state, OpenSession(info("w", role=Role.WITNESS), 1))

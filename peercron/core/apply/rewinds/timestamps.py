@@ -15,7 +15,7 @@ from peercron.core.model.job_file_uploads import StagedFile
 from peercron.core.model.jobs import Backlog, Cursor, FormerCalendars, Job
 from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.locks import Grant, Waiter
-from peercron.core.model.members import Invitation, Member
+from peercron.core.model.members import Invitation, Member, Recovery
 from peercron.core.model.message_queues import Delivery, Item
 from peercron.core.model.placement_history import Incumbent, Interruptions, Wellness
 from peercron.core.model.repairs import BackfillRow
@@ -67,6 +67,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
         "silences",
         "streaks",
         "took_over_ms",
+        "last_recoveries",
     ),
     Attempt: ("assigned_ms", "started_ms", "finished_ms"),
     BackfillRow: ("created_ms", "ended_ms"),
@@ -90,6 +91,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
     Opinion: ("since_ms",),
     PayloadUpload: ("touched_ms",),
     OpenAlert: ("since_ms", "last_ms", "told_ms", "slot_ms"),
+    Recovery: ("from_ms", "through_ms"),
     Revision: ("changed_ms",),
     Run: ("created_ms", "finished_ms", "opened_ms", "attempts", "ended"),
     Shard: ("finished_ms", "attempts"),

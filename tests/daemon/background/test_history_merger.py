@@ -1,0 +1,57 @@
+"""After a forced recovery, each node gets the rows that any member has kept of the skipped period."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron.core.model.members import Recovery, Seat
+from peercron.daemon.background import history_merger
+from peercron.node.history import audit_table
+from peercron.node.history.queries import Window, newest_runs
+from tests.daemon.background.test_history_copier import END, alone, copier, entries, gaps_of, slots, with_files
+from tests.daemon.http.conftest import Site, StartSite
+from tests.node.history.rows import MINUTE, MONDAY, entry, row
+
+
+async def recovered(start_site: StartSite, count: int) -> list[Site]:
+    sites = await with_files(start_site, count)
+    state = sites[0].node.state
+    state.seats = {id_: Seat(id_, each.info.name, each.info.address) for id_, each in state.members.items()}
+    state.last_recoveries = (Recovery(1, 50, MONDAY, END),)
+    return sites
+
+
+async def test_a_member_with_fewer_rows_does_not_end_the_merge(
+    start_site: StartSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(history_merger, "ROWS_PER_COPY_MAX", 3)
+    monkeypatch.setattr(audit_table, "AUDIT_PAGE_MAX", 3)
+    survivor, short, whole = await recovered(start_site, 3)
+    for site, count in ((short, 2), (whole, 10)):
+        site.node.history.file.add([each for n in range(count) for each in (row(MONDAY + n * MINUTE), entry(n + 1))])
+    whole.node.history.is_behind = True
+    await (copying := copier(survivor)).look()
+    assert (len(await slots(survivor)), await entries(survivor)) == (2, [1, 2])
+    whole.node.history.is_behind = False
+    for _ in range(2):  # it skips one check after a failure
+        await copying.look()
+    assert (len(await slots(survivor)), await entries(survivor)) == (10, [*range(1, 11)])
+    assert await gaps_of(survivor) == []
+
+
+async def test_a_handover_waits_for_the_merge(start_site: StartSite) -> None:
+    survivor, returned = await recovered(start_site, 2)
+    returned.node.history.file.add([row(MONDAY), entry(1)])
+    assert await alone(returned) == (1, 1)
+    await copier(survivor).look()
+    assert await alone(returned) == (0, 0)
+
+
+async def test_a_slot_that_has_run_in_the_lost_time_is_not_shown_as_missed(start_site: StartSite) -> None:
+    survivor, returned = await recovered(start_site, 2)
+    missed = row(MONDAY, outcome="missed", reason="late", attempts=0, started_ms=None, ended_ms=END + 1)
+    survivor.node.history.file.add([missed])
+    returned.node.history.file.add([ran := row(MONDAY, token=7), missed])
+    await copier(survivor).look()
+    for site in (survivor, returned):
+        assert (await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))).rows == [ran]

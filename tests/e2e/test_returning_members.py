@@ -1,0 +1,119 @@
+"""A host that returns as a new member keeps its drain, and brings the history that a recovery has lost."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from peercron.cli.root import cli
+from peercron.core.feature_level import LEVEL
+from tests.e2e.processes import START_S, Cluster, Node, cluster_in, wait_for
+from tests.e2e.recorded_work import peercron, with_first_token
+
+
+def recover(node: Node, flag: str) -> None:
+    result = CliRunner().invoke(cli, ["recover", flag, "--data-dir", str(node.data_dir), "--confirm", "peercron"])
+    assert result.exit_code == 0, result.stderr
+
+
+def start(node: Node) -> None:
+    node.spawn()
+    node.wait_ready()
+
+
+def drained(node: Node) -> list[str]:
+    return [member["name"] for member in node.get("/v1/members")["members"] if member.get("drained")]
+
+
+def wipe(node: Node, *, via: Node) -> None:
+    """Delete the data of a stopped founder, and let it join at its next start."""
+    shutil.rmtree(node.data_dir)
+    at = node.command.index("--peers")
+    node.command[at : at + 2] = ["--join", via.command[via.command.index("--self") + 1]]
+
+
+def wait_for_level(cluster: Cluster) -> None:
+    wait_for(lambda: all(node.status().get("level") == LEVEL for node in cluster.nodes), "the newest level")
+
+
+def test_a_member_that_rejoins_without_its_data_stays_drained(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, flags=("--rejoin",)) as cluster:
+        node, other, _ = cluster.nodes
+        cluster.request("POST", "/v1/members/n1:drain")
+        node.stop()
+        wipe(node, via=other)
+        start(node)
+        assert drained(node) == ["n1"]
+
+
+def test_a_removal_ends_the_drain(tmp_path: Path) -> None:
+    with cluster_in(tmp_path, flags=("--rejoin",)) as cluster:
+        node, other, _ = cluster.nodes
+        cluster.request("POST", "/v1/members/n1:drain")
+        assert peercron(other, "member", "remove", "n1").returncode == 0
+        assert node.process is not None
+        node.process.wait(START_S)
+        start(node)
+        assert drained(node) == []
+
+
+def test_a_recovered_cluster_remembers_the_drains_of_the_others(tmp_path: Path) -> None:
+    with cluster_in(tmp_path) as cluster:
+        survivor, node, third = cluster.nodes
+        wait_for_level(cluster)
+        node.stop()
+        cluster.request("POST", "/v1/members/n2:drain")
+        third.kill()
+        survivor.kill()
+        recover(survivor, "--force-new-cluster")
+        start(survivor)
+        wipe(node, via=survivor)
+        start(node)
+        assert drained(node) == ["n2"]
+
+
+def recorded(node: Node) -> tuple[list[str], list[str]]:
+    """Return the jobs of the runs in the history, and those that the audit log shows as added."""
+    listed = peercron(node, "events", "--kind", "audit", "-o", "jsonl")
+    added = [entry["name"] for entry in map(json.loads, listed.stdout.splitlines()) if entry["what"] == "put_job"]
+    return sorted(run["job"] for run in node.get("/v1/history")["runs"]), sorted(added)
+
+
+def run_once(cluster: Cluster, job: str) -> None:
+    cluster.add_job({"name": job, "command": ["true"]})
+    cluster.request("POST", f"/v1/jobs/{job}:run", {})
+    wait_for(
+        lambda: all(node.get(f"/v1/history?job={job}&state=succeeded")["runs"] for node in cluster.alive_nodes),
+        "the run",
+    )
+
+
+@pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.exhaustive)])
+def test_a_survivor_that_lagged_gets_the_history_of_a_returning_member(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, restarts: bool
+) -> None:
+    with cluster_in(tmp_path, flags=with_first_token(tmp_path, monkeypatch)) as cluster:
+        survivor, node, empty = cluster.nodes
+        wait_for_level(cluster)
+        wait_for(lambda: survivor.get("/v1/tokens")["tokens"], "the first token")
+        run_once(cluster, "early")
+        survivor.kill()
+        run_once(cluster, "late")
+        node.stop()
+        empty.kill()
+        recover(survivor, "--force-new-cluster")
+        start(survivor)
+        if restarts:
+            survivor.stop()
+            start(survivor)
+        assert peercron(survivor, "events", "--kind", "audit").stderr == "", "no loss is known"
+        wipe(empty, via=survivor)
+        start(empty)
+        recover(node, "--from-peers")
+        start(node)
+        both = ["default/early", "default/late"]
+        wait_for(lambda: all(recorded(each) == (both, both) for each in cluster.nodes), "the lost history")
