@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from peercron.core.limits import OLD_SUCCESSES_MAX
 from peercron.core.model.jobs import Job
-from peercron.core.model.runs import RunState
+from peercron.core.model.runs import NO_RUN_STATES, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.queries.slot_outcomes import (
@@ -62,7 +62,7 @@ async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> 
                 evidence[slot_ms].successes[each.uid] = outcome.run_id
         for slot_ms, outcome in (*recorded.outcomes, *_ledger(node, each)):
             if slot_ms in evidence:
-                evidence[slot_ms].outcomes[outcome.run_id] = outcome
+                evidence[slot_ms].note_outcome(outcome)
         lacks_ms = ledger_lacks_through_ms(node.state, each.uid)
         for known in evidence.values() if lacks_ms >= 0 else ():
             known.note_lacks(each, recorded.lacks, lacks_ms)
@@ -111,6 +111,11 @@ class _Evidence:
         self.successes: dict[str, str] = {}
         #: Job uid -> why runs of the job for this slot may be missing.
         self.doubts: dict[str, str] = {}
+
+    def note_outcome(self, outcome: Outcome) -> None:
+        """Note an outcome. After a recovery, the ledger may list no run for a slot whose run is in the history."""
+        if outcome.state not in NO_RUN_STATES or outcome.run_id not in self.outcomes:
+            self.outcomes[outcome.run_id] = outcome
 
     def note_lacks(self, job: Job, lacks: Sequence[Lack], ledger_lacks_ms: int) -> None:
         """Note a doubt if the history lacks a time in which the slot could run, and the ledger lacks it too."""

@@ -17,6 +17,7 @@ from peercron.node.history.trimming import trim_by_age, trim_by_size
 from tests.cli.conftest import Shell, shell
 from tests.core.builders import finished
 from tests.daemon.http.conftest import NOW_MS, Site
+from tests.node.history.rows import row
 
 __all__ = ["shell"]  # Tests use the fixture by its name. Without this line, the import would look unused.
 #: The clock of the test node shows 2027-01-15T08:00:00Z.
@@ -324,3 +325,13 @@ async def test_a_refused_backfill_says_why_a_gap_cannot_be_filled(site: Site) ->
     detail = (await fill(site)).json["detail"]
     assert "cannot copy them: the cluster has no secret" in detail
     assert "is copying" not in detail
+
+
+async def test_a_success_from_before_a_recovery_counts_although_the_ledger_has_missed_the_slot(site: Site) -> None:
+    await site.put_job(every="1h")
+    uid, slot_ms = site.node.state.job_uids["default/hello"], NOW_MS - 3_600_000
+    run_id = ledger.run_id_of_slot(uid, slot_ms)
+    ledger.record_slot(site.node.state, uid, run_id, slot_ms, RunState.MISSED, "late")
+    assert await due(site) == SLOTS
+    site.node.history.file.add([row(slot_ms, "hello", run_id=run_id, job_uid=uid)])
+    assert await due(site) == SLOTS[:2]
