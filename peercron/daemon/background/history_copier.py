@@ -112,7 +112,8 @@ class HistoryCopier:
         if self._rests:
             self._rests -= 1
             return
-        self._is_merged = self._is_merged or await self._merger.merge()
+        if not self._is_merged or self._looks >= self._final_look:
+            self._is_merged = await self._merger.merge()
         has_gap = not all(gap.final for gap in history.gaps) or not all(gap.final for gap in history.audit_gaps)
         if self._is_merged and not has_gap and self._looks % READ_LOOKS:
             return

@@ -14,10 +14,12 @@ import aiohttp
 from peercron.clock import Clock
 from peercron.core.model.members import Member, Recovery
 from peercron.core.queries.member_names_and_sessions import stays
+from peercron.daemon.background.history_merger import member_id_of, unmerged
 from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, NotReady, OtherHistories
 from peercron.errors import Refused
 from peercron.formats.api.history import INDEX_MAX
 from peercron.node.history.audit_table import audit_gaps, count_entries
+from peercron.node.history.history_file import merged_members
 from peercron.node.history.queries import count_rows, gaps
 from peercron.node.history.ranges import Range, common, without
 from peercron.node.port import NodePort
@@ -57,16 +59,19 @@ async def only_here(
     others = OtherHistories(node, clock, peers, certificates)
     members = [member for member in others.members() if stays(node.state, member)]
 
+    def to_merge(member: Member, merged: Mapping[str, int]) -> list[Recovery]:
+        return unmerged(node.state.last_recoveries, offered=offered, merged={**merged, member.info.id: INDEX_MAX})
+
     async def ask_for_runs(member: Member, period: Range) -> _Holding | None:
         if (page := await others.runs(member, period, 1)) is None:
             return None
-        lacking = [gap[:2] for gap in page.gaps] + [each.period for each in _unmerged(node, page.merged)]
+        lacking = [gap[:2] for gap in page.gaps] + [each.period for each in to_merge(member, page.merged)]
         return _Holding(lacking, page.held, page.kept_since_ms, page.applied_ms)
 
     async def ask_for_entries(member: Member, indexes: Range) -> _Holding | None:
         if (page := await others.audit(member, indexes, entries=False)) is None:
             return None
-        lacking = [gap[:2] for gap in page.gaps] + [each.indexes for each in _unmerged(node, page.merged)]
+        lacking = [gap[:2] for gap in page.gaps] + [each.indexes for each in to_merge(member, page.merged)]
         return _Holding(lacking, page.held, page.deleted.through + 1, page.applied)
 
     async def count(
@@ -85,6 +90,7 @@ async def only_here(
         return sum(counts) - sum(map(min, counts, held))
 
     try:
+        offered = await node.history.ask(merged_members) | {member_id_of(node.state, node.name): INDEX_MAX}
         run_gaps, entry_gaps = await node.history.ask(_own_gaps)
         runs, entries = await asyncio.gather(
             count(ask_for_runs, node.state.now_ms, ALWAYS_MS, run_gaps, count_rows),
@@ -95,12 +101,6 @@ async def only_here(
             raise
         return 0, 0
     return runs, entries
-
-
-def _unmerged(node: NodePort, merged: Mapping[str, int]) -> list[Recovery]:
-    """Return the recoveries for which another member has yet to copy this node's rows; see `history_merger`."""
-    own = next((id_ for id_, member in node.state.members.items() if member.info.name == node.name), "")
-    return [each for each in node.state.last_recoveries if each.last_index > merged.get(own, 0)]
 
 
 def _own_gaps(connection: sqlite3.Connection) -> tuple[list[Range], list[Range]]:

@@ -12,6 +12,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
+from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.event_statistics import label_for
 from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident, JobMove, Unwritten
 from peercron.core.model.rewinds import Rewind
@@ -54,24 +55,27 @@ _STEPS: Final = 100_000
 _MERGED: Final = "merged "
 
 _ADD_INCIDENT: Final = "INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)"
+#: True for a run that has run again after a recovery or a restore. It replaces the earlier one, as in the ledger.
+_IS_RERUN: Final = f"excluded.token >> {GENERATION_SHIFT} > token >> {GENERATION_SHIFT}"
+_REPLACES: Final = f"attempts = 0 OR {_IS_RERUN}"
 #: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
 #: lacks such details, for example the start time and the exit code. A run also replaces a row without attempts: after a
 #: recovery, the cluster counts slots as missed that another member has seen run.
-_ADD_RUN: Final = """
+_ADD_RUN: Final = f"""
 INSERT INTO runs (job, slot_ms, name, manual, outcome, ended_ms, started_ms, attempts, exit_code, cpu_ms, peak_bytes,
   nodes, reason, flow, last_line, token, revision_number, is_repeated)
 VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms, exit_code = excluded.exit_code,
   cpu_ms = excluded.cpu_ms, peak_bytes = excluded.peak_bytes, nodes = excluded.nodes, flow = excluded.flow,
   last_line = excluded.last_line, is_repeated = excluded.is_repeated,
-  outcome = CASE attempts WHEN 0 THEN excluded.outcome ELSE outcome END,
-  ended_ms = CASE attempts WHEN 0 THEN excluded.ended_ms ELSE ended_ms END,
-  reason = CASE attempts WHEN 0 THEN excluded.reason ELSE reason END,
-  token = CASE attempts WHEN 0 THEN excluded.token ELSE token END,
-  revision_number = CASE attempts WHEN 0 THEN excluded.revision_number ELSE revision_number END,
-  attempts = CASE attempts WHEN 0 THEN excluded.attempts ELSE attempts END
-WHERE started_ms IS NULL AND excluded.started_ms IS NOT NULL
-"""
+  outcome = CASE WHEN {_REPLACES} THEN excluded.outcome ELSE outcome END,
+  ended_ms = CASE WHEN {_REPLACES} THEN excluded.ended_ms ELSE ended_ms END,
+  reason = CASE WHEN {_REPLACES} THEN excluded.reason ELSE reason END,
+  token = CASE WHEN {_REPLACES} THEN excluded.token ELSE token END,
+  revision_number = CASE WHEN {_REPLACES} THEN excluded.revision_number ELSE revision_number END,
+  attempts = CASE WHEN {_REPLACES} THEN excluded.attempts ELSE attempts END
+WHERE (started_ms IS NULL OR {_IS_RERUN}) AND excluded.started_ms IS NOT NULL
+"""  # noqa: S608
 
 
 class Gap(NamedTuple):

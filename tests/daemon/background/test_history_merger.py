@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Recovery, Seat
 from peercron.daemon.background import history_merger
+from peercron.daemon.background.history_copier import READ_LOOKS
 from peercron.node.history import audit_table
 from peercron.node.history.queries import Window, newest_runs
 from tests.daemon.background.test_history_copier import END, alone, copier, entries, gaps_of, slots, with_files
@@ -55,3 +57,34 @@ async def test_a_slot_that_has_run_in_the_lost_time_is_not_shown_as_missed(start
     await copier(survivor).look()
     for site in (survivor, returned):
         assert (await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))).rows == [ran]
+
+
+async def test_all_members_keep_the_later_run_of_a_slot_that_has_run_again(start_site: StartSite) -> None:
+    survivor, returned = await recovered(start_site, 2)
+    token = (1 << GENERATION_SHIFT) + 3
+    again = row(MONDAY, outcome="failed", exit_code=1, started_ms=END + 1, ended_ms=END + 2, token=token)
+    survivor.node.history.file.add([again])
+    returned.node.history.file.add([row(MONDAY, token=7)])
+    await copier(survivor).look()
+    returned.node.history.file.add([again])
+    for site in (survivor, returned):
+        assert (await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))).rows == [again]
+
+
+@pytest.mark.parametrize("is_drained_first", [False, True])
+async def test_rows_of_a_member_that_has_left_reach_a_node_that_never_met_it(
+    start_site: StartSite, is_drained_first: bool
+) -> None:
+    absent, holder = await recovered(start_site, 2)
+    state, copying = absent.node.state, copier(absent)
+    drain = {id_: 1 for id_, seat in state.seats.items() if seat.name == holder.node.name}
+    state.drained = drain if is_drained_first else {}
+    await copying.look()
+    holder.node.history.file.add([row(MONDAY), entry(1)])
+    holder.node.history.file.note_merged("gone", 50)
+    state.drained = drain
+    assert await alone(holder) == (1, 1)
+    for _ in range(2 * READ_LOOKS):
+        await copying.look()
+    assert (await slots(absent), await entries(absent)) == ({MONDAY}, [1])
+    assert await alone(holder) == (0, 0)
