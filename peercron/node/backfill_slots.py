@@ -113,8 +113,8 @@ class _Evidence:
         self.doubts: dict[str, str] = {}
 
     def note_outcome(self, outcome: Outcome) -> None:
-        """Note an outcome. After a recovery, the ledger may list no run for a slot whose run is in the history."""
-        if outcome.state not in NO_RUN_STATES or outcome.run_id not in self.outcomes:
+        """Note an outcome. After a recovery, the ledger may lack a run or its end, which the history has."""
+        if outcome.state not in {*NO_RUN_STATES, RunState.LOST} or outcome.run_id not in self.outcomes:
             self.outcomes[outcome.run_id] = outcome
 
     def note_lacks(self, job: Job, lacks: Sequence[Lack], ledger_lacks_ms: int) -> None:

@@ -57,7 +57,10 @@ _MERGED: Final = "merged "
 _ADD_INCIDENT: Final = "INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)"
 #: True for a run that has run again after a recovery or a restore. It replaces the earlier one, as in the ledger.
 _IS_RERUN: Final = f"excluded.token >> {GENERATION_SHIFT} > token >> {GENERATION_SHIFT}"
-_REPLACES: Final = f"attempts = 0 OR {_IS_RERUN}"
+_LOST: Final = OUTCOMES.index(RunState.LOST)
+#: True if another member has seen the end of a run that the cluster has called lost after a recovery.
+_IS_FOUND: Final = f"outcome = {_LOST} AND excluded.outcome <> {_LOST} AND excluded.token >= token"
+_REPLACES: Final = f"attempts = 0 OR {_IS_RERUN} OR {_IS_FOUND}"
 #: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
 #: lacks such details, for example the start time and the exit code. A run also replaces a row without attempts: after a
 #: recovery, the cluster counts slots as missed that another member has seen run.
@@ -74,7 +77,7 @@ ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms,
   token = CASE WHEN {_REPLACES} THEN excluded.token ELSE token END,
   revision_number = CASE WHEN {_REPLACES} THEN excluded.revision_number ELSE revision_number END,
   attempts = CASE WHEN {_REPLACES} THEN excluded.attempts ELSE attempts END
-WHERE (started_ms IS NULL OR {_IS_RERUN}) AND excluded.started_ms IS NOT NULL
+WHERE (started_ms IS NULL OR {_IS_RERUN} OR {_IS_FOUND}) AND excluded.started_ms IS NOT NULL
 """  # noqa: S608
 
 

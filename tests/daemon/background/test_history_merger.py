@@ -88,3 +88,18 @@ async def test_rows_of_a_member_that_has_left_reach_a_node_that_never_met_it(
         await copying.look()
     assert (await slots(absent), await entries(absent)) == ({MONDAY}, [1])
     assert await alone(holder) == (0, 0)
+
+
+@pytest.mark.parametrize("has_run_again", [False, True])
+async def test_an_end_that_a_member_has_seen_replaces_the_loss_of_that_run(
+    start_site: StartSite, has_run_again
+) -> None:
+    survivor, returned = await recovered(start_site, 2)
+    seen = row(MONDAY, token=7)
+    lost = row(MONDAY, outcome="lost", ended_ms=END + 2, token=7 + (has_run_again << GENERATION_SHIFT))
+    survivor.node.history.file.add([lost])
+    returned.node.history.file.add([seen, lost])
+    survivor.node.history.file.add([seen])
+    for site in (survivor, returned):
+        page = await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))
+        assert page.rows == [lost if has_run_again else seen]

@@ -327,11 +327,12 @@ async def test_a_refused_backfill_says_why_a_gap_cannot_be_filled(site: Site) ->
     assert "is copying" not in detail
 
 
-async def test_a_success_from_before_a_recovery_counts_although_the_ledger_has_missed_the_slot(site: Site) -> None:
+@pytest.mark.parametrize("listed", [RunState.MISSED, RunState.LOST])
+async def test_a_success_from_before_a_recovery_counts_although_the_ledger_lacks_it(site: Site, listed) -> None:
     await site.put_job(every="1h")
     uid, slot_ms = site.node.state.job_uids["default/hello"], NOW_MS - 3_600_000
     run_id = ledger.run_id_of_slot(uid, slot_ms)
-    ledger.record_slot(site.node.state, uid, run_id, slot_ms, RunState.MISSED, "late")
+    ledger.record_slot(site.node.state, uid, run_id, slot_ms, listed, "late")
     assert await due(site) == SLOTS
     site.node.history.file.add([row(slot_ms, "hello", run_id=run_id, job_uid=uid)])
     assert await due(site) == SLOTS[:2]
