@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.applications import App
+from tests.e2e.fake_time import FakeTime
 from tests.e2e.processes import PEERCRON, Cluster, running, wait_for
-from tests.e2e.test_wrong_clocks import FakeTime
 
 APPLICATION = """
 import asyncio, peercron

@@ -12,6 +12,7 @@ from peercron.client.node_directory import read_record
 from peercron.formats.api.credentials import split_pin
 from tests.e2e.applications import App, until
 from tests.e2e.auto_tls_cluster import auto_cluster_in, new_secret
+from tests.e2e.fake_time import FakeTime
 from tests.e2e.netns import Network, namespace_command, unavailable_reason
 from tests.e2e.processes import PEERCRON, START_S, wait_for
 
@@ -103,16 +104,12 @@ def test_a_later_member_joins_with_tls_auto_and_one_without_it_is_told_why_not(t
 @pytest.mark.long
 def test_no_connection_fails_while_all_clocks_move_through_400_days(tmp_path: Path, step_days: int) -> None:
     """libfaketime moves the clock of OpenSSL too. Two voters run throughout, so they must renew their certificates."""
-    (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
-    clock, next_clock = tmp_path / "clock", tmp_path / "next-clock"
-    clock.write_text("+0d")
-    prefix = ["env", f"LD_PRELOAD={library}", f"FAKETIME_TIMESTAMP_FILE={clock}", "FAKETIME_NO_CACHE=1"]
-    with auto_cluster_in(tmp_path, [*prefix, "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]) as cluster:
+    clock = FakeTime(tmp_path)
+    with auto_cluster_in(tmp_path, clock.prefix) as cluster:
         cluster.add_worker()
         cluster.run("job", "add", "hello", "--shell", "echo hello", "--workers", "web")
         for days in range(step_days, 401, step_days):
-            next_clock.write_text(f"+{days}d")
-            next_clock.replace(clock)
+            clock.set(f"+{days}d")
             cluster.restart(cluster.nodes[2])
             cluster.restart(cluster.worker)
             for node in cluster.nodes[:2]:

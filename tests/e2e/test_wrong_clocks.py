@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.applications import App
+from tests.e2e.fake_time import FakeTime
 from tests.e2e.processes import PEERCRON, Cluster, running, wait_for
 
 APPLICATION = """
@@ -26,19 +27,6 @@ for store in ("default", "shared"):
     scheduler.add_job(tick, "cron", [store], second="*", id=store, jobstore=store)
 scheduler.start()
 """
-
-
-class FakeTime:
-    def __init__(self, folder: Path) -> None:
-        (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
-        self._file = folder / "clock"
-        self.prefix = ["env", f"LD_PRELOAD={library}", f"FAKETIME_TIMESTAMP_FILE={self._file}", "FAKETIME_NO_CACHE=1"]
-        self.prefix += ["FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
-        self.set("+0")
-
-    def set(self, offset: str) -> None:
-        self._file.with_suffix(".new").write_text(offset)
-        self._file.with_suffix(".new").replace(self._file)
 
 
 def wait_for_tick(ticks: Path, *, is_ahead: bool = False) -> None:
