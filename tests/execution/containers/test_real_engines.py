@@ -212,8 +212,13 @@ async def test_a_daemon_that_hangs_is_reported_and_asked_again(node, podman):
         podman.service.send_signal(signal.SIGCONT)
     assert result.reason.startswith("no longer needed; container peercron-job-1-")
     assert result.reason.endswith(" may still run: docker did not remove it: no answer in time")
-    await until(lambda: not list(node.data_dir.glob("**/*.container")), 60)
+    await until(lambda: not has_container_file(node), 60)
     assert all(map(is_dead, inside))
+
+
+def has_container_file(node):
+    """Unlike `Path.glob` of Python 3.11, `os.walk` allows a folder to vanish meanwhile."""
+    return any(name.endswith(".container") for _, _, names in os.walk(node.data_dir) for name in names)
 
 
 async def restart(node):
@@ -249,7 +254,7 @@ async def test_the_runner_removes_its_container_when_it_is_the_only_survivor(nod
     os.kill(shepherd.pid, signal.SIGKILL)
     os.kill(guardian, signal.SIGKILL)
     node.supervisor = node.new_supervisor()
-    await until(lambda: not list(node.data_dir.glob("**/*.container")), 60)
+    await until(lambda: not has_container_file(node), 60)
     assert all(map(is_dead, inside))
 
 
