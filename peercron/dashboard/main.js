@@ -17,7 +17,7 @@ import { applyTheme } from "./lib/theme.js";
 import { alarms } from "./parts/alarms.js";
 import { linkButton } from "./parts/buttons.js";
 import { ask } from "./parts/dialog.js";
-import { listenToKeys } from "./parts/keyboard.js";
+import { keepingRowFocus, listenToKeys } from "./parts/keyboard.js";
 import { head } from "./parts/layout.js";
 import { navigation, titleSign } from "./parts/navigation.js";
 import { askForToken, proxyNotice, reloadButton } from "./parts/sign_in.js";
@@ -133,7 +133,7 @@ function drawView() {
       h("div", { key: "waiting" }, head({ title: view.title }), h("div", { class: "page" }, content)),
     );
   }
-  draw(container, view.draw(data));
+  keepingRowFocus(() => draw(container, view.draw(data)));
   view.drawn?.();
   if (!shown.isDrawn) restoreScrolling(shown.entry);
   shown.isDrawn = true;

@@ -64,6 +64,24 @@ async def test_the_filter_searches_all_jobs_and_enter_opens_one(page):
     await lists(page, "export-orders")
 
 
+async def test_a_row_keeps_the_focus_when_the_answer_to_the_filter_comes_late(page, scene):
+    await page.open(f"{scene.url}/#/jobs?q=export-order")
+    await lists(page, "export-orders")
+    # No answer can arrive within one script.
+    await page.look(
+        """{
+          const field = document.querySelector('input[data-search]');
+          field.value += 's';
+          field.dispatchEvent(new Event('input'));
+          document.body.dispatchEvent(new KeyboardEvent('keydown', {key: 'j', bubbles: true}));
+          document.querySelector('table.jobs').dataset.isOld = true;
+        }"""
+    )
+    await page.wait("!document.querySelector('[data-is-old]')")
+    await page.press("Enter")
+    await page.wait("location.hash === '#/job/analytics%2Fexport-orders'")
+
+
 async def test_links_of_the_older_list_keep_their_filter_and_order(page, scene):
     await page.open(f"{scene.url}/#/?q=namespace:billing&is=failing&sort=Job")
     await lists(page, "charge-cards", "dunning-eu", "payout-eu")

@@ -70,6 +70,19 @@ function focusSearch() {
 
 const currentRow = () => document.activeElement?.closest("[data-row]");
 
+/**
+ * Draw, and leave the focus on the link of its row. The answer to a filter replaces all rows, and may come after `j`.
+ * @param {() => void} drawRows
+ */
+export function keepingRowFocus(drawRows) {
+  const focused = currentRow() && document.activeElement;
+  drawRows();
+  if (!(focused instanceof HTMLAnchorElement) || document.activeElement !== document.body) return;
+  [...document.links]
+    .find((link) => link.href === focused.href && link.className === focused.className && link.closest("[data-row]"))
+    ?.focus({ preventScroll: true });
+}
+
 /** Give the focus to the link of another element with `data-row`, so that Enter opens it. @param {number} step */
 function moveBy(step) {
   /** @param {Element} row @returns {HTMLElement | null} */
