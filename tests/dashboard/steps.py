@@ -46,3 +46,10 @@ async def starts_on_cancel(page: Page) -> bool:
 
 async def value_of(page: Page, selector: str) -> str:
     return str(await page.look(f"document.querySelector({selector!r}).value"))
+
+
+async def load_all_views(page):
+    """Wait for the scripts that the page would load in the background."""
+    await page.look(
+        "import('./ui/views.js').then(({ VIEWS }) => Promise.all(Object.values(VIEWS).map((v) => v.load())))"
+    )

@@ -10,7 +10,7 @@ from aiohttp.test_utils import TestServer
 from yarl import URL
 
 from tests.dashboard.browser import browser
-from tests.dashboard.steps import DIALOG, IN_A_BROWSER, go, value_of
+from tests.dashboard.steps import DIALOG, IN_A_BROWSER, go, load_all_views, value_of
 from tests.e2e.processes import cluster_in
 
 pytestmark = IN_A_BROWSER
@@ -88,9 +88,7 @@ async def test_an_expired_sign_in_is_named_and_the_draft_outlasts_it(proxy, page
     await page.says(".checks", "The definition is valid")
     await page.fill("[name=timeout]", "1m")
     # The page loads all views in the background. The browser would log each one that the proxy turns away.
-    await page.look(
-        "import('./ui/views.js').then(({ VIEWS }) => Promise.all(Object.values(VIEWS).map((v) => v.load())))"
-    )
+    await load_all_views(page)
     refresh = "import('./ui/lib/live.js').then(({ live }) => live.start())"
     for refusal in REFUSALS.values():
         proxy.refusal, proxy.refuses = refusal, lambda _: True

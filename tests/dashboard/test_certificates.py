@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from tests.dashboard.browser import browser
-from tests.dashboard.steps import IN_A_BROWSER, go
+from tests.dashboard.steps import IN_A_BROWSER, go, load_all_views
 from tests.e2e.auto_tls_cluster import new_secret
 from tests.e2e.processes import STOP_S, Cluster, Node, wait_for
 
@@ -54,6 +54,7 @@ async def test_the_page_comes_back_after_a_restart_and_offers_a_reload_for_a_new
         await page.resize(1280, 800)
         await page.open(f"https://{node.host}:{node.http_port}/")
         await page.wait(IS_LIVE)
+        await load_all_views(page)  # the page is live before its scripts have come, and a stop would cut them off
 
         await asyncio.to_thread(stop, node)
         await page.says("#alarms", "Changes are switched off")
