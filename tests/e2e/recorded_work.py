@@ -16,6 +16,8 @@ from urllib.parse import quote
 
 import pytest
 
+from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES
+from peercron.core.limits import VALUE_BYTES_MAX
 from peercron.formats.api.credentials import founding_token
 from tests.e2e.http_client import HttpClient
 from tests.e2e.processes import PEERCRON, START_S, Cluster, Node, wait_for
@@ -24,6 +26,7 @@ from tests.e2e.processes import PEERCRON, START_S, Cluster, Node, wait_for
 PRINTER = {"name": "printer", "shell": 'echo "$PEERCRON_RUN_ID"; seq 1 1500', "overlap": "allow"}
 NOTE = re.compile(r"(?m)^\.\.\. .*(missing|lost|damaged|unknown).* \.\.\.$")
 PACE_S = 0.25
+BALLAST_WRITES = 4
 _TOKEN_FLAGS: list[str] = []
 
 
@@ -54,14 +57,20 @@ def peercron(node: Node, *words: str, timeout: float = START_S) -> subprocess.Co
     )
 
 
+def write_ballast(node: Node) -> int:
+    """Write a large value, and return the number of the bytes that the cluster has accepted."""
+    status, _ = node.request("PUT", "/v1/state/default/ballast", b"." * VALUE_BYTES_MAX)
+    return VALUE_BYTES_MAX if status in (200, 201) else 0
+
+
 class RecordedWork:
     """A thread that defines jobs and starts runs of PRINTER, and remembers what the cluster has acknowledged.
 
-    `ballast`: bytes that each round writes too, so that the nodes compact their logs.
+    Each round also writes ballast, so that the nodes compact their logs every few seconds.
     """
 
-    def __init__(self, cluster: Cluster, ballast: int = 0) -> None:
-        self._cluster, self._ballast = cluster, b"." * ballast
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster, self._ballast_bytes = cluster, 0
         self.defined: set[str] = set()
         self.started: set[str] = set()
         self._stopped, self._thread = threading.Event(), threading.Thread(target=self._work)
@@ -87,8 +96,11 @@ class RecordedWork:
             status, body = node.request("POST", "/v1/jobs/printer:run", {})
             if 200 <= status < 300:
                 self.started.add(body["id"])
-            if self._ballast:
-                node.request("PUT", "/v1/state/default/ballast", self._ballast)
+            self._ballast_bytes += sum(write_ballast(node) for _ in range(BALLAST_WRITES))
+
+    def wait_for_compaction(self) -> None:
+        """Wait until the cluster has accepted more ballast than a log keeps."""
+        wait_for(lambda: self._ballast_bytes > 2 * SNAPSHOT_JOURNAL_BYTES, "a compaction of the logs")
 
     def assert_kept_by(self, node: Node, timeout: float = START_S) -> None:
         """Assert that the node has each acknowledged run, and each audit entry exactly once."""

@@ -44,9 +44,10 @@ def test_nothing_is_lost_when_all_voters_are_replaced_under_work(tmp_path, monke
             fill_history(node.data_dir, runs)
         cluster.start()
         began = time.monotonic()
-        with RecordedWork(cluster, ballast=900_000) as work:
+        with RecordedWork(cluster) as work:
             # A new member that gets a snapshot must copy all that came before it.
             wait_for(lambda: len(work.started) >= 30, "30 runs")
+            work.wait_for_compaction()
             printed = [replace(cluster, node, drains=drains) for node in founders]
         wait_for(lambda: work.started <= ended_runs(cluster.nodes[0]).keys(), "all runs in the history", HANDOVER_S)
         succeeded = [run for run, state in ended_runs(cluster.nodes[0]).items() if state == "succeeded"]

@@ -16,9 +16,6 @@ from tests.e2e.recorded_work import RecordedWork, ended_runs, judge_outputs, pee
 
 pytestmark = pytest.mark.root
 
-#: With this much in each round of the work, a node compacts its log every few seconds.
-BALLAST_BYTES = 900_000
-
 
 @pytest.fixture
 def disk(tmp_path):
@@ -87,11 +84,12 @@ def cut_at_random(power, rng, cuts):
 def test_cuts_lose_nothing_that_was_acknowledged(tmp_path, monkeypatch, seed, size, file_system, cuts):
     with powered_cluster(tmp_path, file_system, size=size, flags=with_first_token(tmp_path, monkeypatch)) as power:
         cluster = power.cluster
-        with Writers(cluster.nodes[:1]) as writers, RecordedWork(cluster, BALLAST_BYTES) as work:
+        with Writers(cluster.nodes[:1]) as writers, RecordedWork(cluster) as work:
             cut_at_random(power, Random(seed), cuts)
             cluster.start()
             before = len(work.started)
             wait_for(lambda: len(work.started) > before, "a run after the last cut")
+            work.wait_for_compaction()
         assert writers.missing(cluster) == []
         for node in cluster.nodes:
             work.assert_kept_by(node, timeout=120)  # an attempt of a host that was cut may wait for its `lost_after`
