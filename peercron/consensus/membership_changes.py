@@ -10,7 +10,7 @@ from peercron.consensus.leadership_transfer import LeadershipTransfer
 from peercron.consensus.own_membership import Membership
 from peercron.consensus.raft import Kernel
 from peercron.consensus.step_output import Outbox
-from peercron.core.model.members import Role, Seat
+from peercron.core.model.members import Configuration, Role, Seat
 
 
 class MembershipChanges:
@@ -52,7 +52,7 @@ class MembershipChanges:
         acting = self._membership.acting
         reason = objection(acting, seats, self._kernel.me)
         if reason is None:
-            entry = self._kernel.append_configuration(encode(replace(acting, seats=seats, at_ms=self._stamp_ms())))
+            entry = self._kernel.append_configuration(encode(Configuration(seats, acting.recoveries, self._stamp_ms())))
             self._membership.log_changed(entry[1] - 1, [entry])
         return reason
 

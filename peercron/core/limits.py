@@ -251,7 +251,7 @@ EVENT_TEXT_LENGTH_MAX = 128
 LEFT_OUT_NAMED_MAX = 64
 #: How many removed members the cluster remembers. If one of them comes back, it is told that it was removed.
 REMOVED_KEPT = 256
-#: For how many forced recoveries the members still merge their histories.
+#: How many forced recoveries the state remembers. A member that returns from before them merges its whole history.
 RECOVERIES_KEPT = 8
 #: How many names of former members are kept. The history and job definitions can still refer to these members.
 FORMER_NAMES_KEPT = 1_000

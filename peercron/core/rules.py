@@ -210,7 +210,7 @@ KEPT_CANCELLATIONS: Final = from_level(6)
 LATE_FOUNDER_HEALTH: Final = from_level(6)
 #: A young attempt has a `lost_after` too, and the lease of a member can grow.
 PATIENCE: Final = from_level(6)
-#: A forced recovery records what it has skipped, and the drains of the members that it drops.
+#: A forced recovery records where it has left the old cluster, and the drains of the members that it drops.
 RECOVERY_RECORDS: Final = from_level(6)
 #: A restore into a new cluster brings the tokens of the snapshot, although the cluster has a first token.
 RESTORED_TOKENS: Final = from_level(6)

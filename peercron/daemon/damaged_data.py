@@ -48,6 +48,8 @@ from peercron.node.data_dir import (
     stored_identity,
 )
 from peercron.node.data_replacement import last_kept, replacement, restore_owner
+from peercron.node.history.forks import Author
+from peercron.node.history.history_file import note_old_author
 from peercron.node.history.schema import connect_for_reading
 from peercron.node.injected_dependencies import HISTORY
 from peercron.node.membership.rejoin import CLUSTER_SEEN
@@ -289,6 +291,8 @@ class DamagedMember:
             role = seat.becomes if seat.role is Role.LEARNER else seat.role
             old = Predecessor(seat.name, role.value, old.peers, drained=self._was_drained(seat.id))
         identity = Identity("", secrets.token_hex(8), self._incarnation, known.address if known else "", (), 0)
+        author = Author(known.cluster, known.member) if known else Author("", seat.id if seat else "")
+        note_old_author(self._data_dir.path / HISTORY, author)
         with replacement(self._data_dir.path, now_ms) as new:
             for folder in ("log", "slices"):
                 make_folders(new / folder, mode=0o700)

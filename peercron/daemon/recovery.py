@@ -134,9 +134,10 @@ class SurvivingMember:
         Args:
             now_ms: the wall clock, for the events of the recovery. 0: they get the time of the last command.
         """
-        configuration = self._alone()
+        configuration, state = self._alone(), self._machine.state
+        committed = state.index, state.now_ms  # that of the snapshot, because `_may_date` has yet to apply the log
         if self._may_date():
-            configuration = replace(configuration, at_ms=now_ms)
+            configuration = replace(configuration, at_ms=now_ms, committed=committed)
         self._data_dir.remove_note(RETIRED)
         self._data_dir.write(replace(self._identity, cluster=next_cluster(self._identity, configuration.recoveries)))
         journal = self._journal

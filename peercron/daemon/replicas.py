@@ -20,7 +20,7 @@ from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.membership.bootstrap import Member
 from peercron.node.membership.discovery import find_cluster, listed_addresses, look_at
 from peercron.node.membership.join import join
-from peercron.node.membership.rejoin import prepare_rejoin
+from peercron.node.membership.rejoin import RECOVERED_ELSEWHERE, prepare_rejoin
 from peercron.node.membership.successor import PREDECESSOR, as_successor
 from peercron.node.membership.survivors import Step, Survivor
 from peercron.node.open_data_dir import DISCARDING, discard_founding
@@ -162,7 +162,7 @@ class Replica:
                 step = await self._look(survivor) if self._names else Step.WAIT
                 is_wanted = step is Step.RECOVER or exists(self._settings.data_dir / RECOVERY_REQUESTED)
                 if step is Step.REJOIN:
-                    own.give_up("another replica has recovered the cluster")
+                    own.give_up(RECOVERED_ELSEWHERE)
                 elif is_wanted and node.leadership.leader is None:
                     return True
                 elif now_s >= warn_s:

@@ -37,6 +37,7 @@ from peercron.errors import Refused
 from peercron.node.history.audit_backlog import AuditBacklog
 from peercron.node.history.audit_table import AuditGap, audit_gaps
 from peercron.node.history.damage import Loss, aside_path, damage_of, delete
+from peercron.node.history.forks import Author, fork_of
 from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
 from peercron.node.history.limits import (
     CHECK_EVERY_S,
@@ -94,11 +95,17 @@ class History:
         machine: the state machine, which collects the rows to write.
         file: the history file. None: this node keeps no history.
         wall_ms: returns the time of this host. Default: the system's clock.
+        author: this node's cluster and member. It matters only if the file is that of an earlier member.
     """
 
     def __init__(
-        self, machine: StateHolder, file: HistoryFile | None, wall_ms: Callable[[], int] | None = None
+        self,
+        machine: StateHolder,
+        file: HistoryFile | None,
+        wall_ms: Callable[[], int] | None = None,
+        author: Author | None = None,
     ) -> None:
+        self._author = author
         self._machine, self._file, self._wall_ms = machine, file, wall_ms or SystemClock().wall_ms
         #: True: the node starts from a snapshot, so it has written a history before.
         self._had_file = machine.state.level in rules.HISTORY_FILE
@@ -112,7 +119,7 @@ class History:
         self.problem = ""
         #: See `HistoryPort`.
         self.copy_problem = ""
-        #: True during the pause after a failed write. Queries then do not wait for the pending rows.
+        #: True during the pause after a failed write, and while `_take_over` waits. Queries then do not wait.
         self._is_pausing = False
         #: The state as of the last turn. A snapshot from the leader replaces this object.
         self._state = machine.state
@@ -413,6 +420,8 @@ class History:
     async def _write(self, file: HistoryFile) -> None:
         """Write the pending rows. If the file lacks earlier rows, first copy those from the ledger in the state."""
         loop, syncs = asyncio.get_running_loop(), self._syncs_asked
+        if file.old_author is not None:
+            await self._take_over(file, file.old_author)
         if self._start is not None:
             await loop.run_in_executor(self._writer, _note_lost_log, file, *self._start)
             self._start = None
@@ -442,6 +451,22 @@ class History:
             await loop.run_in_executor(self._writer, file.sync)
             self._syncs_done = syncs
             self._progress.set()
+
+    async def _take_over(self, file: HistoryFile, old: Author) -> None:
+        """Take over the file of an earlier member. If that was in another cluster, its rows become a fork."""
+        loop, own = asyncio.get_running_loop(), self._author
+        if own is None or own.cluster == old.cluster or own.member == old.member:
+            await loop.run_in_executor(self._writer, file.stay)
+            return
+        # The state knows all recoveries once it has this member. Until then the file counts as behind.
+        self._is_pausing = True
+        self._progress.set()
+        while own.member not in (state := self._machine.state).seats and own.member not in state.removed:
+            self._wake.clear()
+            await self._wake.wait()  # the admission is an incident, or comes with a snapshot
+        self._is_pausing = False
+        fork = fork_of(own.member, file.through_ms, file.audit_through, state.last_recoveries)
+        await loop.run_in_executor(self._writer, file.join, fork, self._behind_to_ms or 0, partial(_key_of, state))
 
     async def _write_audit(self, file: HistoryFile, *, is_forced: bool) -> None:
         """Write the pending entries of the audit log. `is_forced`: even if there are none, note how far it is whole."""
@@ -513,6 +538,14 @@ def _stopper(closing: threading.Event) -> Callable[[], bool]:
     monotonic = SystemClock().monotonic
     began_s = cache(monotonic)
     return lambda: closing.is_set() or began_s() + TRIM_S < monotonic()
+
+
+def _key_of(state: ClusterState, uid: str) -> str | None:
+    """Return the key of a job from an earlier generation. A later uid may mean another job in another cluster."""
+    if int(uid.partition("-")[0], 16) >> GENERATION_SHIFT >= state.generation - 1:
+        return None
+    job = state.jobs.get(uid)
+    return job.key if job is not None else state.deleted_jobs.get(uid)
 
 
 def _keep_ms(state: ClusterState, key: str) -> int:

@@ -36,6 +36,7 @@ from peercron.node.early_snapshots import EarlySnapshots
 from peercron.node.first_token import first_token
 from peercron.node.gradual_release import release_gradually
 from peercron.node.health_checks import HealthReporter
+from peercron.node.history.forks import Author
 from peercron.node.history_writer import History
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.late_founders import LateFounders
@@ -163,7 +164,8 @@ class Node:
         self._reconciler = self._build_reconciler()
         self.slices = self._build_slices(SliceJournal(dependencies.slice_disk()))
         self._drain = self._build_drain()
-        self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms)
+        author = Author(identity.cluster, identity.member)
+        self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms, author)
         self._health = HealthReporter(self.member_id, self.machine, self.proposals.submit, dependencies.prober())
         self.late_founders = LateFounders(self.driver, self._state, self.clock)
         self._snapshots = EarlySnapshots(self.machine, self.driver, self.history, self._data_dir, dependencies.disk_use)

@@ -23,7 +23,7 @@ from peercron.core.commands import Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.limits import GENERATION_SHIFT
-from peercron.core.model.members import Configuration, MemberInfo, Seat
+from peercron.core.model.members import Configuration, MemberInfo, Recovery, Seat
 from peercron.daemon.recovery import SurvivingMember
 from peercron.errors import DataDirError
 from peercron.formats.wire.codec import pack_proposal
@@ -59,9 +59,9 @@ def survivor(tmp_path: Path) -> Path:
     return path
 
 
-def restarted(path: Path) -> tuple[Replica, StateMachine]:
+def restarted(path: Path, machine: StateMachine | None = None) -> tuple[Replica, StateMachine]:
     """Start the member, and let 20 s pass without any other member."""
-    machine = StateMachine("a:1")
+    machine = machine or StateMachine("a:1")
     disk = FolderDisk(path / "log")
     replica = Replica("a:1", LogStorage(Journal(disk), SnapshotStore(disk)), machine, LAN, random.Random(1), 100.0)
     for turn in range(20):
@@ -90,6 +90,16 @@ def test_the_lost_members_leave_at_the_time_of_the_recovery(survivor: Path, leve
     events = restarted(survivor)[1].state.event_log
     assert events is not None
     assert [event.at_ms for event in events.last(9) if event.what in ("recovered", "left")] == [at_ms] * 3
+
+
+def test_the_histories_may_differ_from_the_first_entry_that_may_be_uncommitted(survivor: Path) -> None:
+    found = SurvivingMember(survivor)
+    found._machine.state.level = 6
+    found.force_new_cluster(now_ms=9_000)
+    found.close()
+    machine = StateMachine("a:1")
+    machine.state.level = 6
+    assert restarted(survivor, machine)[1].state.last_recoveries == (Recovery(2, 1 << GENERATION_SHIFT, 0),)
 
 
 def test_a_member_alone_does_not_lead_without_recovery(survivor: Path) -> None:

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from peercron.cli.root import cli
 from peercron.core.feature_level import LEVEL
 from tests.e2e.processes import START_S, Cluster, Node, cluster_in, wait_for
-from tests.e2e.recorded_work import peercron, with_first_token
+from tests.e2e.recorded_work import PRINTER, output_of, peercron, with_first_token, write_ballast
 
 
 def recover(node: Node, flag: str) -> None:
@@ -117,3 +117,53 @@ def test_a_survivor_that_lagged_gets_the_history_of_a_returning_member(
         start(node)
         both = ["default/early", "default/late"]
         wait_for(lambda: all(recorded(each) == (both, both) for each in cluster.nodes), "the lost history")
+
+
+def run_at(node: Node, job: str) -> str:
+    """Add a job, and run it, in the cluster of this node. Return the id of the run."""
+    definition = {**PRINTER, "name": job, "nodes": [node.name]}
+    wait_for(lambda: node.request("PUT", f"/v1/jobs/{job}", definition)[0] in (200, 201), "the job")
+    run_id: str = node.request("POST", f"/v1/jobs/{job}:run", {})[1]["id"]
+    wait_for(lambda: node.get(f"/v1/history?job={job}&state=succeeded")["runs"], "the run")
+    return run_id
+
+
+def compact(node: Node) -> None:
+    """Write until a new snapshot has replaced the log, so that a new member cannot get its rows from there."""
+    before = set(node.data_dir.glob("log/wal-*"))
+
+    def has_compacted() -> bool:
+        assert sum(write_ballast(node) for _ in range(10))
+        return not before & set(node.data_dir.glob("log/wal-*"))
+
+    wait_for(has_compacted, "a snapshot")
+
+
+def test_the_histories_are_merged_if_the_old_majority_has_gone_on(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with cluster_in(tmp_path, flags=with_first_token(tmp_path, monkeypatch)) as cluster:
+        survivor, node, third = cluster.nodes
+        wait_for_level(cluster)
+        wait_for(lambda: survivor.get("/v1/tokens")["tokens"], "the first token")
+        run_once(cluster, "early")
+        survivor.kill()
+        recover(survivor, "--force-new-cluster")
+        start(survivor)
+        run_at(survivor, "new")
+        assert survivor.request("DELETE", "/v1/jobs/new")[0] in (200, 204)
+        compact(survivor)
+        old = run_at(node, "old")
+        node.stop()
+        third.kill()
+        recover(node, "--from-peers")
+        start(node)
+        all_jobs = ["default/early", "default/new", "default/old"]
+        wait_for(lambda: node.get("/v1/history")["missing"] == [], "a history without gaps")
+        assert recorded(node)[0] == all_jobs
+        wait_for(lambda: recorded(node)[1] == all_jobs, "the audit log of the new cluster")
+        assert peercron(survivor, "member", "drain", "n2", "--wait").returncode == 0
+        assert peercron(survivor, "member", "remove", "n2").returncode == 0
+        assert recorded(survivor) == (all_jobs, all_jobs)
+        assert survivor.get("/v1/history")["missing"] == []
+        assert peercron(survivor, "run", "logs", old).stdout == output_of(old)

@@ -23,6 +23,7 @@ from peercron.errors import Refused
 from peercron.node import history_writer as history
 from peercron.node.history import audit_backlog
 from peercron.node.history.audit_table import audit_gaps
+from peercron.node.history.forks import Author
 from peercron.node.history.history_file import Gap, HistoryFile, Retention
 from peercron.node.history.limits import FREE_BYTES_MIN, FREE_SHARE_MIN, QUESTIONS_MAX
 from peercron.node.history.queries import Window, gaps, newest_runs
@@ -48,9 +49,9 @@ def _no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 class Member:
     """The history of a node whose state the test changes."""
 
-    def __init__(self, state: ClusterState, file: HistoryFile | None) -> None:
+    def __init__(self, state: ClusterState, file: HistoryFile | None, author: Author | None = None) -> None:
         self.machine = SimpleNamespace(state=state, generation=0)
-        self.history = History(self.machine, file)
+        self.history = History(self.machine, file, author=author)
         self.history.start()
 
     @property

@@ -28,14 +28,14 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
     The row of a removed member stays in `state.members` until its session and its attempts have ended, because the
     member may still be running jobs.
     """
+    index, from_ms = configuration.committed or (state.index, state.now_ms)
     state.index += 1
-    first_index, from_ms = state.index, state.now_ms
     state.now_ms = max(state.now_ms, configuration.at_ms)
     if configuration.recoveries != state.recoveries:
         state.recoveries = configuration.recoveries
         _forget_directories(state)
         begin_generation(state, state.generation + 1)
-        _record_recovery(state, Recovery(first_index, state.index, from_ms, state.now_ms), configuration)
+        _record_recovery(state, Recovery(index + 1, state.index, min(from_ms, state.now_ms)), configuration)
         await_workers(state)
         if state.level in rules.PATIENCE:
             state.took_over_ms = NOT_YET
@@ -95,7 +95,7 @@ def forget_if_removed(state: ClusterState, member_id: str) -> None:
 
 
 def _record_recovery(state: ClusterState, recovery: Recovery, configuration: Configuration) -> None:
-    """Remember what a recovery has skipped, and which of the members that it drops are drained."""
+    """Remember where a recovery has left the old cluster, and which of the members that it drops are drained."""
     if state.level not in rules.RECOVERY_RECORDS:
         return
     state.last_recoveries = (*state.last_recoveries, recovery)[-RECOVERIES_KEPT:]

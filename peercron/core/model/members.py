@@ -52,20 +52,14 @@ class Invitation:
 
 @as_struct
 class Recovery:
-    """The indexes and the time that a forced recovery has skipped. The old cluster may have used them."""
+    """Where a forced recovery has left the old cluster: its log may differ from `first_index` and `from_ms` on.
+
+    All indexes after `last_index` are those of the new cluster.
+    """
 
     first_index: int
     last_index: int
     from_ms: int
-    through_ms: int
-
-    @property
-    def indexes(self) -> tuple[int, int]:
-        return self.first_index, self.last_index
-
-    @property
-    def period(self) -> tuple[int, int]:
-        return self.from_ms, self.through_ms
 
 
 @as_struct
@@ -81,6 +75,9 @@ class Configuration:
     recoveries: int = 0
     #: When the members were changed. 0: unknown, so the events of the change get the time of the last command.
     at_ms: int = since(6, default=0)
+    #: For a forced recovery: `ClusterState.index` and `now_ms` after an entry that was certainly committed before. The
+    #: old cluster may have replaced later ones. None: the last entry counts as committed.
+    committed: tuple[int, int] | None = since(6, default=None)
 
     def seat(self, id: str) -> Seat | None:  # noqa: A002 - named like the field of `Seat`
         return next((seat for seat in self.seats if seat.id == id), None)

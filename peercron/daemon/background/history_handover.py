@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial, reduce
 from typing import Final, NamedTuple
@@ -12,14 +12,13 @@ from typing import Final, NamedTuple
 import aiohttp
 
 from peercron.clock import Clock
-from peercron.core.model.members import Member, Recovery
+from peercron.core.model.members import Member
 from peercron.core.queries.member_names_and_sessions import stays
-from peercron.daemon.background.history_merger import member_id_of, unmerged
 from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, NotReady, OtherHistories
 from peercron.errors import Refused
 from peercron.formats.api.history import INDEX_MAX
 from peercron.node.history.audit_table import audit_gaps, count_entries
-from peercron.node.history.history_file import merged_members
+from peercron.node.history.forks import Fork, forks, missing_forks, old_author
 from peercron.node.history.queries import count_rows, gaps
 from peercron.node.history.ranges import Range, common, without
 from peercron.node.port import NodePort
@@ -41,6 +40,8 @@ class _Holding(NamedTuple):
     #: Its own limits have deleted what is before `kept_from`. It has applied the log up to `applied`.
     kept_from: int
     applied: int
+    #: The ranges of this member's forks that it has not copied.
+    unmerged: list[Range]
 
 
 _Ask = Callable[[Member, Range], Awaitable[_Holding | None]]
@@ -59,20 +60,17 @@ async def only_here(
     others = OtherHistories(node, clock, peers, certificates)
     members = [member for member in others.members() if stays(node.state, member)]
 
-    def to_merge(member: Member, merged: Mapping[str, int]) -> list[Recovery]:
-        return unmerged(node.state.last_recoveries, offered=offered, merged={**merged, member.info.id: INDEX_MAX})
-
     async def ask_for_runs(member: Member, period: Range) -> _Holding | None:
         if (page := await others.runs(member, period, 1)) is None:
             return None
-        lacking = [gap[:2] for gap in page.gaps] + [each.period for each in to_merge(member, page.merged)]
-        return _Holding(lacking, page.held, page.kept_since_ms, page.applied_ms)
+        unmerged = [fork.period for fork in missing_forks(own_forks, page.forks)]
+        return _Holding([gap[:2] for gap in page.gaps], page.held, page.kept_since_ms, page.applied_ms, unmerged)
 
     async def ask_for_entries(member: Member, indexes: Range) -> _Holding | None:
         if (page := await others.audit(member, indexes, entries=False)) is None:
             return None
-        lacking = [gap[:2] for gap in page.gaps] + [each.indexes for each in to_merge(member, page.merged)]
-        return _Holding(lacking, page.held, page.deleted.through + 1, page.applied)
+        unmerged = [fork.indexes for fork in missing_forks(own_forks, page.forks)]
+        return _Holding([gap[:2] for gap in page.gaps], page.held, page.deleted.through + 1, page.applied, unmerged)
 
     async def count(
         ask: _Ask, applied: int, end: int, own_gaps: list[Range], count_in: Callable[[sqlite3.Connection, Range], int]
@@ -81,7 +79,10 @@ async def only_here(
         holders = {member.info.id: each for member, each in zip(members, answers, strict=True) if each is not None}
         lacking = reduce(common, (_lacking(each, applied, end) for each in holders.values()), [(0, end)])
         # The others never close a gap that this member has too. They only copy its rows, so compare the numbers.
-        shared, rest = common(lacking, own_gaps), without(lacking, own_gaps)
+        # In a fork that none has copied, their rows are other ones.
+        unmerged = reduce(common, (each.unmerged for each in holders.values()), [(0, end)])
+        shared = common(lacking, without(own_gaps, unmerged))
+        rest = without(lacking, shared)
         counts = await node.history.ask(lambda connection: [count_in(connection, span) for span in (*shared, *rest)])
         asked = [member for member in members if member.info.id in holders]
         held = await asyncio.gather(
@@ -90,7 +91,7 @@ async def only_here(
         return sum(counts) - sum(map(min, counts, held))
 
     try:
-        offered = await node.history.ask(merged_members) | {member_id_of(node.state, node.name): INDEX_MAX}
+        own_forks = await node.history.ask(_own_forks)
         run_gaps, entry_gaps = await node.history.ask(_own_gaps)
         runs, entries = await asyncio.gather(
             count(ask_for_runs, node.state.now_ms, ALWAYS_MS, run_gaps, count_rows),
@@ -103,6 +104,12 @@ async def only_here(
     return runs, entries
 
 
+def _own_forks(connection: sqlite3.Connection) -> list[Fork]:
+    if old_author(connection) is not None:
+        raise Refused("not_ready", "this node has not taken over the history of its old member yet; try again later")
+    return forks(connection)
+
+
 def _own_gaps(connection: sqlite3.Connection) -> tuple[list[Range], list[Range]]:
     return [gap[:2] for gap in gaps(connection, 0, ALWAYS_MS)], [gap[:2] for gap in audit_gaps(connection)]
 
@@ -110,7 +117,7 @@ def _own_gaps(connection: sqlite3.Connection) -> tuple[list[Range], list[Range]]
 def _lacking(holding: _Holding, applied: int, end: int) -> list[Range]:
     """Return what a member lacks. If it has applied the log up to `applied`, it gets all later rows from the log."""
     behind = [(holding.applied + 1, end)] if holding.applied < applied else []
-    return common([*holding.gaps, *behind], [(holding.kept_from, end)])
+    return common([*holding.gaps, *holding.unmerged, *behind], [(holding.kept_from, end)])
 
 
 async def _holding(ask: _Ask, member: Member, span: Range, applied: int) -> _Holding | None:

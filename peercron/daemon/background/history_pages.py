@@ -16,6 +16,7 @@ from peercron.daemon.background.outgoing_session import url_of
 from peercron.formats.api.credentials import root_credential
 from peercron.formats.api.history import COPY, COPY_AUDIT
 from peercron.node.history.audit_table import AuditGap, Deleted
+from peercron.node.history.forks import Fork
 from peercron.node.history.history_file import DroppedRuns
 from peercron.node.history.ranges import Range
 from peercron.node.port import NodePort
@@ -38,7 +39,7 @@ class CopyPage(msgspec.Struct):
     kept_since_ms: int = 0
     held: int = 0
     dropped: list[DroppedRuns] = []
-    merged: dict[str, int] = {}
+    forks: list[Fork] = []
 
 
 class AuditCopyPage(msgspec.Struct):
@@ -50,7 +51,7 @@ class AuditCopyPage(msgspec.Struct):
     applied: int
     deleted: Deleted
     held: int
-    merged: dict[str, int] = {}
+    forks: list[Fork] = []
 
 
 class NotCopied(Exception):

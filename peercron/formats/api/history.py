@@ -124,7 +124,8 @@ class HistoryCopy(TypedDict):
     applied_ms: time of the last change that this node has applied, in milliseconds since 1970
     kept_since_ms: this node has deleted the runs before this time because of their age
     held: number of the rows that this node has in its gaps; only on the first page
-    merged: id of a member -> index of the last forced recovery for which this node has copied the rows of that member
+    forks: what returning members have brought from another cluster, and this node has; each as [id of the member,
+        from, to, first index, last index]
     dropped: jobs that have lost runs to other limits of this node, each as [uid, key, to]; only on the last page
     """
 
@@ -135,7 +136,7 @@ class HistoryCopy(TypedDict):
     applied_ms: int
     kept_since_ms: NotRequired[int]
     held: NotRequired[Count]
-    merged: NotRequired[dict[str, int]]
+    forks: NotRequired[list[tuple[str, int, int, int, int]]]
     dropped: NotRequired[list[tuple[str, str, int]]]
 
 
@@ -148,7 +149,8 @@ class AuditCopy(TypedDict):
     deleted: what the limits of this node have deleted: all entries up to an index and a time, and those for started
         runs up to a time
     held: number of the entries that this node has in its gaps; only on the first page
-    merged: id of a member -> index of the last forced recovery for which this node has copied the rows of that member
+    forks: what returning members have brought from another cluster, and this node has; each as [id of the member,
+        from, to, first index, last index]
     """
 
     entries: list[dict[str, Any]]
@@ -157,7 +159,7 @@ class AuditCopy(TypedDict):
     applied: Count
     deleted: tuple[int, int, int]
     held: Count
-    merged: dict[str, int]
+    forks: list[tuple[str, int, int, int, int]]
 
 
 _TROUBLES: Final = (KINDS.keys() - {"node_lost", "no_leader"}) | {"lost", "running", "history", "repeated"}

@@ -18,10 +18,12 @@ from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident, J
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import RunState
 from peercron.core.struct_rows import as_struct
+from peercron.errors import DataDirError
 from peercron.node.history import audit_table
 from peercron.node.history.audit_table import AuditBatch, AuditGap, Deleted, utf8
 from peercron.node.history.audit_trimming import delete_old_entries
 from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside, stored_bytes
+from peercron.node.history.forks import Author, Fork, add_fork, old_author, set_old_author
 from peercron.node.history.limits import GAPS_MAX, QUESTION_S_MAX
 from peercron.node.history.rewinds import rewind_rows
 from peercron.node.history.schema import (
@@ -51,8 +53,6 @@ OWN_FLOW: Final = "="
 JOBS_REMEMBERED_MAX: Final = 10_000
 #: A query checks its time limit each time SQLite's virtual machine has executed this many steps.
 _STEPS: Final = 100_000
-#: In the table `about`, a member's id follows this prefix.
-_MERGED: Final = "merged "
 
 _ADD_INCIDENT: Final = "INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)"
 #: True for a run that has run again after a recovery or a restore. It replaces the earlier one, as in the ledger.
@@ -142,6 +142,8 @@ class HistoryFile:
         self.audit_through = 0
         #: The `ClusterState.generation` from which the newest rows come. 0: unknown, because the file is new.
         self.generation = 0
+        #: See `forks.old_author`. Call `join` or `stay` before you add rows.
+        self.old_author: Author | None = None
         #: Why this file has replaced an earlier one. None: no history was lost.
         self.loss: Loss | None = None
         #: Grows before and after each replacement of the file. So it is odd while the file must not be read.
@@ -181,6 +183,7 @@ class HistoryFile:
         add_late_columns(self._connection)
         self.through_ms, self.generation = known["through_ms"], known["generation"]
         self.audit_through = known.get("audit_through", 0)
+        self.old_author = old_author(self._connection)
         self.loss = Loss(known["lost_ms"], known["lost_why"]) if "lost_why" in known else None
         self._mark_open()
         return True
@@ -227,6 +230,7 @@ class HistoryFile:
             self._connection = None
         self._jobs.clear()
         self.through_ms = self.audit_through = self.generation = 0
+        self.old_author = None
 
     @property
     def is_open(self) -> bool:
@@ -310,9 +314,37 @@ class HistoryFile:
         self._note("generation", generation)
         self.generation = generation
 
-    def note_merged(self, member: str, index: int) -> None:
-        """Record that the file has this member's rows from before the recoveries up to an index."""
-        self._note(_MERGED + member, index)
+    def note_fork(self, fork: Fork) -> None:
+        """Record that the file has the rows of a fork."""
+        with self._transaction() as connection:
+            add_fork(connection, fork)
+
+    def stay(self) -> None:
+        """Go on with the log that the file has followed so far."""
+        with self._transaction() as connection:
+            set_old_author(connection, None)
+        self.old_author = None
+
+    def join(self, fork: Fork, skipped_ms: int, key_of: Callable[[str], str | None]) -> None:
+        """Follow the log of another cluster from now on. The file is complete only up to the beginning of its fork.
+
+        `skipped_ms`: the node has not applied that log up to this instant. `key_of` returns the key that the job with
+        a uid has there, or None. With another key, the copies of its runs would count twice.
+        """
+        # Other members may have a gap that ends at `from_ms`. They can fill it only if this one begins later.
+        through_ms = min(self.through_ms, fork.from_ms and fork.from_ms + 1)
+        audit_through = min(self.audit_through, fork.first_index - 1)
+        if through_ms < skipped_ms:
+            self.add_gap(through_ms, skipped_ms)
+        with self._transaction() as connection:
+            for uid, old_key in connection.execute("SELECT uid, key FROM jobs").fetchall():
+                if (key := key_of(uid)) and key != old_key:
+                    self._move(connection, JobMove(0, uid, old_key, key))
+            add_fork(connection, fork)
+            self._note("through_ms", through_ms)
+            self._note("audit_through", audit_through)
+            set_old_author(connection, None)
+        self.through_ms, self.audit_through, self.old_author = through_ms, audit_through, None
 
     def first_ms(self) -> int | None:
         """Return the earliest `ended_ms` in the table `runs`. None: the table is empty."""
@@ -466,10 +498,23 @@ class HistoryFile:
             raise Damaged("was deleted or replaced")
 
 
-def merged_members(connection: sqlite3.Connection) -> dict[str, int]:
-    """Return member id -> index, as `HistoryFile.note_merged` has recorded them."""
-    found = connection.execute("SELECT key, value FROM about WHERE key LIKE ?", (f"{_MERGED}%",))
-    return {key.removeprefix(_MERGED): index for key, index in found}
+def note_old_author(path: Path, old: Author) -> None:
+    """Record durably in the file of a stopped node that this member gives up its log; see `forks`.
+
+    A missing or damaged file is left alone, because the node replaces it.
+
+    Raises:
+        DataDirError: the file cannot be written.
+    """
+    try:
+        if exists(path):
+            with closing(connect_for_writing(path, durable=True)) as connection:
+                connection.execute("PRAGMA synchronous = FULL")
+                with transaction(connection):
+                    set_old_author(connection, old_author(connection) or old)
+    except (sqlite3.Error, OSError) as error:
+        if not damage_of(error):
+            raise DataDirError(f"{path} cannot be written: {error}; mend that, or delete this history") from error
 
 
 def _replace_gaps(connection: sqlite3.Connection, old: Iterable[Gap], new: Iterable[Gap]) -> None:

@@ -25,6 +25,8 @@ QUESTION_S_MAX: Final = 10.0
 #: Maximum number of gaps in the file: periods whose runs may be missing. If there are more, the two oldest are merged
 #: into one.
 GAPS_MAX: Final = 100
+#: Maximum number of forks that a file remembers. Of more, it forgets the oldest, but keeps their rows.
+FORKS_MAX: Final = 100
 #: How often a node reads its whole file to find damage. It also does so after its start.
 CHECK_EVERY_S: Final = 86_400.0
 #: Maximum number of entries of the audit log that wait in memory. If there are more, they are dropped, and the file

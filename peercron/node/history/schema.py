@@ -10,7 +10,7 @@ from typing import Final
 from urllib.parse import quote
 
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
-from peercron.node.history import audit_table
+from peercron.node.history import audit_table, forks
 from peercron.node.history.limits import CACHE_KIB
 
 #: Version of the tables. Raise it when the tables change. A file with another version is replaced by a new one, which
@@ -58,7 +58,7 @@ _LATE_COLUMNS: Final = {"revision_number": "INTEGER NOT NULL DEFAULT 0", "is_rep
 
 def add_late_columns(connection: sqlite3.Connection) -> None:
     """Add the tables, columns and indexes that came after release 0.3.0. FORMAT stays: it can still use the file."""
-    for table in audit_table.TABLES:
+    for table in (*audit_table.TABLES, forks.TABLE):
         connection.execute(table)
     for name, declaration in _LATE_COLUMNS.items():
         if not connection.execute("SELECT 1 FROM pragma_table_info('runs') WHERE name = ?", (name,)).fetchone():

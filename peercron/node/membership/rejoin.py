@@ -7,7 +7,9 @@ from dataclasses import replace
 from typing import Final
 
 from peercron.errors import DataDirError
-from peercron.node.data_dir import DataDir
+from peercron.node.data_dir import DataDir, Identity
+from peercron.node.history.forks import Author
+from peercron.node.history.history_file import note_old_author
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.system.config.settings import Settings
 
@@ -17,6 +19,8 @@ log = logging.getLogger(__name__)
 ENDED: Final = "membership-ended"
 #: This file exists if the node has seen a cluster. With --expect, it then founds no other one.
 CLUSTER_SEEN: Final = "cluster-seen"
+#: A membership that ends for this reason had no handover. So the node keeps its history, and brings it along.
+RECOVERED_ELSEWHERE: Final = "another replica has recovered the cluster"
 
 
 def prepare_rejoin(settings: Settings, dependencies: NodeDependencies) -> Settings:
@@ -35,8 +39,14 @@ def prepare_rejoin(settings: Settings, dependencies: NodeDependencies) -> Settin
             log.info("rejoining", extra={"reason": reason})
             data_dir.write_note(CLUSTER_SEEN, "")
             delete_log(dependencies)
-            data_dir.forget()
-            data_dir.newcomer(settings.self_address, dependencies.fresh_id)
+            if RECOVERED_ELSEWHERE in reason and (old := data_dir.read()) is not None:
+                if (file := dependencies.history_file(old)) is not None:
+                    note_old_author(file.path, Author(old.cluster, old.member))
+                data_dir.forget()
+                data_dir.write(Identity("", dependencies.fresh_id(), old.incarnation, settings.self_address, (), 0))
+            else:
+                data_dir.forget()
+                data_dir.newcomer(settings.self_address, dependencies.fresh_id)
             data_dir.remove_note(ENDED)
         identity = data_dir.read()
     finally:
@@ -48,7 +58,7 @@ def prepare_rejoin(settings: Settings, dependencies: NodeDependencies) -> Settin
 
 
 def delete_log(dependencies: NodeDependencies) -> None:
-    """Delete the replicated log, the snapshots and the journal of slices. The node's history file stays."""
+    """Delete the replicated log, the snapshots and the journal of slices."""
     for disk in (dependencies.disk(), dependencies.slice_disk()):
         try:
             for name in disk.names():

@@ -1,25 +1,31 @@
-"""After a forced recovery, each node gets the rows that any member has kept of the skipped period."""
+"""Each node gets the rows that a returning member has brought from another cluster."""
 
 from __future__ import annotations
 
 import pytest
 
 from peercron.core.limits import GENERATION_SHIFT
-from peercron.core.model.members import Recovery, Seat
+from peercron.core.model.members import Seat
 from peercron.daemon.background import history_merger
 from peercron.daemon.background.history_copier import READ_LOOKS
+from peercron.errors import Refused
 from peercron.node.history import audit_table
+from peercron.node.history.forks import Author, Fork
+from peercron.node.history.history_file import note_old_author
 from peercron.node.history.queries import Window, newest_runs
-from tests.daemon.background.test_history_copier import END, alone, copier, entries, gaps_of, slots, with_files
+from tests.daemon.background.test_history_copier import END, alone, copier, drain, entries, gaps_of, slots, with_files
 from tests.daemon.http.conftest import Site, StartSite
 from tests.node.history.rows import MINUTE, MONDAY, entry, row
 
 
-async def recovered(start_site: StartSite, count: int) -> list[Site]:
+async def recovered(start_site: StartSite, count: int, *, has_forks: bool = True) -> list[Site]:
+    """Return a survivor, and members that have returned."""
     sites = await with_files(start_site, count)
     state = sites[0].node.state
     state.seats = {id_: Seat(id_, each.info.name, each.info.address) for id_, each in state.members.items()}
-    state.last_recoveries = (Recovery(1, 50, MONDAY, END),)
+    state.generation = 2
+    for site in sites[1:] if has_forks else ():
+        site.node.history.file.note_fork(Fork(site.node.name, MONDAY, END, 1, 50))
     return sites
 
 
@@ -49,6 +55,39 @@ async def test_a_handover_waits_for_the_merge(start_site: StartSite) -> None:
     assert await alone(returned) == (0, 0)
 
 
+async def test_a_handover_counts_a_fork_in_a_gap_that_the_others_share(start_site: StartSite) -> None:
+    survivor, returned = await recovered(start_site, 2)
+    for site, job in ((survivor, "new"), (returned, "old")):
+        site.node.history.file.add([row(MONDAY, job)])
+        site.node.history.file.add_gap(0, END)
+    assert await alone(returned) == (1, 0)
+
+
+async def test_a_member_cannot_hand_over_a_file_that_it_has_not_taken_over(start_site: StartSite) -> None:
+    _, returned = await recovered(start_site, 2, has_forks=False)
+    note_old_author(returned.node.history.file.path, Author("c-0", "gone"))
+    with pytest.raises(Refused, match="has not taken over"):
+        await alone(returned)
+
+
+async def test_only_the_fork_is_copied_and_only_once(start_site: StartSite) -> None:
+    survivor, returned = await recovered(start_site, 2)
+    returned.node.history.file.add([row(MONDAY), row(END), entry(50), entry(51)])
+    await copier(survivor).look()
+    returned.node.history.file.add([row(MONDAY + MINUTE), entry(49)])
+    await copier(survivor).look()
+    assert (await slots(survivor), await entries(survivor)) == ({MONDAY}, [50])
+
+
+async def test_a_cluster_that_was_never_recovered_takes_the_fork_of_a_drained_member(start_site: StartSite) -> None:
+    other, returned = await recovered(start_site, 2)
+    other.node.state.generation = 1
+    returned.node.history.file.add([row(MONDAY)])
+    await drain(returned)
+    await copier(other).look()
+    assert (await slots(other), await alone(returned)) == ({MONDAY}, (0, 0))
+
+
 async def test_a_slot_that_has_run_in_the_lost_time_is_not_shown_as_missed(start_site: StartSite) -> None:
     survivor, returned = await recovered(start_site, 2)
     missed = row(MONDAY, outcome="missed", reason="late", attempts=0, started_ms=None, ended_ms=END + 1)
@@ -75,13 +114,13 @@ async def test_all_members_keep_the_later_run_of_a_slot_that_has_run_again(start
 async def test_rows_of_a_member_that_has_left_reach_a_node_that_never_met_it(
     start_site: StartSite, is_drained_first: bool
 ) -> None:
-    absent, holder = await recovered(start_site, 2)
+    absent, holder = await recovered(start_site, 2, has_forks=False)
     state, copying = absent.node.state, copier(absent)
     drain = {id_: 1 for id_, seat in state.seats.items() if seat.name == holder.node.name}
     state.drained = drain if is_drained_first else {}
     await copying.look()
     holder.node.history.file.add([row(MONDAY), entry(1)])
-    holder.node.history.file.note_merged("gone", 50)
+    holder.node.history.file.note_fork(Fork("gone", MONDAY, END, 1, 50))
     state.drained = drain
     assert await alone(holder) == (1, 1)
     for _ in range(2 * READ_LOOKS):

@@ -1,7 +1,8 @@
-"""With --rejoin, a node whose membership has ended starts as a new member. It keeps its history."""
+"""With --rejoin, a node whose membership has ended starts as a new member."""
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -10,9 +11,11 @@ import pytest
 from peercron.errors import DiskFull
 from peercron.node import Node
 from peercron.node.data_dir import DataDir
+from peercron.node.history.forks import Author
 from peercron.node.injected_dependencies import NodeDependencies
-from peercron.node.membership.rejoin import prepare_rejoin, record_end
+from peercron.node.membership.rejoin import RECOVERED_ELSEWHERE, prepare_rejoin, record_end
 from peercron.system.config.settings import Settings, load
+from tests.node.history.rows import MONDAY, row
 from tests.reserved_ports import free_port
 
 
@@ -44,6 +47,27 @@ async def test_a_founder_that_was_removed_joins_the_others(tmp_path: Path) -> No
     assert member.member != own, "the cluster would reject the old id"
     assert not [name for name in dependencies.disk().names() if name.startswith("wal-")]
     assert (tmp_path / "history").exists()
+
+
+async def test_a_replica_brings_its_history_to_a_recovered_cluster(tmp_path: Path) -> None:
+    own = f"127.0.0.1:{free_port()}"
+    settings = load({"peers": f"{own},127.0.0.1:1", "self": own, "data_dir": str(tmp_path), "rejoin": True}, {})
+    node, dependencies = Node(settings), NodeDependencies(settings)
+    node.membership.own.give_up(RECOVERED_ELSEWHERE)
+    await node.stop()
+    with closing(DataDir(tmp_path)) as data_dir:
+        founder = data_dir.read()
+    with closing(dependencies.history_file(founder)) as file:
+        file.open()
+        file.add([row(MONDAY)])
+    prepared(settings)
+    with closing(DataDir(tmp_path)) as data_dir:
+        member = data_dir.read()
+    assert (member.cluster, member.member == own) == ("", False)
+    with closing(dependencies.history_file(member)) as file:
+        file.open()
+        assert file.first_ms() == row(MONDAY).ended_ms
+        assert file.old_author == Author(founder.cluster, own)
 
 
 async def test_a_removed_node_closes_its_data_also_on_a_full_disk(

@@ -91,7 +91,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
     Opinion: ("since_ms",),
     PayloadUpload: ("touched_ms",),
     OpenAlert: ("since_ms", "last_ms", "told_ms", "slot_ms"),
-    Recovery: ("from_ms", "through_ms"),
+    Recovery: ("from_ms",),
     Revision: ("changed_ms",),
     Run: ("created_ms", "finished_ms", "opened_ms", "attempts", "ended"),
     Shard: ("finished_ms", "attempts"),

@@ -33,7 +33,8 @@ from peercron.formats.api.parameters import instant_ms
 from peercron.formats.api.runs import states_of
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.history.audit_table import AuditFilter, AuditPage, audit_gaps, count_entries, deleted, read_page
-from peercron.node.history.history_file import Gap, Question, merged_members
+from peercron.node.history.forks import forks
+from peercron.node.history.history_file import Gap, Question
 from peercron.node.history.queries import (
     Page,
     Place,
@@ -137,7 +138,7 @@ async def copy_rows(request: web.Request, query: api.CopyQuery) -> web.Response:
             kept_since_ms=kept_since_ms,
             held=sum(count_rows(connection, period) for period in in_gaps),
             dropped=[] if page.next else dropped_runs(connection, window.since_ms),
-            merged=merged_members(connection),
+            forks=forks(connection),
         )
         return msgspec.json.encode(copy)
 
@@ -164,8 +165,8 @@ async def copy_audit_log(request: web.Request, query: api.AuditCopyQuery) -> web
         in_gaps = [] if found else common([(query.first, query.last)], [gap[:2] for gap in lacking])
         held = sum(count_entries(connection, indexes) for indexes in in_gaps)
         cursor = "~".join(map(str, page.rest[0])) if page.rest else ""
-        gone, merged = deleted(connection), merged_members(connection)
-        return msgspec.json.encode(AuditCopyPage(page.entries, lacking, cursor, applied, gone, held, merged))
+        copy = AuditCopyPage(page.entries, lacking, cursor, applied, deleted(connection), held, forks(connection))
+        return msgspec.json.encode(copy)
 
     return await _copy(request, question)
 
