@@ -74,6 +74,8 @@ class Findings:
     #: The names of the members, from the newest configuration in the log.
     members: tuple[str, ...]
     recoveries: int
+    #: The name of `member`, or its id if the configuration lacks it.
+    name: str
 
 
 class SurvivingMember:
@@ -123,6 +125,7 @@ class SurvivingMember:
             index,
             tuple(seat.name for seat in configuration.seats),
             configuration.recoveries,
+            seat.name if (seat := configuration.seat(self._identity.member)) else self._identity.member,
         )
 
     def force_new_cluster(self, now_ms: int = 0) -> None:

@@ -196,7 +196,8 @@ def test_a_recovery_by_root_leaves_all_files_to_the_user_of_the_node(survivor: P
 def test_the_confirmed_name_founds_the_new_cluster(survivor: Path) -> None:
     answer = recover(survivor, "--force-new-cluster", "--confirm", "payroll")
     assert answer.exit_code == 0, answer.output
-    assert "only member of a new cluster payroll" in answer.stderr
+    assert "a is now the only member of a new cluster payroll" in answer.stderr
+    assert "each other host that still has its disk, stop the node and use --from-peers" in answer.stderr
     found = SurvivingMember(survivor)
     assert found.findings.recoveries == 1
     found.close()

@@ -34,7 +34,10 @@ NOTHING_LEFT: Final = (
 )
 BACKUPS_UNKNOWN: Final = "To see what the backups have, make their folder readable, and run this command again."
 START: Final = "Start this node as before."
-OTHERS_LOST: Final = "The other members cannot return to this cluster, and changes that only they have are lost."
+OTHERS_RETURN: Final = (
+    "On each other host that still has its disk, stop the node and use --from-peers, so that its history is kept."
+)
+OTHERS_LOST: Final = "Changes that only the other members have are lost. These can return only as new members."
 
 
 @click.command(
@@ -48,7 +51,7 @@ Stop the node first. The files that --from-peers, --from-log and --from-backup r
 
 If the majority is lost and several nodes are left, stop them all. Run the command on each without --force-new-cluster
 to see its last log entry. Make the new cluster from the node whose last entry has the highest term. If the terms are
-equal, the highest index decides. Start the other nodes with empty data directories and --join.""",
+equal, the highest index decides. Then use --from-peers on the other nodes, so that their history is kept.""",
 )
 @click.option("--force-new-cluster", is_flag=True, help="Make this node the only member of a new cluster.")
 @click.option("--from-peers", is_flag=True, help="Get the data from the other members at the next start.")
@@ -155,7 +158,7 @@ def _show_or_recover_survivor(survivor: Any, request: _Request) -> int:
     recovered = f" (recovered {counted(found.recoveries, 'time')})" if found.recoveries else ""
     lines = [
         ("cluster", f"{found.cluster}{recovered}"),
-        ("member", f"{found.member} at {found.address}"),
+        ("member", f"{found.name} at {found.address}"),
         ("members", ", ".join(found.members)),
         ("last entry", f"{found.index} of term {found.term}"),
     ]
@@ -165,9 +168,9 @@ def _show_or_recover_survivor(survivor: Any, request: _Request) -> int:
     if not _is_confirmed(found.cluster, request.confirm):
         return request.unconfirmed
     survivor.force_new_cluster(SystemClock().wall_ms())
-    print_line(f"{found.member} is now the only member of a new cluster {found.cluster}.", err=True)
-    print_line("A member with damaged data keeps its data directory, and returns with --from-peers.", err=True)
-    return _advise(f"{START} Start the other nodes with empty data directories and --join.")
+    print_line(f"{found.name} is now the only member of a new cluster {found.cluster}.", err=True)
+    print_line(OTHERS_RETURN, err=True)
+    return _advise(f"{START} Start the remaining nodes with empty data directories and --join.")
 
 
 def _show_damage(member: Any, request: _Request, damage: str) -> int:
@@ -257,7 +260,8 @@ def _give_up_data(member: Any, request: _Request, *, is_damaged: bool) -> int:
         return request.unconfirmed
     first_step = member.remains.first_step  # it reads the files, which are about to move
     print_line(f"The old files are kept in {member.give_up_data(SystemClock().wall_ms())}.", err=True)
-    print_line(f"If no other member has intact data, see `{request.command()}`.", err=True)
+    if is_damaged:
+        print_line(f"If no other member has intact data, see `{request.command()}`.", err=True)
     _advise_first(first_step)
     return _advise(f"{START} It takes the place of its old member, and gets the data from the others.")
 

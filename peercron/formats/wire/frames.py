@@ -225,7 +225,8 @@ class Channel:
         if claim.cluster != cluster and not joining:
             raise PeerRejected(
                 f"{claim.member} belongs to another cluster ({claim.cluster}) than this node ({cluster}): "
-                "the clusters began with different --peers, or one of them was recovered since"
+                "the clusters began with different --peers, or one of them was recovered since; "
+                "after a recovery, stop the old members, and let them return with `recover --from-peers`"
             )
 
     def _open(self, mac: bytes, payload: bytes, payloads: list[bytes]) -> None:
