@@ -56,9 +56,12 @@ class Backups:
         self._origin = ""
         #: The state had the content of the last backup at this index.
         self._saved_index = -1
+        #: The index of the last recovery for which a backup was brought forward.
+        self._recovered_at = 0
 
     async def look(self) -> None:
         """Save a backup if one is due, and the state has changed."""
+        self._follow_recovery()
         if self._clock.monotonic() < self._due_s or not is_linux():  # the scheduler for development keeps nothing
             return
         counters = self._node.counters
@@ -112,6 +115,12 @@ class Backups:
         else:
             self._due_s = now_s + PAUSE_S_MIN
         node.counters.backup_problem, self._saved_index = "", header.index
+
+    def _follow_recovery(self) -> None:
+        """Make a backup due if the last one is of the old cluster. After a restore, it could displace a better one."""
+        index = max((recovery.last_index for recovery in self._node.state.last_recoveries), default=0)
+        if self._last is not None and max(self._last.backup.header.index, self._recovered_at) < index:
+            self._due_s, self._recovered_at = self._clock.monotonic(), index
 
     def _is_catching_up(self) -> bool:
         gauges = self._node.gauges()

@@ -13,9 +13,10 @@ from peercron.client.backup_files import list_backups
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
+from peercron.core.model.members import Recovery
 from peercron.core.model.tokens import Scope
 from peercron.daemon.background import backups
-from peercron.daemon.background.backups import PAUSE_S_MAX, PAUSE_S_MIN, Backups
+from peercron.daemon.background.backups import LOOK_EVERY_S, PAUSE_S_MAX, PAUSE_S_MIN, Backups
 from peercron.daemon.background.problem_watcher import STEADY_S, ProblemWatcher
 from peercron.node.backup_store import BackupStore
 
@@ -87,6 +88,18 @@ async def test_the_schedule_outlives_restarts(member):
         member.restart()
         saved.append(await member.saves_after(600))
     assert saved == [False] * 5 + [True, False]
+
+
+async def test_a_recovered_cluster_saves_one_backup_at_once(member):
+    await member.change()
+    assert await member.saves_after(1)
+    state = member.node.state
+    state.last_recoveries = (Recovery(1, state.index + 1, 0),)
+    await member.change()
+    member.restart()
+    assert [await member.saves_after(LOOK_EVERY_S) for _ in range(2)].count(True) == 1
+    await member.change()
+    assert not await member.saves_after(600)
 
 
 async def test_a_backup_from_the_future_does_not_hold_up_the_next(member):
