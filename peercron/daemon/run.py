@@ -240,12 +240,13 @@ async def _start(
 ) -> RunningNode | None:
     """Start a node, its HTTP server and its background tasks. Return None if a signal arrived before it had joined."""
     dependencies = NodeDependencies(settings, certificates=certificates, attached=host.attached if host else None)
+    rejoins = settings.rejoin  # a successor uses this setting for one join
     settings = dependencies.settings = prepare_data_dir(settings, dependencies)
     names = settings.peers if settings.expect else ()
     entered = await _unless(stopping, enter_cluster(dependencies, certificates))
     if entered is None:
         return None
-    settings = dependencies.settings = entered
+    settings = dependencies.settings = replace(entered, rejoin=rejoins)
     report_loading()
     with gc_paused():
         node = Node(settings, dependencies)

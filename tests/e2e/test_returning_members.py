@@ -164,6 +164,8 @@ def test_the_histories_are_merged_if_the_old_majority_has_gone_on(
         wait_for(lambda: recorded(node)[1] == all_jobs, "the audit log of the new cluster")
         assert peercron(survivor, "member", "drain", "n2", "--wait").returncode == 0
         assert peercron(survivor, "member", "remove", "n2").returncode == 0
+        assert node.process.wait(START_S) == 2
+        assert "because of --rejoin" not in node.log_text()
         assert recorded(survivor) == (all_jobs, all_jobs)
         assert survivor.get("/v1/history")["missing"] == []
         assert peercron(survivor, "run", "logs", old).stdout == output_of(old)
