@@ -136,7 +136,7 @@ def joined(reasons: Iterable[str]) -> str:
     """Join reasons into one, in order. Returns an empty text if there are none.
 
     >>> words(joined([coded("job_paused"), coded("no_leader")]))
-    'the job was paused; the cluster had no leader when the slot was due, or its time jumped'
+    'the job was paused; the cluster had no leader when the slot was due, was restored, or its time jumped'
     """
     found = ""
     for reason in reasons:

@@ -16,7 +16,8 @@ from peercron.core.reasons.texts_of_0_2 import LEVEL_2_TEXTS
 def test_two_combined_reasons_become_one_sentence() -> None:
     found = coded("and", coded("no_leader"), coded("misfire_window", 500))
     assert words(found) == (
-        "the cluster had no leader when the slot was due, or its time jumped; older than the misfire window of 500ms"
+        "the cluster had no leader when the slot was due, was restored, or its time jumped; "
+        "older than the misfire window of 500ms"
     )
     assert stored(2, found) == "no leader with a quorum decided it in time; older than the misfire window of 500 ms"
     assert (code_of(found), first_code(found)) == ("and", "no_leader")
