@@ -88,6 +88,7 @@ def kind_text(kind: str, wording: Wording | None) -> str:
 def why_text(reason: str, error_line: str) -> str:
     """Return a reason with the error line, before the notes that follow the reason."""
     first = _NOTES.sub("", reason)
+    error_line = "" if first.endswith(error_line) else error_line  # the reason of a Python job is its exception
     return plain_reason(": ".join(filter(None, [in_zone(first), error_line])) + reason[len(first) :]) or "–"
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any
 
+from peercron.cli.monitoring import problems
 from peercron.cli.options import Options
 from peercron.cli.output import (
     Column,
@@ -18,7 +19,6 @@ from peercron.cli.output import (
     short_name,
 )
 from peercron.cli.pagination import pages
-from peercron.cli.terminal.job_output import plain_reason
 
 if TYPE_CHECKING:
     from peercron.formats.api.history import EndedRun, MissingTime
@@ -59,7 +59,7 @@ def _nodes(row: EndedRun) -> str:
 
 def why_text(row: EndedRun) -> str:
     """Return why a run did not succeed, with its error line."""
-    return plain_reason(": ".join(filter(None, (in_zone(row["reason"]), row["last_line"])))) or "–"
+    return problems.why_text(row["reason"], row["last_line"])
 
 
 def duration_text(duration_ms: int | None) -> str:

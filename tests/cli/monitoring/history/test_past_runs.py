@@ -2,6 +2,7 @@ from __future__ import annotations
 
 from tests.cli.conftest import Shell
 from tests.daemon.http.conftest import NOW_MS
+from tests.node.history.rows import row
 
 
 def end_run(shell: Shell, name: str, exit_code: int = 0) -> str:
@@ -22,6 +23,13 @@ def test_the_list_since_an_instant_includes_slots_that_did_not_run(shell: Shell)
     assert shell.ok("run", "list", "--since", "2020-01-01", "--state", "failed,missed", "-o", "name").split() == [bad]
     assert shell.ok("run", "list", "--state", "skipped", "-o", "name").split() == [skipped[1]]
     assert shell("run", "list", "--since", "soon").exit_code == 2
+
+
+def test_an_error_line_that_is_the_reason_stands_once(shell: Shell) -> None:
+    shell.ok("run", "list", "--since", "1h")  # opens the history
+    error = "RuntimeError: no answer"
+    shell.node.history.file.add([row(NOW_MS - 90_000, outcome="failed", reason=error, last_line=error)])
+    assert shell.ok("run", "list", "--since", "1h").count(error) == 1
 
 
 def test_every_list_of_runs_has_durations(shell: Shell) -> None:
