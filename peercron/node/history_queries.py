@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Sequence
+from contextlib import suppress
 
 from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.runs import NO_RUN_STATES, RunState
 from peercron.errors import Refused
 from peercron.formats.api.history import MissingTime
 from peercron.node.history.history_file import Gap
-from peercron.node.history.queries import Window, dropped_ms, find_run, gaps, too_old_ms
+from peercron.node.history.queries import Window, dropped_ms, find_run, gaps, job_keys, too_old_ms
 from peercron.node.port import HistoryPort, NodePort
 from peercron.views.activity_report import ReportLine
 from peercron.views.json_rows import instant
@@ -28,6 +30,28 @@ async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
         if refused.code != "not_found":
             raise
         return None
+
+
+async def find_better_run(node: NodePort, run_id: str, listed: str) -> HistoryRow | None:
+    """Return the run from the history if the state lacks it or its end. `listed` is its outcome in the state.
+
+    The old cluster may have run a slot that a recovered or restored one lists as missed, skipped or lost.
+    """
+    if node.state.generation == 1 or listed not in {*NO_RUN_STATES, RunState.LOST}:
+        return None
+    with suppress(Refused):  # the state is all that is known now
+        found = await find_old_run(node, run_id)
+        if found is not None and found.attempts and found.outcome != listed:
+            return found
+    return None
+
+
+async def former_job_keys(node: NodePort) -> dict[str, str]:
+    """Return uid -> key of the jobs in the history, if a recovery or a restore may have taken some from the state."""
+    if node.state.generation > 1:
+        with suppress(Refused):
+            return await node.history.ask(job_keys)
+    return {}
 
 
 def missing(connection: sqlite3.Connection, history: HistoryPort, window: Window) -> list[MissingTime]:

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
 
     from peercron.formats.api.endpoint import Endpoint, In
     from peercron.formats.api.health_checks import HealthList
+    from peercron.formats.api.history import History
     from peercron.formats.api.jobs import Backfilled, JobView, Slot, Slots
     from peercron.formats.api.overview import UpcomingMinute, UpcomingSlots
     from peercron.formats.api.runs import RunList
@@ -285,10 +286,22 @@ def logs(name: str, follow: bool, times: bool) -> int:
     if follow:
         follow_job(options, job_path(name, "/runs"), times=times)
     page: RunList = options.get(job_path(name, "/runs"), limit=1)
-    if newest := page["runs"]:
-        return OK if print_output(options, newest[0]["id"], times=times) else DEGRADED
+    if run_id := page["runs"][0]["id"] if page["runs"] else _newest_in_history(options, name):
+        return OK if print_output(options, run_id, times=times) else DEGRADED
     click.echo(f'job "{name}" has not run yet', err=True)
     return OK
+
+
+def _newest_in_history(options: Options, name: str) -> str:
+    """Return the id of a job's newest run that a restore or a recovery has taken from the state. Empty: none."""
+    states = "succeeded,failed,timed_out"
+    try:
+        page: History = options.get("/v1/history", job=name, state=states, since="1970-01-01T00:00:00Z", limit=1)
+    except Refused as refused:
+        if refused.code != "not_found":
+            raise
+        return ""  # the node keeps no history
+    return page["runs"][0]["id"] if page["runs"] else ""
 
 
 @job.command("run", cls=CommandWithParams)

@@ -161,6 +161,11 @@ def is_known(connection: sqlite3.Connection, key: str) -> bool:
     return connection.execute("SELECT 1 FROM jobs WHERE key = ?", (key,)).fetchone() is not None
 
 
+def job_keys(connection: sqlite3.Connection) -> dict[str, str]:
+    """Return uid -> key of all jobs in the file."""
+    return dict(connection.execute("SELECT uid, key FROM jobs"))
+
+
 def slots_of_job(
     connection: sqlite3.Connection, key: str, since_ms: int, until_ms: int, limit: int
 ) -> list[HistoryRow]:

@@ -17,6 +17,8 @@ from peercron.core.commands.runs import RunJob
 from peercron.errors import OutcomeUnknown
 from tests.cli.conftest import Shell
 from tests.core.builders import all_runs
+from tests.daemon.http.conftest import NOW_MS
+from tests.node.history.rows import row
 
 
 def run_in(shell: Shell, index: int = -1) -> str:
@@ -296,6 +298,16 @@ def test_wait_without_follow_says_that_it_does_not_wait(shell: Shell) -> None:
     shell.ok("job", "add", "a", "--shell", "true")
     result = shell("job", "run", "a", "--wait", "1m")
     assert (result.exit_code, "add --follow" in result.stderr) == (0, True)
+
+
+def test_logs_find_a_run_that_only_the_history_has(shell: Shell) -> None:
+    """A restore has taken the run from the state."""
+    shell.ok("job", "add", "a", "--shell", "true")
+    shell.ok("run", "list", "--since", "1h")  # opens the history
+    missed = row(NOW_MS - 70_000, outcome="missed", attempts=0, started_ms=None)
+    shell.node.history.file.add([row(NOW_MS - 90_000, token=7), missed])
+    (shell.node.folder / "7.log").write_text("done\n")
+    assert shell.ok("job", "logs", "a") == "done\n"
 
 
 def test_logs_print_the_newest_output(shell: Shell) -> None:

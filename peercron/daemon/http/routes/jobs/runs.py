@@ -14,7 +14,8 @@ from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import CancelRun, Checkpoint, RunJob
-from peercron.core.model.runs import Run
+from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries import runs as run_queries
 from peercron.core.queries.incoming_payloads import payload_of
@@ -36,7 +37,7 @@ from peercron.formats.api import runs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.field_types import as_integer
 from peercron.node.cooperative_iteration import list_cooperatively
-from peercron.node.history_queries import find_old_run
+from peercron.node.history_queries import find_better_run, find_old_run
 from peercron.views import json_rows
 from peercron.views.error_lines import FAILURES, error_line
 from peercron.views.history import run_of_row
@@ -108,14 +109,19 @@ async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     """Read a run. For an old run, or a slot that got no run, the response has only what is still known about it."""
     node, run_id = node_of(request), request.match_info["id"]
     known = json_rows.find_run_view(node.state, run_id)
-    if known is not None:
-        repair = repair_of_ended_run(node.state, run_id)
-        known["repair"] = repair_view(repair) if repair is not None else None
-        return known
-    old = await find_old_run(node, run_id)
-    if old is None:
-        raise RunNotFound(run_id)
-    view = json_rows.run_view(node.state, run_of_row(old))
+    if known is None:
+        if (old := await find_old_run(node, run_id)) is None:
+            raise RunNotFound(run_id)
+        return _old_run_view(node.state, old)
+    better = await find_better_run(node, run_id, known["state"])
+    view = known if better is None else _old_run_view(node.state, better)
+    repair = None if better and better.outcome == RunState.SUCCEEDED else repair_of_ended_run(node.state, run_id)
+    view["repair"] = repair_view(repair) if repair is not None else None
+    return view
+
+
+def _old_run_view(state: ClusterState, old: HistoryRow) -> api.RunView:
+    view = json_rows.run_view(state, run_of_row(old))
     if old.outcome in FAILURES and old.last_line:
         view["error"] = error_line(old.last_line).text
     return view
@@ -206,6 +212,13 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
             "conflict",
             f"cannot retry run {run_id}: the retry would not get its item of queue {queue}; the queue repeats a failed "
             f"item by itself, and dead letters come back with: peercron queue replay {queue}",
+        )
+    better = await find_better_run(node_of(request), run_id, run["state"])
+    if better is not None and better.outcome == RunState.SUCCEEDED:
+        raise Refused(
+            "conflict",
+            f"cannot retry run {run_id}: it has succeeded, but a recovery or a restore has lost that outcome; "
+            f"`peercron job backfill {short_name(run['job'])}` runs its missing steps, and with --force all of them",
         )
     done = await commit(request, RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed))
     return _changed_run(state, str(done.value))

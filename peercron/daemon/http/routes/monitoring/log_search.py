@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from functools import partial
 from itertools import chain, islice
@@ -29,6 +29,7 @@ from peercron.daemon.http.outputs.stored import FORWARDED
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.execution.outputs.search import Match, find_text
 from peercron.formats.api import history as api
+from peercron.node.history_queries import former_job_keys
 from peercron.node.port import NodePort
 from peercron.views.json_rows import instant
 
@@ -58,7 +59,8 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     others = [] if FORWARDED in request.headers else _others(node, state)
     asked = [asyncio.ensure_future(_ask(request, node, member, NODE_S)) for member in others]
     damaged: list[str] = []
-    search = partial(_search, node, state, (query.text, since_ms / 1_000, query.job), limit + 1, damaged.append)
+    job_of = partial(_job_of, state, await former_job_keys(node))
+    search = partial(_search, node, job_of, (query.text, since_ms / 1_000, query.job), limit + 1, damaged.append)
     own = await asyncio.to_thread(search)
     more = len(own) > limit
     if FORWARDED in request.headers and DROPS_DUPLICATES not in request.headers:
@@ -106,7 +108,11 @@ def _others(node: NodePort, state: ClusterState) -> list[Member]:
 
 
 def _search(
-    node: NodePort, state: ClusterState, sought: tuple[str, float, str], most: int, damaged: Callable[[str], None]
+    node: NodePort,
+    job_of: Callable[[str], str],
+    sought: tuple[str, float, str],
+    most: int,
+    damaged: Callable[[str], None],
 ) -> list[api.FoundLine]:
     """Search the outputs of this node's attempts, and the copies that it keeps of other nodes' outputs.
 
@@ -114,10 +120,10 @@ def _search(
     earliest time, and the pattern of the jobs. `damaged` gets the name of each output that is.
     """
     text, since_s, jobs = sought
-    folder, runs = node.settings.data_dir, RunFinder()
+    state, folder, runs = node.state, node.settings.data_dir, RunFinder()
 
     def is_wanted(run_id: str, _: int) -> bool:
-        key = _job_of(state, run_id)
+        key = job_of(run_id)
         return fnmatchcase(key, jobs) or fnmatchcase(key.partition("/")[2], jobs)
 
     def is_lost(run_id: str, token: int) -> bool:
@@ -130,13 +136,16 @@ def _search(
         ((match, node.name) for match in find_text(folder / "output", text, since_s, is_wanted, damaged)),
         ((match, "") for match in find_text(folder / "output-copies", text, since_s, is_lost, damaged)),
     )
-    return [_view(state, runs.find(state, match.run_id), match, ran_on) for match, ran_on in islice(found, most)]
+    return [
+        _view(state, runs.find(state, match.run_id), match, job=job_of(match.run_id), ran_on=ran_on)
+        for match, ran_on in islice(found, most)
+    ]
 
 
-def _job_of(state: ClusterState, run_id: str) -> str:
+def _job_of(state: ClusterState, former_keys: Mapping[str, str], run_id: str) -> str:
     uid = run_id.partition("/")[0]
     job = state.jobs.get(uid)
-    return job.key if job is not None else state.deleted_jobs.get(uid, "")
+    return job.key if job is not None else state.deleted_jobs.get(uid) or former_keys.get(uid, "")
 
 
 def _member_of(state: ClusterState, run: Run | None, run_id: str, token: int) -> str:
@@ -147,13 +156,13 @@ def _member_of(state: ClusterState, run: Run | None, run_id: str, token: int) ->
     return entry.member if entry is not None and entry.token == token else ""
 
 
-def _view(state: ClusterState, run: Run | None, match: Match, ran_on: str) -> api.FoundLine:
+def _view(state: ClusterState, run: Run | None, match: Match, *, job: str, ran_on: str) -> api.FoundLine:
     """Return a found line as JSON. Its `node` is `ran_on` if the state does not know which node ran the attempt."""
     member = _member_of(state, run, match.run_id, match.token)
     slot = match.run_id.rpartition("/")[2].partition("#")[0]
     slot_ms = run.slot_ms if run is not None else int(slot) if slot.isdecimal() else None
     return {
-        "job": _job_of(state, match.run_id),
+        "job": job,
         "run": match.run_id,
         "scheduled_for": instant(slot_ms) or "",
         "node": name_of(state, member) if member else ran_on,
