@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from operator import attrgetter
 from typing import NamedTuple
 
 from peercron.core.model.event_log import END_OF_COMMAND, Event, Position, audit_event
@@ -10,6 +11,7 @@ from peercron.errors import Refused
 from peercron.formats.api.history import MissingTime
 from peercron.node.history import audit_table
 from peercron.node.history.audit_table import AuditFilter, AuditGap, AuditPage
+from peercron.node.history.forks import FORK_LACKS, forks, incomplete_forks
 from peercron.node.port import NodePort
 from peercron.views.json_rows import instant
 
@@ -64,7 +66,11 @@ async def find_holes(node: NodePort, through: int, since_ms: int) -> tuple[list[
                 elif node.history.copy_problem and not gap.final:
                     why = f"this node cannot copy them: {node.history.copy_problem}"
                 holes.append(_hole(gap.first, min(gap.last, through), period, f"entries may be missing; {why}"))
-        return holes
+        for fork in incomplete_forks(forks(connection), attrgetter("lacks_entries_ms")):
+            if fork.first_index <= through and fork.lacks_entries_ms >= since_ms:
+                period, why = (fork.from_ms or None, fork.lacks_entries_ms), f"entries may be missing; {FORK_LACKS}"
+                holes.append(_hole(fork.first_index, min(fork.last_index, through), period, why))
+        return sorted(holes, key=attrgetter("after"))
 
     try:
         return await node.history.ask(question), True

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from peercron.core.limits import OLD_SUCCESSES_MAX
 from peercron.core.model.jobs import Job
-from peercron.core.model.runs import NO_RUN_STATES, RunState
+from peercron.core.model.runs import UNREPORTED_STATES, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.runs import entries_of, find_entry
 from peercron.core.queries.slot_outcomes import (
@@ -114,7 +114,7 @@ class _Evidence:
 
     def note_outcome(self, outcome: Outcome) -> None:
         """Note an outcome. After a recovery, the ledger may lack a run or its end, which the history has."""
-        if outcome.state not in {*NO_RUN_STATES, RunState.LOST} or outcome.run_id not in self.outcomes:
+        if outcome.state not in UNREPORTED_STATES or outcome.run_id not in self.outcomes:
             self.outcomes[outcome.run_id] = outcome
 
     def note_lacks(self, job: Job, lacks: Sequence[Lack], ledger_lacks_ms: int) -> None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Sequence
 from contextlib import suppress
+from operator import attrgetter
 
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.runs import NO_RUN_STATES, RunState
+from peercron.core.model.runs import UNREPORTED_STATES
 from peercron.errors import Refused
 from peercron.formats.api.history import MissingTime
+from peercron.node.history.forks import FORK_LACKS, forks, incomplete_forks
 from peercron.node.history.history_file import Gap
 from peercron.node.history.queries import Window, dropped_ms, find_run, gaps, job_keys, too_old_ms
 from peercron.node.port import HistoryPort, NodePort
@@ -35,9 +37,9 @@ async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
 async def find_better_run(node: NodePort, run_id: str, listed: str) -> HistoryRow | None:
     """Return the run from the history if the state lacks it or its end. `listed` is its outcome in the state.
 
-    The old cluster may have run a slot that a recovered or restored one lists as missed, skipped or lost.
+    The old cluster may have run a slot that a recovered or restored one lists as missed or lost, for example.
     """
-    if node.state.generation == 1 or listed not in {*NO_RUN_STATES, RunState.LOST}:
+    if node.state.generation == 1 or listed not in UNREPORTED_STATES:
         return None
     with suppress(Refused):  # the state is all that is known now
         found = await find_old_run(node, run_id)
@@ -74,6 +76,11 @@ def unknown_periods(
 ) -> list[MissingTime]:
     """Return the periods in which runs may be missing although the limits of the history would keep them."""
     found = [_gap_view(gap, history.copy_problem) for gap in gaps(connection, since_ms, until_ms)]
+    found += [
+        _missing(fork.from_ms or None, fork.lacks_runs_ms, f"runs may be missing; {FORK_LACKS}")
+        for fork in incomplete_forks(forks(connection), attrgetter("lacks_runs_ms"))
+        if fork.from_ms <= until_ms and since_ms <= fork.lacks_runs_ms
+    ]
     if history.problem:
         found.append(_missing(None, until_ms, f"this node cannot write its history: {history.problem}"))
     elif history.is_behind:

@@ -26,6 +26,8 @@ class RunState(StrEnum):
 LIVE_RUN_STATES = frozenset({RunState.QUEUED, RunState.RUNNING})
 #: Outcomes of slots that got no run.
 NO_RUN_STATES = frozenset({RunState.SKIPPED, RunState.MISSED})
+#: Outcomes that the cluster can give without a node's report. So an old cluster may have seen another end of that slot.
+UNREPORTED_STATES = NO_RUN_STATES | {RunState.LOST, RunState.CANCELLED}
 
 
 @values_since(ready=2, refused=2)

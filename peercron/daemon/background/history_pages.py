@@ -25,8 +25,6 @@ from peercron.system.net.tls.certificates import NodeCertificates
 PAGE_S_MAX: Final = 30.0
 ALWAYS_MS: Final = 1 << 60
 
-_Page = TypeVar("_Page")
-
 
 class CopyPage(msgspec.Struct):
     """A page of runs, the oldest first; see `api.history.HistoryCopy`. Older releases omit the fields with defaults."""
@@ -40,6 +38,7 @@ class CopyPage(msgspec.Struct):
     held: int = 0
     dropped: list[DroppedRuns] = []
     forks: list[Fork] = []
+    recoveries: int | None = None
 
 
 class AuditCopyPage(msgspec.Struct):
@@ -52,6 +51,10 @@ class AuditCopyPage(msgspec.Struct):
     deleted: Deleted
     held: int
     forks: list[Fork] = []
+    recoveries: int | None = None
+
+
+_Page = TypeVar("_Page", CopyPage, AuditCopyPage)
 
 
 class NotCopied(Exception):
@@ -109,6 +112,9 @@ class OtherHistories:
                 return None
             if response.status != 200:
                 raise (NotReady if b'"not_ready"' in body else NotCopied)(f"HTTP status {response.status}")
-            return msgspec.json.decode(body, type=kind)
+            page = msgspec.json.decode(body, type=kind)
         except (aiohttp.ClientError, OSError, TimeoutError, msgspec.MsgspecError) as error:
             raise NotCopied(str(error) or type(error).__name__) from None
+        if page.recoveries not in (None, node.state.recoveries):  # its address and its secret are still the same
+            raise NotCopied("a forced recovery has put it and this node into different clusters")
+        return page

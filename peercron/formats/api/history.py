@@ -125,7 +125,8 @@ class HistoryCopy(TypedDict):
     kept_since_ms: this node has deleted the runs before this time because of their age
     held: number of the rows that this node has in its gaps; only on the first page
     forks: what returning members have brought from another cluster, and this node has; each as [id of the member,
-        from, to, first index, last index]
+        from, to, first index, last index, end of its gaps in runs, end of those in entries]
+    recoveries: number of the forced recoveries of this node's cluster
     dropped: jobs that have lost runs to other limits of this node, each as [uid, key, to]; only on the last page
     """
 
@@ -136,7 +137,8 @@ class HistoryCopy(TypedDict):
     applied_ms: int
     kept_since_ms: NotRequired[int]
     held: NotRequired[Count]
-    forks: NotRequired[list[tuple[str, int, int, int, int]]]
+    forks: NotRequired[list[tuple[str, int, int, int, int, int, int]]]
+    recoveries: NotRequired[Count]
     dropped: NotRequired[list[tuple[str, str, int]]]
 
 
@@ -150,7 +152,8 @@ class AuditCopy(TypedDict):
         runs up to a time
     held: number of the entries that this node has in its gaps; only on the first page
     forks: what returning members have brought from another cluster, and this node has; each as [id of the member,
-        from, to, first index, last index]
+        from, to, first index, last index, end of its gaps in runs, end of those in entries]
+    recoveries: number of the forced recoveries of this node's cluster
     """
 
     entries: list[dict[str, Any]]
@@ -159,7 +162,8 @@ class AuditCopy(TypedDict):
     applied: Count
     deleted: tuple[int, int, int]
     held: Count
-    forks: list[tuple[str, int, int, int, int]]
+    forks: list[tuple[str, int, int, int, int, int, int]]
+    recoveries: Count
 
 
 _TROUBLES: Final = (KINDS.keys() - {"node_lost", "no_leader"}) | {"lost", "running", "history", "repeated"}

@@ -8,7 +8,7 @@ that has it; see `daemon.background.history_merger`. The table `forks` lists tho
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from peercron.core.model.members import Recovery
@@ -17,8 +17,10 @@ from peercron.node.history.ranges import Range
 
 TABLE: Final = """CREATE TABLE IF NOT EXISTS forks (
   member TEXT PRIMARY KEY, from_ms INTEGER NOT NULL, through_ms INTEGER NOT NULL,
-  first_index INTEGER NOT NULL, last_index INTEGER NOT NULL
+  first_index INTEGER NOT NULL, last_index INTEGER NOT NULL,
+  lacks_runs_ms INTEGER NOT NULL, lacks_entries_ms INTEGER NOT NULL
 ) WITHOUT ROWID"""
+FORK_LACKS: Final = "the members that have returned from the old cluster lacked them"
 _OLD_KEYS: Final = ("old_cluster", "old_member")
 
 
@@ -37,6 +39,10 @@ class Fork(NamedTuple):
     through_ms: int
     first_index: int
     last_index: int
+    #: The member had gaps in its runs, or in its entries, up to these instants. Only another returning member can fill
+    #: them. 0: it had none.
+    lacks_runs_ms: int = 0
+    lacks_entries_ms: int = 0
 
     @property
     def period(self) -> Range:
@@ -53,7 +59,7 @@ def fork_of(member: str, through_ms: int, last_index: int, recoveries: Sequence[
     It begins where a recovery has left that cluster. If the state knows of none, it is the whole file.
 
     >>> recoveries = [Recovery(10, 100, 5_000), Recovery(150, 200, 8_000)]
-    >>> fork_of("b", 9_500, 70, recoveries)[1:], fork_of("b", 9_500, 270, recoveries)[1:]
+    >>> fork_of("b", 9_500, 70, recoveries)[1:5], fork_of("b", 9_500, 270, recoveries)[1:5]
     ((5000, 9500, 10, 70), (0, 9500, 1, 270))
     """
     left = next((each for each in recoveries if last_index <= each.last_index), Recovery(1, 0, 0))
@@ -71,9 +77,28 @@ def missing_forks(offered: Sequence[Fork], held: Sequence[Fork]) -> list[Fork]:
     return [fork for fork in offered if fork.member not in members]
 
 
+def incomplete_forks(held: Sequence[Fork], lacks_ms: Callable[[Fork], int]) -> list[Fork]:
+    """Return the forks that lack rows, unless a complete one with the same beginning covers that time."""
+    whole = [fork for fork in held if not lacks_ms(fork)]
+    return [
+        fork
+        for fork in held
+        if lacks_ms(fork)
+        and not any(each.from_ms == fork.from_ms and each.through_ms >= lacks_ms(fork) for each in whole)
+    ]
+
+
+def with_gaps(connection: sqlite3.Connection, fork: Fork) -> Fork:
+    """Return the fork of this file with the ends of the gaps in it."""
+    query = """SELECT (SELECT MAX(through_ms) FROM gaps WHERE through_ms > :from_ms),
+      (SELECT MAX(until_ms) FROM audit_gaps WHERE last >= :first_index)"""
+    runs_ms, entries_ms = connection.execute(query, fork._asdict()).fetchone()
+    return fork._replace(lacks_runs_ms=runs_ms or 0, lacks_entries_ms=entries_ms or 0)
+
+
 def add_fork(connection: sqlite3.Connection, fork: Fork) -> None:
     """Record that the file has the rows of a fork. Call this in a transaction."""
-    connection.execute("INSERT OR REPLACE INTO forks VALUES (?, ?, ?, ?, ?)", fork)
+    connection.execute("INSERT OR REPLACE INTO forks VALUES (?, ?, ?, ?, ?, ?, ?)", fork)
     connection.executemany("DELETE FROM forks WHERE member = ?", [each[:1] for each in forks(connection)[:-FORKS_MAX]])
 
 

@@ -23,7 +23,7 @@ from peercron.node.history import audit_table
 from peercron.node.history.audit_table import AuditBatch, AuditGap, Deleted, utf8
 from peercron.node.history.audit_trimming import delete_old_entries
 from peercron.node.history.damage import Damaged, Loss, check_pages, damage_of, delete, inodes, set_aside, stored_bytes
-from peercron.node.history.forks import Author, Fork, add_fork, old_author, set_old_author
+from peercron.node.history.forks import Author, Fork, add_fork, old_author, set_old_author, with_gaps
 from peercron.node.history.limits import GAPS_MAX, QUESTION_S_MAX
 from peercron.node.history.rewinds import rewind_rows
 from peercron.node.history.schema import (
@@ -57,9 +57,12 @@ _STEPS: Final = 100_000
 _ADD_INCIDENT: Final = "INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)"
 #: True for a run that has run again after a recovery or a restore. It replaces the earlier one, as in the ledger.
 _IS_RERUN: Final = f"excluded.token >> {GENERATION_SHIFT} > token >> {GENERATION_SHIFT}"
-_LOST: Final = OUTCOMES.index(RunState.LOST)
-#: True if another member has seen the end of a run that the cluster has called lost after a recovery.
-_IS_FOUND: Final = f"outcome = {_LOST} AND excluded.outcome <> {_LOST} AND excluded.token >= token"
+#: True if the old cluster has seen a better end of a run that was live at a recovery: a success before a failure, a
+#: cancel and a loss, and then the later attempt. So all members keep the same end, whichever they have seen first.
+_IS_FOUND: Final = (
+    f"excluded.token >> {GENERATION_SHIFT} = token >> {GENERATION_SHIFT}"
+    " AND (excluded.outcome, -excluded.token) < (outcome, -token)"
+)
 _REPLACES: Final = f"attempts = 0 OR {_IS_RERUN} OR {_IS_FOUND}"
 #: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
 #: lacks such details, for example the start time and the exit code. A run also replaces a row without attempts: after a
@@ -333,14 +336,16 @@ class HistoryFile:
         """
         # Other members may have a gap that ends at `from_ms`. They can fill it only if this one begins later.
         through_ms = min(self.through_ms, fork.from_ms and fork.from_ms + 1)
-        audit_through = min(self.audit_through, fork.first_index - 1)
-        if through_ms < skipped_ms:
-            self.add_gap(through_ms, skipped_ms)
+        # A file that has followed the old cluster beyond that time lacks no earlier entry, also of skipped indexes.
+        has_outlasted = self.audit_through and self.through_ms > fork.from_ms
+        audit_through = fork.first_index - 1 if has_outlasted else min(self.audit_through, fork.first_index - 1)
         with self._transaction() as connection:
+            add_fork(connection, with_gaps(connection, fork))
+            if through_ms < skipped_ms:
+                _add_gap(connection, through_ms, skipped_ms)
             for uid, old_key in connection.execute("SELECT uid, key FROM jobs").fetchall():
                 if (key := key_of(uid)) and key != old_key:
                     self._move(connection, JobMove(0, uid, old_key, key))
-            add_fork(connection, fork)
             self._note("through_ms", through_ms)
             self._note("audit_through", audit_through)
             set_old_author(connection, None)
@@ -354,12 +359,7 @@ class HistoryFile:
     def add_gap(self, from_ms: int, through_ms: int) -> None:
         """Remember that runs which ended in this time may be missing."""
         with self._transaction() as connection:
-            connection.execute("INSERT OR IGNORE INTO gaps (from_ms, through_ms) VALUES (?, ?)", (from_ms, through_ms))
-            oldest = connection.execute("SELECT * FROM gaps ORDER BY from_ms LIMIT 2").fetchall()
-            (count,) = connection.execute("SELECT COUNT(*) FROM gaps").fetchone()
-            if count > GAPS_MAX:
-                both = Gap(oldest[0][0], max(gap[1] for gap in oldest))
-                _replace_gaps(connection, [Gap(*gap) for gap in oldest], [both])
+            _add_gap(connection, from_ms, through_ms)
 
     def settle_gap(self, gap: Gap, left: Sequence[Gap]) -> None:
         """Replace a gap by those parts of it whose rows are still missing."""
@@ -515,6 +515,15 @@ def note_old_author(path: Path, old: Author) -> None:
     except (sqlite3.Error, OSError) as error:
         if not damage_of(error):
             raise DataDirError(f"{path} cannot be written: {error}; mend that, or delete this history") from error
+
+
+def _add_gap(connection: sqlite3.Connection, from_ms: int, through_ms: int) -> None:
+    connection.execute("INSERT OR IGNORE INTO gaps (from_ms, through_ms) VALUES (?, ?)", (from_ms, through_ms))
+    oldest = connection.execute("SELECT * FROM gaps ORDER BY from_ms LIMIT 2").fetchall()
+    (count,) = connection.execute("SELECT COUNT(*) FROM gaps").fetchone()
+    if count > GAPS_MAX:
+        both = Gap(oldest[0][0], max(gap[1] for gap in oldest))
+        _replace_gaps(connection, [Gap(*gap) for gap in oldest], [both])
 
 
 def _replace_gaps(connection: sqlite3.Connection, old: Iterable[Gap], new: Iterable[Gap]) -> None:

@@ -24,7 +24,8 @@ _ONCE: Final = (
     "UPDATE runs SET started_ms = started_ms - ended_ms + :to, ended_ms = :to WHERE ended_ms > :to",
     "UPDATE OR REPLACE incidents SET at_ms = :to WHERE at_ms > :to",
     "UPDATE OR REPLACE gaps SET from_ms = MIN(from_ms, :to), through_ms = :to WHERE through_ms > :to",
-    "UPDATE forks SET from_ms = MIN(from_ms, :to), through_ms = :to WHERE through_ms > :to",
+    "UPDATE forks SET from_ms = MIN(from_ms, :to), through_ms = MIN(through_ms, :to),"
+    " lacks_runs_ms = MIN(lacks_runs_ms, :to), lacks_entries_ms = MIN(lacks_entries_ms, :to)",
     "UPDATE jobs SET dropped_ms = :to WHERE dropped_ms > :to",
     "UPDATE about SET value = MIN(value, :to) WHERE key IN ('dropped_ms', 'lost_ms') OR key GLOB 'audit_*_ms'",
     "INSERT OR REPLACE INTO about VALUES ('rewind', :index)",

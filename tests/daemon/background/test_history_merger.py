@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from peercron.core.limits import GENERATION_SHIFT
@@ -9,10 +11,13 @@ from peercron.core.model.members import Seat
 from peercron.daemon.background import history_merger
 from peercron.daemon.background.history_copier import READ_LOOKS
 from peercron.errors import Refused
+from peercron.node.audit_queries import find_holes
 from peercron.node.history import audit_table
+from peercron.node.history.audit_table import AuditBatch, AuditGap
 from peercron.node.history.forks import Author, Fork
-from peercron.node.history.history_file import note_old_author
+from peercron.node.history.history_file import Gap, note_old_author
 from peercron.node.history.queries import Window, newest_runs
+from peercron.node.history_queries import unknown_periods
 from tests.daemon.background.test_history_copier import END, alone, copier, drain, entries, gaps_of, slots, with_files
 from tests.daemon.http.conftest import Site, StartSite
 from tests.node.history.rows import MINUTE, MONDAY, entry, row
@@ -130,15 +135,47 @@ async def test_rows_of_a_member_that_has_left_reach_a_node_that_never_met_it(
 
 
 @pytest.mark.parametrize("has_run_again", [False, True])
+@pytest.mark.parametrize("outcome", ["lost", "cancelled"])
 async def test_an_end_that_a_member_has_seen_replaces_the_loss_of_that_run(
-    start_site: StartSite, has_run_again
+    start_site: StartSite, has_run_again, outcome
 ) -> None:
     survivor, returned = await recovered(start_site, 2)
     seen = row(MONDAY, token=7)
-    lost = row(MONDAY, outcome="lost", ended_ms=END + 2, token=7 + (has_run_again << GENERATION_SHIFT))
+    lost = row(MONDAY, outcome=outcome, ended_ms=END + 2, token=7 + (has_run_again << GENERATION_SHIFT))
     survivor.node.history.file.add([lost])
     returned.node.history.file.add([seen, lost])
     survivor.node.history.file.add([seen])
     for site in (survivor, returned):
         page = await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))
         assert page.rows == [lost if has_run_again else seen]
+
+
+async def test_a_member_of_the_old_cluster_fills_no_gap_from_the_recovered_one(
+    start_site: StartSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, survivor = await recovered(start_site, 2, has_forks=False)
+    monkeypatch.setattr(survivor.node, "state", replace(old.node.state, recoveries=1))
+    survivor.node.history.file.add([row(MONDAY)])
+    old.node.history.file.add_gap(0, END)
+    old.node.history.file.add_audit(AuditBatch([], 10, 10, END))
+    assert not await copier(old).fill_gaps()
+    assert (await slots(old), await gaps_of(old)) == (set(), [Gap(0, END)])
+    assert await old.node.history.ask(audit_table.audit_gaps) == [AuditGap(1, 10, END)]
+
+
+async def test_all_members_name_what_a_fork_lacks_until_another_one_has_it(start_site: StartSite) -> None:
+    survivor, returned = await recovered(start_site, 2, has_forks=False)
+    survivor.node.history.file.add_audit(AuditBatch([], 0, 99))
+
+    async def named() -> tuple[int, int]:
+        await copier(survivor).look()
+        holes, _ = await find_holes(survivor.node, 99, 0)
+        history = survivor.node.history
+        return len(await history.ask(lambda found: unknown_periods(found, history, 0, END))), len(holes)
+
+    returned.node.history.file.note_fork(Fork("b", MONDAY, END, 1, 50, lacks_runs_ms=END - 5, lacks_entries_ms=END - 1))
+    assert await named() == (1, 1)
+    returned.node.history.file.note_fork(Fork("c", MONDAY, END - 3, 1, 40))
+    assert await named() == (0, 1)
+    returned.node.history.file.note_fork(Fork("d", MONDAY, END, 1, 50))
+    assert await named() == (0, 0)

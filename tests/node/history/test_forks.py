@@ -69,6 +69,25 @@ async def test_the_file_lacks_what_the_new_cluster_did_while_the_old_one_went_on
     assert await audit_of(member) == ([70], [(10, NEW + 20)])
 
 
+async def test_a_fork_lacks_what_its_file_has_lacked(tmp_path: Path, members) -> None:
+    file = old_file(tmp_path)
+    file.open()
+    file.add_gap(0, LEFT_MS + MINUTE)
+    file.add_audit(AuditBatch([], 80, 90, LEFT_MS + 2 * MINUTE))
+    file.close()
+    members.append(member := Member(recovered(), file, RETURNED))
+    (fork,) = await member.history.ask(forks)
+    assert (fork.lacks_runs_ms, fork.lacks_entries_ms) == (LEFT_MS + MINUTE, LEFT_MS + 2 * MINUTE)
+
+
+async def test_a_member_that_outlasted_the_lost_time_has_all_its_entries(tmp_path: Path, members) -> None:
+    """A survivor with a damaged log has skipped indexes, and named them as a gap."""
+    state = recovered()
+    state.last_recoveries = (Recovery(NEW - 5, NEW, LEFT_MS),)
+    members.append(member := Member(state, old_file(tmp_path), RETURNED))
+    assert await audit_of(member) == ([70], [(NEW - 5, NEW + 20)])
+
+
 async def test_the_whole_file_is_a_fork_if_no_recovery_has_left_its_cluster(tmp_path: Path, members) -> None:
     """The old majority was recovered too, so both clusters have used the same indexes."""
     members.append(member := Member(recovered(), old_file(tmp_path, last_index=NEW + 99), RETURNED))

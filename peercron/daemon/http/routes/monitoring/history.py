@@ -119,7 +119,7 @@ async def copy_rows(request: web.Request, query: api.CopyQuery) -> web.Response:
     """
     after = _read_place(query.after)
     window = Window(instant_ms(query.since), instant_ms(query.until, ALWAYS_MS))
-    applied_ms = node_of(request).state.now_ms
+    applied_ms, recoveries = node_of(request).state.now_ms, node_of(request).state.recoveries
 
     def question(connection: sqlite3.Connection) -> bytes:
         page = oldest_runs(connection, window, query.limit, after)
@@ -139,6 +139,7 @@ async def copy_rows(request: web.Request, query: api.CopyQuery) -> web.Response:
             held=sum(count_rows(connection, period) for period in in_gaps),
             dropped=[] if page.next else dropped_runs(connection, window.since_ms),
             forks=forks(connection),
+            recoveries=recoveries,
         )
         return msgspec.json.encode(copy)
 
@@ -155,7 +156,7 @@ async def copy_audit_log(request: web.Request, query: api.AuditCopyQuery) -> web
     if query.after and found is None:
         raise BadRequest("query.after", f"{query.after!r:.80}: must be the `next` of the previous page")
     after = (int(found[1]), int(found[2])) if found else (query.first, 0)
-    applied = node_of(request).state.index
+    applied, recoveries = node_of(request).state.index, node_of(request).state.recoveries
 
     def question(connection: sqlite3.Connection) -> bytes:
         page = AuditPage([], None)
@@ -165,7 +166,8 @@ async def copy_audit_log(request: web.Request, query: api.AuditCopyQuery) -> web
         in_gaps = [] if found else common([(query.first, query.last)], [gap[:2] for gap in lacking])
         held = sum(count_entries(connection, indexes) for indexes in in_gaps)
         cursor = "~".join(map(str, page.rest[0])) if page.rest else ""
-        copy = AuditCopyPage(page.entries, lacking, cursor, applied, deleted(connection), held, forks(connection))
+        gone = deleted(connection)
+        copy = AuditCopyPage(page.entries, lacking, cursor, applied, gone, held, forks(connection), recoveries)
         return msgspec.json.encode(copy)
 
     return await _copy(request, question)

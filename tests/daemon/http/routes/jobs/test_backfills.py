@@ -327,7 +327,7 @@ async def test_a_refused_backfill_says_why_a_gap_cannot_be_filled(site: Site) ->
     assert "is copying" not in detail
 
 
-@pytest.mark.parametrize("listed", [RunState.MISSED, RunState.LOST])
+@pytest.mark.parametrize("listed", [RunState.MISSED, RunState.LOST, RunState.CANCELLED])
 async def test_a_success_from_before_a_recovery_counts_although_the_ledger_lacks_it(site: Site, listed) -> None:
     await site.put_job(every="1h")
     uid, slot_ms = site.node.state.job_uids["default/hello"], NOW_MS - 3_600_000

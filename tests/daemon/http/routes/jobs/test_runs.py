@@ -93,7 +93,7 @@ async def test_a_retry_is_a_new_run_for_the_same_slot(site: Site) -> None:
     assert (await site.ask("POST", "/v1/runs/x%2Fm1:retry")).status == 404
 
 
-@pytest.mark.parametrize("listed", [RunState.SKIPPED, RunState.MISSED, RunState.LOST])
+@pytest.mark.parametrize("listed", [RunState.SKIPPED, RunState.MISSED, RunState.LOST, RunState.CANCELLED])
 @pytest.mark.parametrize(("outcome", "retry_status"), [("succeeded", 409), ("failed", 202)])
 async def test_a_run_of_the_old_cluster_counts_although_the_ledger_lacks_it(
     site: Site, listed, outcome, retry_status
