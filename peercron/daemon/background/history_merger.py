@@ -66,7 +66,7 @@ class HistoryMerger:
             page = await self._others.runs(member, fork.period, ROWS_PER_COPY_MAX, after)
             if page is None or fork not in page.forks:
                 raise NotCopied("its history has changed during the copy")
-            await self._node.history.fill(partial(HistoryFile.add, rows=[*page.rows, *page.incidents]))
+            await self._node.history.fill(partial(HistoryFile.add_copies, rows=[*page.rows, *page.incidents]))
             if not (after := page.next):
                 return
 

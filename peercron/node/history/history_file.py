@@ -6,6 +6,7 @@ may call the other methods.
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -17,6 +18,7 @@ from peercron.core.model.event_statistics import label_for
 from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident, JobMove, Unwritten
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import RunState
+from peercron.core.row_copies import replace
 from peercron.core.struct_rows import as_struct
 from peercron.errors import DataDirError
 from peercron.node.history import audit_table
@@ -274,12 +276,28 @@ class HistoryFile:
         self, rows: Sequence[HistoryRow | Incident], gap: Gap, left: Sequence[Gap], dropped: Sequence[DroppedRuns] = ()
     ) -> None:
         """Add another node's rows, and replace a gap by `left`. `dropped`: the runs that that node has deleted."""
-        self.add(rows)
+        self.add_copies(rows)
         with self._transaction() as connection:
             for uid, key, through_ms in dropped:
                 values = min(through_ms, gap.through_ms), self._number_of_job(connection, uid, key)
                 connection.execute("UPDATE jobs SET dropped_ms = MAX(dropped_ms, ?) WHERE id = ?", values)
             _replace_gaps(connection, [gap], left)
+
+    def add_copies(self, rows: Sequence[HistoryRow | Incident]) -> None:
+        """Add another node's rows. A run of an earlier generation gets the key that its job has in this file.
+
+        The old cluster may have renamed the job between the stops of two members. The run would then count twice.
+        """
+        first_token = (self.generation - 1) << GENERATION_SHIFT
+        uids = {row.job_uid for row in rows if isinstance(row, HistoryRow) and row.token < first_token}
+        if uids:
+            query = "SELECT uid, key FROM jobs WHERE uid IN (SELECT value FROM json_each(?))"
+            keys = dict(self._connected().execute(query, (json.dumps([*uids]),)))
+            rows = [
+                replace(row, job_key=keys.get(row.job_uid, row.job_key)) if isinstance(row, HistoryRow) else row
+                for row in rows
+            ]
+        self.add(rows)
 
     def add(self, rows: Iterable[Unwritten], through_ms: int | None = None) -> None:
         """Add rows in one transaction. A row that is already in the file gets only the details that it lacks.

@@ -16,7 +16,7 @@ from peercron.node.history import audit_table
 from peercron.node.history.audit_table import AuditBatch, AuditGap
 from peercron.node.history.forks import Author, Fork
 from peercron.node.history.history_file import Gap, note_old_author
-from peercron.node.history.queries import Window, newest_runs
+from peercron.node.history.queries import Window, count_rows, newest_runs
 from peercron.node.history_queries import unknown_periods
 from tests.daemon.background.test_history_copier import END, alone, copier, drain, entries, gaps_of, slots, with_files
 from tests.daemon.http.conftest import Site, StartSite
@@ -179,3 +179,13 @@ async def test_all_members_name_what_a_fork_lacks_until_another_one_has_it(start
     assert await named() == (0, 1)
     returned.node.history.file.note_fork(Fork("d", MONDAY, END, 1, 50))
     assert await named() == (0, 0)
+
+
+async def test_a_run_counts_once_if_two_members_bring_it_under_different_keys(start_site: StartSite) -> None:
+    """The old cluster has renamed the job between their stops."""
+    survivor, early, late = await recovered(start_site, 3)
+    survivor.node.history.file.begin_generation(2)
+    early.node.history.file.add([row(MONDAY, token=7)])
+    late.node.history.file.add([row(MONDAY, token=7, job_key="default/renamed")])
+    await copier(survivor).look()
+    assert await survivor.node.history.ask(lambda found: count_rows(found, (0, END))) == 1
