@@ -31,7 +31,7 @@ from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.cluster_status import SEND_EVERY_S, ClusterStatus, two_voters_warning
-from peercron.node.data_dir import RETIRED
+from peercron.node.data_dir import RETIRED, Identity
 from peercron.node.early_snapshots import EarlySnapshots
 from peercron.node.first_token import first_token
 from peercron.node.gradual_release import release_gradually
@@ -164,8 +164,7 @@ class Node:
         self._reconciler = self._build_reconciler()
         self.slices = self._build_slices(SliceJournal(dependencies.slice_disk()))
         self._drain = self._build_drain()
-        author = Author(identity.cluster, identity.member)
-        self.history = History(self.machine, dependencies.history_file(identity), self.clock.wall_ms, author)
+        self.history = self._build_history(dependencies, identity)
         self._health = HealthReporter(self.member_id, self.machine, self.proposals.submit, dependencies.prober())
         self.late_founders = LateFounders(self.driver, self._state, self.clock)
         self._snapshots = EarlySnapshots(self.machine, self.driver, self.history, self._data_dir, dependencies.disk_use)
@@ -190,6 +189,10 @@ class Node:
             self.clock,
             self._data_dir,
         )
+
+    def _build_history(self, dependencies: NodeDependencies, identity: Identity) -> History:
+        author = Author(identity.cluster, identity.member)
+        return History(self.machine, dependencies.history_file(identity), self.clock.wall_ms, author)
 
     def _build_membership(self) -> Membership:
         membership = Membership(
