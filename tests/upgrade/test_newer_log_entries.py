@@ -192,7 +192,7 @@ def test_an_entry_of_an_unknown_kind_stops_the_member_when_it_is_committed(conte
     [
         ((2, "whatever"), "of format 2"),
         ((1, ([["a", "a", "a:1", "observer", "voter"]],)), "Role 'observer'"),
-        ((1, ((), 0, 0, "more")), "a Configuration with 4 fields"),
+        ((1, ((), 0, 0, None, "more")), "a Configuration with 5 fields"),
     ],
 )
 def test_an_unknown_configuration_stops_the_member_when_it_is_appended(plain: object, error: str) -> None:
