@@ -13,7 +13,7 @@ pytestmark = pytest.mark.timeout(120)
 
 
 async def test_waiters_at_three_nodes_get_the_lock_in_the_order_of_the_queue(tmp_path: Path) -> None:
-    with cluster_in(tmp_path) as cluster:
+    with cluster_in(tmp_path, flags=["--profile", "wan"]) as cluster:  # a lease that grows would be a log entry
         report = await run(cluster, waiters=120, leaving=12, seconds=1.0)
     assert report.good, str(report)
     assert len(report.turns_ms) == 104
