@@ -321,6 +321,10 @@ class ClusterState:
     last_recoveries: tuple[Recovery, ...] = since(6, default=())
     #: Addresses of drained members that a recovery has dropped, at most REMOVED_KEPT. The next member there is drained.
     drained_addresses: tuple[str, ...] = since(6, default=())
+    #: By how much `RaiseGeneration` has raised the generation since the last recovery or restore.
+    raised_generations: int = since(6, default=0)
+    #: `work_key` -> run id, for the last OLD_SUCCESSES_MAX successes that the ledger lacks; see `RecordSuccesses`.
+    merged_successes: dict[str, str] = since(6, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})
@@ -413,6 +417,11 @@ class ClusterState:
     changed_slices: dict[str, None] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )
+
+    @property
+    def takeover_generation(self) -> int:
+        """The generation that the last recovery or restore has begun, or 1. No write has been lost since."""
+        return self.generation - self.raised_generations
 
     def record_event(self, kind: str, what: str, name: str, **facts: str | int) -> None:
         """Record an event, so that users can read it; see `model.event_log.KINDS`. No decision depends on events."""

@@ -85,7 +85,7 @@ STAGED_FILE_IDLE_MS = 60_000
 QUEUED_SLOTS_MAX = 100
 #: Ended backfills that are kept, over all jobs.
 BACKFILLS_KEPT = 200
-#: Successes that one backfill can bring along from the history, because the ledger has dropped them.
+#: Successes that one repair can bring along from the history, because the ledger lacks them.
 OLD_SUCCESSES_MAX = 2_000
 #: Mode queue: maximum number of live runs that the slots of one job create. At this limit, further slots are skipped.
 #: The rest of LIVE_RUNS_PER_JOB_MAX stays free for items that clients put into the job's queue.

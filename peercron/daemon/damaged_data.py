@@ -28,6 +28,7 @@ from peercron.core.apply.tokens import revoke_token
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember
+from peercron.core.commands.merged_histories import RaiseGeneration
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import RevokeToken
 from peercron.core.limits import GENERATION_SHIFT
@@ -336,7 +337,11 @@ class DamagedMember:
         # Each restore and each recovery among the lost entries has begun a further one.
         log = self.remains.log
         lost = log.entries_after(log.last_index - offer.lost_entries if offer.backup is None else 0)
-        restores = sum(isinstance(proposal.command, AdoptSnapshot) for proposal in _proposals(lost))
+        restores = 0
+        for proposal in _proposals(lost):
+            restores += isinstance(proposal.command, AdoptSnapshot)
+            if isinstance(proposal.command, RaiseGeneration):
+                known = max(known, proposal.command.above + 1)
         return known + restores + max(0, self.remains.configuration.recoveries - offer.state.recoveries)
 
     def _guessed_name(self) -> str:

@@ -73,7 +73,7 @@ def _tokens_after(state: ClusterState, entries: Iterable[Entry]) -> KnownTokens 
             create_token(scratch, command)
         elif isinstance(command, RevokeToken):
             revoke_token(scratch, command)
-        elif state.generation == 1:  # the snapshot may have revoked the first token; only applying it tells
+        elif state.takeover_generation == 1:  # the snapshot may have revoked the first token; only applying it tells
             scratch.tokens = {digest: token for digest, token in scratch.tokens.items() if token.name != FIRST_TOKEN}
         required = required or bool(scratch.tokens) or isinstance(command, AdoptSnapshot)
     return KnownTokens(scratch.tokens, required=required) if changed else None

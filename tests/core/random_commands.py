@@ -32,6 +32,7 @@ from peercron.core.commands.jobs import (
 from peercron.core.commands.leases import CloseClient, ExpireLease, OpenClient
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, GrantLock, ReleaseLock
 from peercron.core.commands.members import DrainMember, ExpireSession, Invite, OpenSession, Uninvite
+from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
 from peercron.core.commands.message_queues import (
     AckItems,
     CancelItem,
@@ -103,6 +104,7 @@ from peercron.core.model.policies import (
     Retry,
     RetryOn,
 )
+from peercron.core.model.repairs import Success
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry, is_leaderless
@@ -641,8 +643,14 @@ def _restore(dice: Random, state: ClusterState) -> Command:
             AdoptSnapshot(restore_id, 3, bytes(32), force=dice.random() < 0.9),
             dice.choice(stops),
             *[StopAwaitingWorkers(state.generation)] * (state.level >= 5),
+            *_of_merged_history(state) * (state.level >= 6),
         )
     )
+
+
+def _of_merged_history(state: ClusterState) -> list[Command]:
+    successes = [Success(f"{run.job_uid}/m1", run.slot_ms, run.origin) for run in list(state.runs.values())[:2]]
+    return [RaiseGeneration(state.index % 3), RecordSuccesses((*successes, Success("gone/1", 1)))]
 
 
 def _record(dice: Random, state: ClusterState) -> Command:

@@ -22,6 +22,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore, with_header
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember, OpenSession
+from peercron.core.commands.merged_histories import RaiseGeneration
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.limits import GENERATION_SHIFT
@@ -248,6 +249,13 @@ def test_the_generation_exceeds_that_of_each_backup_and_of_each_lost_restore(mem
     member.flip("log/wal-*", b"k2")
     assert recover(member.path, "--from-log", *CONFIRM).exit_code == 0
     assert started(member.path).state.index >> GENERATION_SHIFT == 7 + 3 + SKIPPED_GENERATIONS
+
+
+def test_the_generation_exceeds_one_that_a_lost_entry_has_raised(member: Member) -> None:
+    member.put("k1", "k2").propose(RaiseGeneration(8))
+    member.flip("log/wal-*", b"k2")
+    assert recover(member.path, "--from-log", *CONFIRM).exit_code == 0
+    assert started(member.path).state.index >> GENERATION_SHIFT == 9 + SKIPPED_GENERATIONS
 
 
 def test_a_lost_identity_is_made_again(member: Member) -> None:

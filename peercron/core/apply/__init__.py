@@ -32,6 +32,7 @@ from peercron.core.apply import (  # noqa: F401
     locks,
     member_sessions,
     members,
+    merged_histories,
     message_queues,
     moved_calls,
     placement_history,

@@ -66,7 +66,7 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
 
 def begin_generation(state: ClusterState, generation: int) -> None:
     """Begin a new generation, with larger tokens, revisions and indexes than the cluster has ever given out."""
-    state.generation = min(generation, GENERATION_MAX)
+    state.generation, state.raised_generations = min(generation, GENERATION_MAX), 0
     state.index = max(state.index, (state.generation - 1) << GENERATION_SHIFT)
     forget_changes(state)  # watchers may know changes that were lost, so they must list the keys again
 

@@ -52,7 +52,7 @@ def _is_new(state: ClusterState) -> bool:
     """Return False if the cluster is in use with tokens of its own, or may have got tokens from an earlier restore."""
     has_data = state.jobs or state.key_count or state.queues
     has_own_tokens = any(token.name != FIRST_TOKEN for token in state.tokens.values())
-    return state.generation == 1 and not (has_data and has_own_tokens)
+    return state.takeover_generation == 1 and not (has_data and has_own_tokens)
 
 
 def _has_first(state: ClusterState) -> bool:

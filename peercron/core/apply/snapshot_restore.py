@@ -61,6 +61,7 @@ KEPT: Final = GROWING | frozenset({
     "workers", "removed_workers", "awaited_grace_ms",  # Workers.
     "recoveries", "roster_revision",  # Forced recoveries, and the last change of the members.
     "last_recoveries", "drained_addresses",  # What the recoveries have left for returning members.
+    "raised_generations",  # A restore resets it.
     "rewind",  # The last rewind of the time, which the history files have followed.
     "level",  # The feature level that all members support.
     "results", "floors", "answers", "answer_keys", "answer_count", "answers_floor",  # Results for repeated requests.

@@ -21,6 +21,7 @@ from peercron.core.commands import (  # noqa: F401
     leases,
     locks,
     members,
+    merged_histories,
     message_queues,
     pools,
     rewinds,

@@ -35,6 +35,20 @@ class BackfillRow:
     old_successes: tuple[tuple[int, str], ...] = ()
 
 
+@as_struct
+class Success:
+    """A successful run that only the history has, and the work that it has done. `origin` is as in `Run`."""
+
+    run_id: str
+    slot_ms: int
+    origin: str = ""
+
+
+def work_key(job_uid: str, slot_ms: int, origin: str = "") -> str:
+    """Return the key in `ClusterState.merged_successes` for the work of a slot, a request or an event."""
+    return f"{job_uid} {slot_ms} {origin}"
+
+
 def backfill_of(run_id: str) -> str:
     """Return the id of the backfill that has created this run or flow, or "" if none has.
 

@@ -13,7 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
-from peercron.core.model.repairs import Repair, backfill_of
+from peercron.core.model.repairs import Repair, backfill_of, work_key
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import has_outcome, id_of_packed, slot_ms_of, unpack_entry, unpack_run
@@ -27,6 +27,8 @@ WAITS_FOR_RESUME = coded("waits_for_resume")
 
 def success_of(state: ClusterState, run: Run) -> str:
     """Return the id of a run that has done the work of this new run, or "" if none has."""
+    if state.merged_successes and (found := state.merged_successes.get(work_key(run.job_uid, run.slot_ms, run.origin))):
+        return found
     if run.origin:
         successes = _successes_of_slot(state.ended_runs.get(run.job_uid, ()), run.slot_ms)
         alike = (unpack_run(run.job_uid, run.job_key, each) for each in successes)

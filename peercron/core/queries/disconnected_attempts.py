@@ -26,7 +26,7 @@ def is_only_member(state: ClusterState, member_id: str) -> bool:
 
 def is_of_old_cluster(state: ClusterState, attempt: Attempt) -> bool:
     """Return whether the attempt began before the last recovery or restore, so that writes about it may be missing."""
-    return state.level in rules.OLD_CLUSTER and attempt.token < (state.generation - 1) << GENERATION_SHIFT
+    return state.level in rules.OLD_CLUSTER and attempt.token < (state.takeover_generation - 1) << GENERATION_SHIFT
 
 
 def inherited_tokens(state: ClusterState) -> set[int]:

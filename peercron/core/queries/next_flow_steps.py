@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from peercron.core import rules
@@ -114,11 +114,17 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
     return [key for key in order if key in chosen]
 
 
-def without_successes(state: ClusterState, known: KnownFlow, again: list[str], start: str = "") -> list[str]:
-    """Return those of `steps_to_retry` that can get an attempt. A success stays, unless the retry starts from one."""
+def without_successes(
+    state: ClusterState, known: KnownFlow, again: list[str], start: str = "", merged: Collection[str] = ()
+) -> list[str]:
+    """Return those of `steps_to_retry` that can get an attempt. A success stays, unless the retry starts from one.
+
+    `merged`: keys of further steps, whose success only the history has.
+    """
     done = {key for key, step in known.steps.items() if step.state is RunState.SUCCEEDED}
     if start in done or state.level not in rules.REPAIRS:
         return again
+    done.update(merged)
     once = (Require.ALL_SUCCEEDED, Require.ALL_DONE)
     return [key for key in again if key not in done or job_of(state, key).definition.require not in once]
 

@@ -60,6 +60,7 @@ from peercron.core.commands.members import (
     SuspectSession,
     Uninvite,
 )
+from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
 from peercron.core.commands.message_queues import (
     AckItems,
     CancelItem,
@@ -123,6 +124,7 @@ from peercron.core.model.joins import Pairing
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.params import DeclaredParam
+from peercron.core.model.repairs import Success
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
@@ -441,4 +443,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     PutItem("default", "mail", b"{}", callee="shop:mail", headers='{"traceparent":"00-1"}'),
     AttemptFinished("12/2000", 77, AttemptState.FAILED, 2_500, 1, "RetryLater", retry_after_ms=90_000),
     MoveCalls("default", "mail", "default/send-mail"),
+    RaiseGeneration(2),
+    RecordSuccesses((Success("12/2000", 2_000), Success("13/e9", 2_500, "12/m7"))),
 )

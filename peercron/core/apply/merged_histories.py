@@ -1,0 +1,45 @@
+"""Applies what a history knows of another cluster, or of the time that a restore has lost."""
+
+from __future__ import annotations
+
+from peercron.core.apply.alerts.problems import close_problems
+from peercron.core.apply.declaration import applies
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Done, Refusal, Verdict, refuse
+from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
+from peercron.core.limits import GENERATION_MAX, GENERATION_SHIFT, OLD_SUCCESSES_MAX
+from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.repairs import work_key
+from peercron.core.queries.streaks import problem_of
+from peercron.core.reasons import coded
+
+
+@applies(RaiseGeneration)
+def raise_generation(state: ClusterState, command: RaiseGeneration) -> Verdict:
+    """Let all further tokens and indexes exceed those of the other cluster. This cluster has lost no write."""
+    generation = min(command.above + 1, GENERATION_MAX)
+    if generation > state.generation:
+        state.raised_generations += generation - state.generation
+        state.generation = generation
+        state.index = max(state.index, (generation - 1) << GENERATION_SHIFT)
+    return Done(state.index)
+
+
+@applies(RecordSuccesses)
+def record_successes(state: ClusterState, command: RecordSuccesses) -> Verdict:
+    """Store the successes, and close the problems of their slots."""
+    if len(command.successes) > OLD_SUCCESSES_MAX:
+        return refuse(state.index, Refusal.LIMIT, "number_range", "successes", 0, OLD_SUCCESSES_MAX)
+    known = state.merged_successes
+    for success in command.successes:
+        if (job := state.jobs.get(success.run_id.partition("/")[0])) is None:
+            continue
+        key = work_key(job.uid, success.slot_ms, success.origin)
+        known.pop(key, None)  # so that it counts as the newest
+        known[key] = success.run_id
+        problems = [problem_of(state, kind, job.key) for kind in (ProblemKind.FAILED, ProblemKind.MISSED)]
+        over = [problem for problem in problems if problem is not None and problem.slot_ms == success.slot_ms]
+        close_problems(state, over, coded("over_succeeded", success.run_id), is_well=False)
+    for key in list(known)[:-OLD_SUCCESSES_MAX]:
+        del known[key]
+    return Done(state.index)
