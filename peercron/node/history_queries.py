@@ -8,7 +8,6 @@ from contextlib import suppress
 from operator import attrgetter
 
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.runs import UNREPORTED_STATES
 from peercron.errors import Refused
 from peercron.formats.api.history import MissingTime
 from peercron.node.history.forks import FORK_LACKS, forks, incomplete_forks
@@ -32,20 +31,6 @@ async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
         if refused.code != "not_found":
             raise
         return None
-
-
-async def find_better_run(node: NodePort, run_id: str, listed: str) -> HistoryRow | None:
-    """Return the run from the history if the state lacks it or its end. `listed` is its outcome in the state.
-
-    The old cluster may have run a slot that a recovered or restored one lists as missed or lost, for example.
-    """
-    if node.state.generation == 1 or listed not in UNREPORTED_STATES:
-        return None
-    with suppress(Refused):  # the state is all that is known now
-        found = await find_old_run(node, run_id)
-        if found is not None and found.attempts and found.outcome != listed:
-            return found
-    return None
 
 
 async def former_job_keys(node: NodePort) -> dict[str, str]:

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
+from peercron.core.model.runs import LIVE_RUN_STATES, LedgerEntry, Run, RunState
 from peercron.core.queries.history_rows import named_nodes
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
-from peercron.views.json_rows import instant
+from peercron.views.error_lines import FAILURES, error_line
+from peercron.views.json_rows import instant, ledger_view, run_view
 from peercron.views.name_lists import first_names
 
 if TYPE_CHECKING:
+    from peercron.formats.api import jobs as jobs_api
     from peercron.formats.api.history import EndedRun
+    from peercron.formats.api.runs import RunView
 
 
 def run_of_row(row: HistoryRow) -> Run:
@@ -32,6 +36,41 @@ def run_of_row(row: HistoryRow) -> Run:
         flow=row.flow,
         revision_number=row.revision_number,
     )
+
+
+def any_ledger_view(state: ClusterState, row: LedgerEntry | HistoryRow) -> jobs_api.LedgerEntry:
+    """Return the JSON of a ledger entry, or of a run that only the history has."""
+    if not isinstance(row, HistoryRow):
+        return ledger_view(state, row)
+    entry = LedgerEntry(
+        run_id=row.run_id,
+        slot_ms=row.slot_ms,
+        manual=row.manual,
+        outcome=RunState(row.outcome),
+        reason=row.reason,
+        attempts=row.attempts,
+        member="",
+        token=row.token,
+        decided_ms=row.ended_ms,
+        revision_number=row.revision_number,
+    )
+    view = ledger_view(state, entry)
+    view["node"] = next(reversed(named_nodes(row.nodes)[0]), None)
+    return view
+
+
+def any_run_view(state: ClusterState, run: Run | HistoryRow) -> RunView:
+    """Return the JSON of a run of the state, or of one that only the history has."""
+    if not isinstance(run, HistoryRow):
+        return run_view(state, run)
+    view = run_view(state, run_of_row(run))
+    if run.outcome in FAILURES and run.last_line:
+        view["error"] = error_line(run.last_line).text
+    if run.attempts:
+        names, _ = named_nodes(run.nodes)
+        view["attempt_summary"] = {"attempts": run.attempts, "nodes": names, "exit_code": run.exit_code}
+        view["started_at"] = instant(run.started_ms)
+    return view
 
 
 def nodes_in_words(row: HistoryRow, separator: str = ", ") -> str:

@@ -126,6 +126,8 @@ def _is_disconnected(row: RunView) -> bool:
 
 def _count_attempts(row: RunView) -> int:
     """Return the number of attempts of a run, including those of its shards."""
+    if old := row.get("attempt_summary"):
+        return old["attempts"]
     if summary := row.get("shard_summary"):
         return len(row["attempts"]) + summary["attempts"]
     last = (shard["attempt"] for shard in row.get("shards", ()))
@@ -147,6 +149,8 @@ def _took(row: RunView) -> str:
 
 
 def _node(row: RunView) -> str:
+    if old := row.get("attempt_summary"):
+        return ",".join(old["nodes"]) or "–"
     if summary := summary_of_large(row):
         return f"{summary['states'].get('succeeded', 0)}/{summary['total']} ok"
     if row.get("shards"):
@@ -155,7 +159,8 @@ def _node(row: RunView) -> str:
 
 
 def _exit_code(row: RunView) -> str:
-    code = row["attempts"][-1]["exit_code"] if row["attempts"] else None
+    last = row["attempts"][-1] if row["attempts"] else row.get("attempt_summary")
+    code = last["exit_code"] if last else None
     return "–" if code is None else str(code)
 
 

@@ -25,6 +25,7 @@ from peercron.node.cooperative_iteration import (
 from peercron.node.history.failed_slots import usual_durations
 from peercron.node.history.queries import Window, count_jobs, count_outcomes
 from peercron.node.history_queries import missing, unknown_lines, unknown_periods
+from peercron.node.merged_runs import ends_of_live_runs
 from peercron.node.port import NodePort
 from peercron.views.activity_report import RUNNING_NAMED, problem_line, repeat_lines, running_lines
 from peercron.views.json_rows import instant
@@ -61,6 +62,9 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     lines += running_lines(node.state, longest, slow, past["usual"], now_ms)
     lines += unknown_lines(node.name, past["unknown"], since_ms)
     running = await filter_cooperatively(_is_running, node.state.runs.values())
+    for row in await ends_of_live_runs(node, running):
+        if row.run_id in node.state.runs and since_ms <= row.ended_ms <= now_ms and past["counts"].get(row.outcome):
+            past["counts"][row.outcome] -= 1
     return {
         "cluster": node.settings.cluster,
         "since": instant(since_ms),

@@ -163,6 +163,17 @@ class PayloadView(TypedDict):
     event_id: NotRequired[str]
 
 
+class AttemptSummary(TypedDict):
+    """What the history keeps of the attempts of a run.
+
+    exit_code: that of the last attempt; null: it had none, or it is not known
+    """
+
+    attempts: Count
+    nodes: list[str]
+    exit_code: int | None
+
+
 class RunView(TypedDict):
     """A run: the work for one slot of a job.
 
@@ -183,7 +194,8 @@ class RunView(TypedDict):
     shards: one for each node that shares the run; of more than 64, only the 64 that most need attention, such as failed
         ones; GET /v1/runs/{id}/shards lists all
     shard_summary: counts of all shards, and their failures by error line
-    started_at: for a run with shards, when the first one started; null: none has
+    attempt_summary: for a run that only the history has, whose `attempts` are empty
+    started_at: for such a run, and for one with shards, when it started; null: it has not, or that is not known
     absent: the first 64 nodes that should have had a shard and got none; missing: there is none
     asked: in mode contend: nodes that have not answered yet whether they can take the run
     barrier_opened_at: for a job with `sync`, when the ready shards were allowed to start; null while they wait
@@ -219,6 +231,7 @@ class RunView(TypedDict):
     shard: NotRequired[Count]
     shards: NotRequired[list[ShardView]]
     shard_summary: NotRequired[ShardSummary]
+    attempt_summary: NotRequired[AttemptSummary]
     started_at: NotRequired[Instant | None]
     absent: NotRequired[list[AbsentNode]]
     asked: NotRequired[list[str]]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 from peercron.core.model.history_rows import HistoryRow, Incident, Repeats
@@ -154,6 +154,33 @@ def find_run(connection: sqlite3.Connection, run_id: str) -> HistoryRow | None:
         (uid, value),
     ).fetchone()
     return None if found is None else _row(*found)
+
+
+def rows_of_runs(connection: sqlite3.Connection, runs: Iterable[tuple[str, str, int]]) -> list[HistoryRow]:
+    """Return the rows that the file has for these runs, each given as (job key, run id, slot)."""
+    query = (
+        f"SELECT {_COLUMNS} FROM jobs CROSS JOIN runs ON job = jobs.id"  # noqa: S608
+        " WHERE key = ? AND uid = ? AND slot_ms = ? AND name = ?"
+    )
+    rows = []
+    for key, run_id, slot_ms in runs:
+        uid, _, name = run_id.partition("/")
+        found = connection.execute(query, (key, uid, slot_ms, "" if name == str(slot_ms) else name))
+        rows += [_row(*values) for values in found]
+    return rows
+
+
+def runs_before_token(connection: sqlite3.Connection, key: str, uid: str, token: int, limit: int) -> list[HistoryRow]:
+    """Return the runs with a smaller fencing token, among a job's `limit` rows with the newest slots.
+
+    All slices are included, because their token is their slot.
+    """
+    found = connection.execute(
+        f"SELECT * FROM (SELECT {_COLUMNS} FROM jobs CROSS JOIN runs ON job = jobs.id WHERE key = ? AND uid = ?"  # noqa: S608
+        " ORDER BY slot_ms DESC LIMIT ?) WHERE attempts > 0 AND (token < ? OR token = slot_ms)",
+        (key, uid, limit, token),
+    )
+    return [_row(*values) for values in found]
 
 
 def is_known(connection: sqlite3.Connection, key: str) -> bool:

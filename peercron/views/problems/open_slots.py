@@ -12,7 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.event_statistics import label_for
 from peercron.core.model.jobs import Job
-from peercron.core.model.repairs import backfill_of
+from peercron.core.model.repairs import backfill_of, work_key
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.queries.packed_runs import decided_ms_of, is_silent, unpack_entry
 from peercron.core.queries.slot_outcomes import live_slots
@@ -69,6 +69,8 @@ def recent_slots(state: ClusterState, job: Job, since_ms: int) -> Slots:
             cancelled.setdefault(slot_ms, entry.run_id)
     for slot in found.values():
         slot.is_due = slot.slot_ms in due
+        if any(work_key(job.uid, slot.slot_ms, origin) in state.merged_successes for origin in ("", slot.run_id)):
+            slots.done.add(slot.slot_ms)
     newest_done_ms = max(slots.done, default=-1)
     # A later success does the work of a run that somebody started by hand.
     undone = [slot for slot in found.values() if slot.is_due or slot.slot_ms > newest_done_ms]

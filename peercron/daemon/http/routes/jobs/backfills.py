@@ -29,6 +29,7 @@ from peercron.formats.api import backfills as backfills_api
 from peercron.formats.api import jobs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.node.backfill_slots import SameDay, successes_of_same_day, unsuccessful_slots
+from peercron.node.merged_successes import record_successes, successes_of_joins
 from peercron.units import parse_instant_ms
 from peercron.views import json_rows
 from peercron.views.backfills import backfill_view
@@ -63,6 +64,8 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
     same_day = await successes_of_same_day(node_of(request), job, slots if is_retry else chosen)
     if body.dry_run or not (chosen or is_retry):
         return Reply(_with_notes(_view(job, found, chosen, []), state, job, same_day))
+    if not (body.force or is_retry):
+        await record_successes(node_of(request), await successes_of_joins(node_of(request), job, chosen))
     done = await commit(request, command)
     runs = [f"{run_id_of_request(job.uid, done.index)}-{number}" for number in range(int(done.value or 0))]
     # Respond with the slots that really got runs. They may differ from the choice above, for example if an earlier try

@@ -16,6 +16,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused as RefusedCommand
 from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.model.flow_states import FlowState
+from peercron.core.model.jobs import Job
+from peercron.core.queries.admission import origin_of
 from peercron.core.queries.next_flow_steps import without_successes
 from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
 from peercron.core.reasons import coded, words
@@ -34,6 +36,7 @@ from peercron.formats.api import flows as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.parameters import instant_ms
 from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.merged_successes import prepare_retry, successes_of_slot
 from peercron.system.config.fields import nearest
 from peercron.views.flows import flow_view_in_parts, steps_in_order
 
@@ -150,18 +153,32 @@ async def retry_flow(request: web.Request, body: api.FlowRetryBody) -> api.Retri
     `dry_run` only lists the steps.
     """
     command = RetryFlow(request.match_info["id"], with_namespace(body.from_) if body.from_ else "")
+    node = node_of(request)
+    state = await fresh_state(request) if body.dry_run or node.state.generation > 1 else node.state
+    work = _work_of(state, command.flow_id)
     if not body.dry_run:
+        if work is not None:
+            await prepare_retry(node, *work)
         await commit(request, command)
         return await _response_after(request, command.flow_id)
-    state = await fresh_state(request)
+    uids = {each.run_id.partition("/")[0] for each in await successes_of_slot(node, *work)} if work else set()
     again = steps_of_retry(state, command)
     if isinstance(again, RefusedCommand):
         raise Refused(again.code.value, words(again.detail), again.index)
     known = _find(state, command.flow_id)
-    again = without_successes(state, known, again, command.start)
+    again = without_successes(state, known, again, command.start, [key for key in again if state.job_uids[key] in uids])
     repeated = set(again)
     kept = [key for key in steps_in_order(state, known) if key not in repeated]
     return api.RetriedSteps(flow=command.flow_id, again=list(again), kept=kept)
+
+
+def _work_of(state: ClusterState, flow_id: str) -> tuple[Job, int, str] | None:
+    """Return the first job of a flow, its slot and its origin. None: the flow or that job is gone."""
+    known = find_flow(state, flow_id)
+    if known is None or (job := state.jobs.get(known.flow.job_uid)) is None:
+        return None
+    flow = known.flow
+    return job, flow.slot_ms, origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
 
 
 @serves(api.CANCEL)

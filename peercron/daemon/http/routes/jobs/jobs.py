@@ -22,7 +22,6 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import timezone_of
 from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.job_nodes import owner
-from peercron.core.queries.runs import entries_of, runs_of
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.in_words import schedule_in_words
@@ -57,8 +56,10 @@ from peercron.formats.jobspec.parse import JobSpec, read_job
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_job
 from peercron.node.cooperative_iteration import filter_cooperatively, list_cooperatively
+from peercron.node.merged_runs import merged_ledger, merged_runs
 from peercron.views import json_rows
 from peercron.views.explain import explain
+from peercron.views.history import any_ledger_view, any_run_view
 from peercron.views.job_pagination import is_uid, place_after, uids_in_order
 
 
@@ -372,9 +373,10 @@ def _local_time(slot_ms: int, zone: str) -> str:
 @serves(api.LIST_RUNS)
 async def job_runs(request: web.Request, query: api.RunsOfJobQuery) -> RunList:
     """List the live runs of a job (newest first), then its ended runs (last ended first)."""
-    state = node_of(request).state
-    runs = runs_of(state, find_job(state, job_key(request)).uid)
-    return {"runs": await encoded_list(json_rows.run_view(state, run) for run in islice(runs, query.limit))}
+    node = node_of(request)
+    job = find_job(node.state, job_key(request))
+    runs = await merged_runs(node, job.key, job.uid)
+    return {"runs": await encoded_list(any_run_view(node.state, run) for run in islice(runs, query.limit))}
 
 
 @serves(api.READ_LEDGER)
@@ -385,6 +387,7 @@ async def job_ledger(request: web.Request, query: api.LedgerQuery) -> api.Ledger
     """
     state, from_ms, to_ms = node_of(request).state, instant_ms(query.from_), instant_ms(query.to, 2**62)
     job = find_job(state, job_key(request))
-    entries = (entry for entry in entries_of(state, job.uid) if from_ms <= entry.slot_ms <= to_ms)
+    ledger = await merged_ledger(node_of(request), job.key, job.uid)
+    entries = (entry for entry in ledger if from_ms <= entry.slot_ms <= to_ms)
     newest = deque(entries, maxlen=query.last)
-    return {"job": job.key, "ledger": [json_rows.ledger_view(state, entry) for entry in islice(newest, query.limit)]}
+    return {"job": job.key, "ledger": [any_ledger_view(state, entry) for entry in islice(newest, query.limit)]}

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import cast
 
 import msgspec
@@ -18,6 +19,7 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries import runs as run_queries
+from peercron.core.queries.admission import retry_of
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
@@ -37,16 +39,18 @@ from peercron.formats.api import runs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.field_types import as_integer
 from peercron.node.cooperative_iteration import list_cooperatively
-from peercron.node.history_queries import find_better_run, find_old_run
+from peercron.node.history_queries import find_old_run
+from peercron.node.merged_runs import corrections, merged_runs
+from peercron.node.merged_successes import prepare_retry
+from peercron.node.port import NodePort
 from peercron.views import json_rows
-from peercron.views.error_lines import FAILURES, error_line
-from peercron.views.history import run_of_row
+from peercron.views.history import any_run_view
 from peercron.views.problems.advice import repair_of_ended_run
 from peercron.views.problems.repairs import repair_view
 from peercron.views.shard_summaries import shard_rows
 
 #: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
-Listed = tuple[run_queries.Place | None, Run]
+Listed = tuple[run_queries.Place | None, Run | HistoryRow]
 _PLACE = re.compile(r"(-1|[0-9]{1,15})~([0-9]{1,15})~(.{1,99})")
 _SHARD_NUMBER = re.compile(r"[0-9]{1,9}")
 
@@ -58,16 +62,16 @@ async def list_runs(request: web.Request, query: api.RunsQuery) -> api.RunList:
     If there are more runs than `limit`, the response has `next`. Give it as `after` to get the next page. With ?job=,
     the list is not paginated, because few runs are kept for each job.
     """
-    state, limit, after = node_of(request).state, query.limit, _read_place(query.after)
+    node, limit, after = node_of(request), query.limit, _read_place(query.after)
     if after is not None and query.job is not None:
         raise BadRequest("query.after", "cannot be combined with `job`; use a larger `limit`")
-    runs: Iterator[Listed] = run_queries.placed_runs(state, after)
+    runs: Iterator[Listed] = run_queries.placed_runs(node.state, after)
     if query.job is not None:
-        runs = ((None, run) for run in _runs_of(state, with_namespace(query.job)))
+        runs = await _runs_of(node, with_namespace(query.job))
     found = [row for row in await list_cooperatively(_choose(runs, query.state, limit + 1)) if row is not None]
-    # A live run may have changed meanwhile, and its view also reads its shards from the state.
-    current = (run_queries.find_run(state, run.id) if run.finished_ms is None else run for _, run in found[:limit])
-    views = (json_rows.run_view(state, run) for run in current if run is not None)
+    listed = await _corrected(node, [run for _, run in found[:limit]], query.state)
+    current = (_current(node.state, run) for run in listed)
+    views = (any_run_view(node.state, run) for run in current if run is not None)
     page: api.RunList = {"runs": await encoded_list(views)}
     if len(found) > limit and (place := found[limit - 1][0]) is not None:
         page["next"] = "~".join(map(str, place))
@@ -84,11 +88,26 @@ def _read_place(text: str | None) -> run_queries.Place | None:
     return run_queries.Place(int(found[1]), int(found[2]), found[3])
 
 
-def _runs_of(state: ClusterState, key: str) -> Iterator[Run]:
+def _current(state: ClusterState, run: Run | HistoryRow) -> Run | HistoryRow | None:
+    """Return a run as it is now. A live one may have changed, and its view also reads its shards from the state."""
+    return run_queries.find_run(state, run.id) if isinstance(run, Run) and run.finished_ms is None else run
+
+
+async def _corrected(node: NodePort, runs: list[Run | HistoryRow], run_state: str | None) -> list[Run | HistoryRow]:
+    """Replace the runs whose end the history knows better. Leave them out if they were selected by their state."""
+    own = [(run.job_key, run.id, run.slot_ms, run.state) for run in runs if isinstance(run, Run)]
+    better = await corrections(node, own)
+    pairs = ((run, better.get(run.id) if isinstance(run, Run) else None) for run in runs)
+    return [row or run for run, row in pairs if row is None or run_state is None]
+
+
+async def _runs_of(node: NodePort, key: str) -> Iterator[Listed]:
     """Return the runs of the job with this key, and of deleted jobs that had the same key."""
+    state = node.state
     deleted = [uid for uid, deleted_key in reversed(state.deleted_jobs.items()) if deleted_key == key]
     uids = [state.job_uids[key], *deleted] if key in state.job_uids else deleted
-    return (run for uid in uids for run in run_queries.runs_of(state, uid))
+    lists = [await merged_runs(node, key, uid) for uid in uids]
+    return ((None, run) for runs in lists for run in runs)
 
 
 def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterator[Listed | None]:
@@ -97,7 +116,7 @@ def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterat
     Yields None in place of each run that does not match, so that the caller can let other asyncio tasks run.
     """
     for row in runs:
-        matches = run_state in (None, row[1].state)
+        matches = run_state in (None, row[1].state if isinstance(row[1], Run) else row[1].outcome)
         yield row if matches else None
         limit -= matches
         if not limit:
@@ -112,18 +131,11 @@ async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     if known is None:
         if (old := await find_old_run(node, run_id)) is None:
             raise RunNotFound(run_id)
-        return _old_run_view(node.state, old)
-    better = await find_better_run(node, run_id, known["state"])
-    view = known if better is None else _old_run_view(node.state, better)
+        return any_run_view(node.state, old)
+    better = (await corrections(node, [(known["job"], run_id, known["slot"], known["state"])])).get(run_id)
+    view = known if better is None else any_run_view(node.state, better)
     repair = None if better and better.outcome == RunState.SUCCEEDED else repair_of_ended_run(node.state, run_id)
     view["repair"] = repair_view(repair) if repair is not None else None
-    return view
-
-
-def _old_run_view(state: ClusterState, old: HistoryRow) -> api.RunView:
-    view = json_rows.run_view(state, run_of_row(old))
-    if old.outcome in FAILURES and old.last_line:
-        view["error"] = error_line(old.last_line).text
     return view
 
 
@@ -166,11 +178,20 @@ def _changed_run(state: ClusterState, run_id: str) -> api.RunView:
     return cast("api.RunView", json_rows.find_run_view(state, run_id))
 
 
-def _find_run_view(state: ClusterState, run_id: str) -> api.RunView:
-    view = json_rows.find_run_view(state, run_id)
-    if view is None:
+async def _run_to_retry(node: NodePort, run_id: str) -> api.RunView:
+    if (view := json_rows.find_run_view(node.state, run_id)) is not None:
+        return view
+    old = None
+    with suppress(Refused):
+        old = await find_old_run(node, run_id)
+    if old is None or old.job_key not in node.state.job_uids:
         raise RunNotFound(run_id)
-    return view
+    name = short_name(old.job_key)
+    raise Refused(
+        "not_found",
+        f"cannot retry run {run_id}: only the history has it, without its params; "
+        f"use `peercron job run {name}`, or `peercron job backfill {name}` for a slot of its schedule",
+    )
 
 
 @serves_response(api.READ_PAYLOAD)
@@ -205,7 +226,7 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
     slot, the new run is skipped.
     """
     state, run_id = node_of(request).state, request.match_info["id"]
-    run = _find_run_view(state, run_id)
+    run = await _run_to_retry(node_of(request), run_id)
     job = state.jobs.get(state.job_uids.get(run["job"], ""))
     if job is not None and (queue := short_name(queue_of_ended_run(job.definition, manual=run["manual"]))):
         raise Refused(
@@ -213,13 +234,8 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
             f"cannot retry run {run_id}: the retry would not get its item of queue {queue}; the queue repeats a failed "
             f"item by itself, and dead letters come back with: peercron queue replay {queue}",
         )
-    better = await find_better_run(node_of(request), run_id, run["state"])
-    if better is not None and better.outcome == RunState.SUCCEEDED:
-        raise Refused(
-            "conflict",
-            f"cannot retry run {run_id}: it has succeeded, but a recovery or a restore has lost that outcome; "
-            f"`peercron job backfill {short_name(run['job'])}` runs its missing steps, and with --force all of them",
-        )
+    if job is not None and run["finished_at"] and not (repair := retry_of(state, run_id)).is_forced:
+        await prepare_retry(node_of(request), job, run["slot"], repair.origin)
     done = await commit(request, RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed))
     return _changed_run(state, str(done.value))
 

@@ -84,7 +84,10 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
         return page, missing(connection, history, window), happened
 
     page, lacking, happened = await history.ask(question)
-    views = (history_view(row, now) for row in (*live, *page.rows))
+    # A live run has a row too if another cluster has ended it, or if it has ended during the query.
+    ended = [row for row in page.rows if row.run_id not in state.runs]
+    ended_ids = {row.run_id for row in ended}
+    views = (history_view(row, now) for row in (*[row for row in live if row.run_id not in ended_ids], *ended))
     rows = await encoded_list((_with_spans(state, view) for view in views) if query.spans else views)
     events: list[api.IncidentView] = [
         {"at": instant(each.at_ms), "kind": each.kind, "what": each.what, "name": each.name} for each in happened

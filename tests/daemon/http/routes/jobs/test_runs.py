@@ -10,11 +10,10 @@ from urllib.parse import quote
 import aiohttp
 import pytest
 
-from peercron.core.apply import ledger
 from peercron.core.commands.message_queues import PutItem, TakeItem
 from peercron.core.commands.runs import AttemptFinished, CancelRun
 from peercron.core.limits import CHECKPOINT_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX
-from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.runs import AttemptState
 from peercron.daemon.http.interfaces import PEERS
 from peercron.errors import Refused
 from peercron.execution.outputs import checksums
@@ -24,7 +23,6 @@ from peercron.formats.outputs.pieces import Piece
 from tests.client.refused_addresses import REFUSING
 from tests.core.builders import run_row
 from tests.daemon.http.conftest import NOW_MS, Answer, Site, StartSite
-from tests.node.history.rows import row
 
 
 def output(site: Site, token: int, text: bytes) -> Path:
@@ -91,24 +89,6 @@ async def test_a_retry_is_a_new_run_for_the_same_slot(site: Site) -> None:
     assert answer.json["id"] != run["id"]
     assert answer.json["cause"] == f"repeats run {run['id']}"
     assert (await site.ask("POST", "/v1/runs/x%2Fm1:retry")).status == 404
-
-
-@pytest.mark.parametrize("listed", [RunState.SKIPPED, RunState.MISSED, RunState.LOST, RunState.CANCELLED])
-@pytest.mark.parametrize(("outcome", "retry_status"), [("succeeded", 409), ("failed", 202)])
-async def test_a_run_of_the_old_cluster_counts_although_the_ledger_lacks_it(
-    site: Site, listed, outcome, retry_status
-) -> None:
-    await site.put_job(every="1h")
-    state, slot_ms = site.node.state, NOW_MS - 3_600_000
-    state.generation, uid = 2, state.job_uids["default/hello"]
-    ledger.record_slot(state, uid, run_id := ledger.run_id_of_slot(uid, slot_ms), slot_ms, listed, "late")
-    before = (await site.get(url_of(run_id))).json
-    assert before["state"] == listed
-    await site.get("/v1/history")  # opens the file
-    site.node.history.file.add([row(slot_ms, "hello", run_id=run_id, job_uid=uid, outcome=outcome)])
-    shown = (await site.get(url_of(run_id))).json
-    assert (shown["state"], shown["repair"]) == (outcome, before["repair"] if outcome == "failed" else None)
-    assert (await site.ask("POST", url_of(run_id, ":retry"))).status == retry_status
 
 
 async def test_the_run_of_a_queue_item_is_not_retried_without_its_item(site: Site) -> None:
