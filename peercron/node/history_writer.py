@@ -37,7 +37,7 @@ from peercron.errors import Refused
 from peercron.node.history.audit_backlog import AuditBacklog
 from peercron.node.history.audit_table import AuditGap, audit_gaps
 from peercron.node.history.damage import Loss, aside_path, damage_of, delete
-from peercron.node.history.forks import Author, fork_of
+from peercron.node.history.forks import Author, Fork, fork_of
 from peercron.node.history.history_file import Answer, Gap, HistoryFile, Question
 from peercron.node.history.limits import (
     CHECK_EVERY_S,
@@ -172,6 +172,8 @@ class History:
             self._wake.set()
         if not rows:
             self._audit.add((), state)
+            if self._audit:
+                self._wake.set()
             return
         entries = [row for row in rows if type(row) is AuditEntry]
         self._audit.add(entries, state)
@@ -466,7 +468,9 @@ class History:
             await self._wake.wait()  # the admission is an incident, or comes with a snapshot
         self._is_pausing = False
         fork = fork_of(own.member, file.through_ms, file.audit_through, state.last_recoveries)
-        await loop.run_in_executor(self._writer, file.join, fork, self._behind_to_ms or 0, partial(_key_of, state))
+        await loop.run_in_executor(
+            self._writer, file.join, fork, self._behind_to_ms or 0, partial(_key_of, state, fork)
+        )
 
     async def _write_audit(self, file: HistoryFile, *, is_forced: bool) -> None:
         """Write the pending entries of the audit log. `is_forced`: even if there are none, note how far it is whole."""
@@ -482,7 +486,7 @@ class History:
         If the cluster was restored or recovered since the last call, all rows of its ledger count as new.
         """
         since_ms, gap_to_ms = file.through_ms, until_ms
-        if file.generation not in (0, state.generation):
+        if file.generation and not state.takeover_generation <= file.generation <= state.generation:
             since_ms, gap_to_ms = 0, file.first_ms() or until_ms
         # The ledgers of deleted jobs are dropped too. Then a file that has no rows yet cannot get all from the state.
         kept, is_whole = entries_kept(state), bool(since_ms) or len(state.deleted_jobs) < DELETED_JOBS_KEPT
@@ -540,9 +544,9 @@ def _stopper(closing: threading.Event) -> Callable[[], bool]:
     return lambda: closing.is_set() or began_s() + TRIM_S < monotonic()
 
 
-def _key_of(state: ClusterState, uid: str) -> str | None:
-    """Return the key of a job from an earlier generation. A later uid may mean another job in another cluster."""
-    if int(uid.partition("-")[0], 16) >> GENERATION_SHIFT >= state.generation - 1:
+def _key_of(state: ClusterState, fork: Fork, uid: str) -> str | None:
+    """Return the key of a job from before a recovery or a restore. A later uid may mean a different job in each."""
+    if int(uid.partition("-")[0], 16) >> GENERATION_SHIFT >= max(state.takeover_generation, fork.generation) - 1:
         return None
     job = state.jobs.get(uid)
     return job.key if job is not None else state.deleted_jobs.get(uid)

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from peercron.cli.root import cli
 from peercron.core.feature_level import LEVEL
+from peercron.execution.outputs.checksums import lacks_checksum
 from tests.e2e.processes import START_S, Cluster, Node, cluster_in, wait_for
 from tests.e2e.recorded_work import PRINTER, output_of, peercron, with_first_token, write_ballast
 
@@ -169,3 +170,39 @@ def test_the_histories_are_merged_if_the_old_majority_has_gone_on(
         assert recorded(survivor) == (all_jobs, all_jobs)
         assert survivor.get("/v1/history")["missing"] == []
         assert peercron(survivor, "run", "logs", old).stdout == output_of(old)
+
+
+def token_of(node: Node, run_id: str) -> int:
+    return node.get(f"/v1/runs/{run_id}")["attempts"][0]["token"]
+
+
+@pytest.mark.parametrize("has_audit_log", [True, False])
+def test_a_recovered_host_can_return_into_the_old_majority(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_audit_log: bool
+) -> None:
+    with cluster_in(tmp_path, flags=with_first_token(tmp_path, monkeypatch) if has_audit_log else ()) as cluster:
+        host, node, _ = cluster.nodes
+        wait_for_level(cluster)
+        wait_for(lambda: not has_audit_log or host.get("/v1/tokens")["tokens"], "the first token")
+        run_once(cluster, "early")
+        host.kill()
+        recover(host, "--force-new-cluster")
+        start(host)
+        alone = run_at(host, "alone")
+        token = token_of(host, alone)
+        run_at(node, "old")
+        wait_for(lambda: not any(map(lacks_checksum, host.data_dir.glob("output/*.log"))), "the sync of the output")
+        host.kill()
+        recover(host, "--from-peers")
+        start(host)
+        jobs = ["default/alone", "default/early", "default/old"]
+        expected = jobs, jobs if has_audit_log else []
+        wait_for(lambda: all(recorded(each) == expected for each in cluster.nodes), "the merged history")
+        assert token_of(node, run_at(node, "later")) > token, "a fenced resource would refuse the run"
+        assert peercron(node, "run", "logs", alone).stdout == output_of(alone)
+        before = recorded(node)
+        node.stop()
+        start(node)
+        assert recorded(node) == before
+        wait_for(lambda: all(each.get("/v1/history")["missing"] == [] for each in cluster.nodes), "no gap")
+        assert peercron(node, "events", "--kind", "audit").stderr == ""

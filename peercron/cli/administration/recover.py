@@ -37,6 +37,10 @@ START: Final = "Start this node as before."
 OTHERS_RETURN: Final = (
     "On each other host that still has its disk, stop the node and use --from-peers, so that its history is kept."
 )
+RECOVERY_UNDONE: Final = (
+    "This node is the only member of a recovered cluster. It can return into the old one, if that has a majority. "
+    "Its history is kept, and all its other changes since the recovery are lost."
+)
 OTHERS_LOST: Final = "Changes that only the other members have are lost. These can return only as new members."
 
 
@@ -251,16 +255,18 @@ def _go_on(member: Any, request: _Request) -> int:
 
 
 def _give_up_data(member: Any, request: _Request, *, is_damaged: bool) -> int:
-    if member.remains.was_alone and not member.remains.others:
+    is_alone = member.remains.was_alone and not member.remains.others
+    if is_alone and (is_damaged or not member.remains.configuration.recoveries):
         why = "this node was the only voter, so no other member can give it the data"
         raise DataDirError(f"{why}; nothing was changed; see `{request.command()}`")
     # Giving up intact data may cost the cluster its majority.
     warning = "The data of this node is intact. Without it, the other voters must have a majority."
+    warning = RECOVERY_UNDONE if is_alone else warning
     if not is_damaged and not _is_confirmed(member.cluster, request.confirm, warning):
         return request.unconfirmed
     first_step = member.remains.first_step  # it reads the files, which are about to move
     print_line(f"The old files are kept in {member.give_up_data(SystemClock().wall_ms())}.", err=True)
-    if is_damaged:
+    if is_damaged or is_alone:
         print_line(f"If no other member has intact data, see `{request.command()}`.", err=True)
     _advise_first(first_step)
     return _advise(f"{START} It takes the place of its old member, and gets the data from the others.")

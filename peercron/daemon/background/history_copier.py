@@ -95,15 +95,16 @@ class HistoryCopier:
         self._rests, self._next_rests = 0, 1
         #: The number of the checks so far, and that of the check which asks for final gaps again.
         self._looks = self._final_look = 0
-        #: The members as of the last check.
-        self._roster: list[tuple[str, int, bool, bool]] = []
+        #: The members, the generation and the feature level as of the last check.
+        self._roster: tuple[list[tuple[str, int, bool, bool]], int, int] = [], 0, 0
         #: (table, member, range, its rows) of each finished copy from another node's gap.
         self._copied: set[tuple[str, str, Range, int]] = set()
 
     async def look(self) -> None:
         """Fill the gaps, unless this check must be skipped after a failure."""
         state, history = self._node.state, self._node.history
-        roster = [(id_, member.session, member.open, id_ in state.drained) for id_, member in state.members.items()]
+        members = [(id_, member.session, member.open, id_ in state.drained) for id_, member in state.members.items()]
+        roster = members, state.generation, state.level
         history.copy_problem = copy_problem(self._node)
         self._looks += 1
         if roster != self._roster:

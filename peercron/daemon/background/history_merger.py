@@ -2,6 +2,9 @@
 
 No node knows that it lacks such rows, so no gap leads to them. Instead each member lists the forks that it has, and
 the others copy those that they have not.
+
+The cluster's generation must be later than that of each fork. Then its fencing tokens are the larger ones, queries
+reach the fork's audit entries, and all members know that there may be forks.
 """
 
 from __future__ import annotations
@@ -10,13 +13,17 @@ import logging
 import sqlite3
 from functools import partial
 
+from peercron.core.commands.merged_histories import RaiseGeneration
+from peercron.core.feature_level import objection
 from peercron.core.model.members import Member
 from peercron.daemon.background.history_pages import NotCopied, OtherHistories
-from peercron.errors import Refused
+from peercron.errors import ProposalError, Refused
 from peercron.formats.api.history import ROWS_PER_COPY_MAX
+from peercron.node.commit import TIMEOUT_S
 from peercron.node.history.audit_table import count_entries, noted
-from peercron.node.history.forks import Fork, forks, missing_forks
+from peercron.node.history.forks import Fork, forks, missing_forks, old_author
 from peercron.node.history.history_file import HistoryFile
+from peercron.node.merged_successes import close_repaired_problems
 from peercron.node.port import NodePort
 
 log = logging.getLogger(__name__)
@@ -32,19 +39,38 @@ class HistoryMerger:
         """Copy from each online member that may have further forks. Returns False if the caller should retry."""
         state = self._node.state
         online = [member for member in self._others.members() if member.open and member.info.id in state.seats]
-        # A cluster that was never recovered or restored expects no fork. It only asks members that may leave.
+        # In the first generation only an older release can keep a fork unknown. So ask only members that may leave.
         members = [member for member in online if state.generation > 1 or member.info.id in state.drained]
         try:
             done = [await self._merge_from(member) for member in members]
-            last_index = await self._node.history.ask(_last_forked_entry)
+            is_taken_over = await self._node.history.ask(old_author) is None
+            if held := await self._node.history.ask(forks):
+                await self._show_entries()
+                await self._update_state(held)
         except Refused as refused:
             return refused.code == "not_found"  # this node keeps no history
+        except ProposalError:
+            return False
         except (sqlite3.Error, OSError) as error:
             log.warning("history_not_written", extra={"reason": str(error)})
             return False
+        return is_taken_over and all(done)
+
+    async def _show_entries(self) -> None:
+        """Let the readers of the audit log use the file as far as it has entries of forks."""
+        await self._node.history.flush()
+        last_index = await self._node.history.ask(_last_forked_entry)
         if last_index and (event_log := self._node.state.event_log) is not None:
-            event_log.audit.changes.drop_through(last_index)  # so that readers use the file
-        return all(done)
+            event_log.audit.changes.drop_through(last_index)
+
+    async def _update_state(self, held: list[Fork]) -> None:
+        command = RaiseGeneration(max(fork.generation for fork in held))
+        if objection(self._node.state, command):
+            return  # the copier asks again at the next feature level
+        if command.above >= self._node.state.generation:
+            await self._node.propose(command, TIMEOUT_S)
+            log.warning("generation_raised", extra={"above": command.above})
+        await close_repaired_problems(self._node)
 
     async def _merge_from(self, member: Member) -> bool:
         history = self._node.history

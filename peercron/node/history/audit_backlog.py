@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.event_log import Event
 from peercron.core.model.history_rows import AuditEntry
 from peercron.node.history.audit_table import AuditBatch
@@ -34,6 +35,9 @@ class AuditBacklog:
         if entries:
             self._entries += entries
             self._first_index, self.last_index = self._first_index or entries[0].index, entries[-1].index
+        if state.index >> GENERATION_SHIFT > self._through >> GENERATION_SHIFT:
+            # The file must learn of a new generation even without an entry; see `Fork.generation`.
+            self._first_index, self.last_index = self._first_index or state.index, state.index
         self._through = state.index
         if len(self._entries) > AUDIT_WAITING_MAX:
             self._entries, self._after, self._after_ms = [], state.index, state.now_ms

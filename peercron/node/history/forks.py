@@ -11,6 +11,7 @@ import sqlite3
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Recovery
 from peercron.node.history.limits import FORKS_MAX
 from peercron.node.history.ranges import Range
@@ -51,6 +52,11 @@ class Fork(NamedTuple):
     @property
     def indexes(self) -> Range:
         return self.first_index, self.last_index
+
+    @property
+    def generation(self) -> int:
+        """The last generation of the other cluster that the member has seen."""
+        return (self.last_index >> GENERATION_SHIFT) + 1
 
 
 def fork_of(member: str, through_ms: int, last_index: int, recoveries: Sequence[Recovery]) -> Fork:
