@@ -60,7 +60,7 @@ def as_successor(settings: Settings, data_dir: DataDir) -> Settings:
     settings = replace(settings, role=settings.role or old.role, rejoin=True)
     if settings.expect:  # DNS has the other members
         return settings
-    known = dict.fromkeys((*old.peers, *settings.peers, *settings.join))
+    known = dict.fromkeys((*settings.join, *old.peers, *settings.peers))  # the old peers may be another cluster now
     if not (others := tuple(address for address in known if address != settings.self_address)):
         what = "this node must get its data from another member, but knows none; give its address instead of --peers"
         raise ConfigError([Problem("--join", what)])
