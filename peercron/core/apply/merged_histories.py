@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peercron.core.apply.alerts.problems import close_problems
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.merged_histories import RaiseGeneration, RecordSuccesses
@@ -22,6 +23,7 @@ def raise_generation(state: ClusterState, command: RaiseGeneration) -> Verdict:
         state.raised_generations += generation - state.generation
         state.generation = generation
         state.index = max(state.index, (generation - 1) << GENERATION_SHIFT)
+        forget_changes(state)  # watchers may know changes of the other cluster, so they must list the keys again
     return Done(state.index)
 
 

@@ -19,6 +19,7 @@ def test_a_raised_generation_has_larger_tokens_and_has_lost_no_attempt() -> None
     for above in (2, 2, 1, -5):
         done(state, RaiseGeneration(above))
         assert state.generation == 3
+    assert state.changes_floor == 2 << GENERATION_SHIFT, "a watcher of the other cluster must list the keys again"
     done(state, RunJob(put(state).key))
     assert attempt_of(only_run(state)).token > 2 << GENERATION_SHIFT
     assert not is_of_old_cluster(state, attempt_of(only_run(state, "before")))

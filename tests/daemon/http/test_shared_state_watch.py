@@ -176,6 +176,11 @@ async def test_a_cluster_with_old_members_cannot_stream_changes(site: Site) -> N
     assert (answer.status, answer.json["code"]) == (409, "unsupported")
 
 
+async def test_a_node_that_has_not_caught_up_blames_no_old_member(site: Site) -> None:
+    site.node.state.level, site.node.has_leader = 1, False
+    assert (await site.get(f"{STATE}?watch=1&from=5")).status == 503
+
+
 async def test_a_client_that_stops_watching_causes_no_error(
     site: Site, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
