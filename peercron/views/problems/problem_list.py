@@ -276,7 +276,10 @@ def _lost_members(state: ClusterState) -> Iterator[ListedProblem]:
     for name, member in offline.items():
         at_ms = member.expired_ms
         assert at_ms is not None, "the session of an offline member has an end"
-        yield ListedProblem(kind.value, name, at_ms, at_ms, "the node is offline", alert=problem_of(state, kind, name))
+        # A removed member is listed only for its attempts. Nobody can start it or remove it again.
+        id_, alert = member.info.id, problem_of(state, kind, name)
+        repair = ConfirmDown.of(state, id_) if state.seats and id_ not in state.seats else None
+        yield ListedProblem(kind.value, name, at_ms, at_ms, "the node is offline", alert=alert, known_repair=repair)
 
 
 def _disconnected(state: ClusterState, node_id: str) -> ListedProblem | None:

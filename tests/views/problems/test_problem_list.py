@@ -12,6 +12,7 @@ from peercron.core.commands.message_queues import PutItem, PutQueue, TakeItem
 from peercron.core.commands.runs import ExtendAttempt, RunJob
 from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.history_rows import Incident
+from peercron.core.model.members import Seat
 from peercron.core.model.policies import Backoff, Concurrency, Mode, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
@@ -152,6 +153,8 @@ def test_a_lost_node_and_its_disconnected_attempts_are_two_problems() -> None:
     running = [with_running_members(each, {"b"}) for each in listed(state)]
     assert [each.known_repair for each in running] == [Look(), ConfirmDown("b", "member")]
     assert finding_of(state, running[0], 0, NOW).advice == "see the log of the node"
+    state.seats = {"id-a": Seat("id-a", "a", "a:1")}
+    assert {repair for _, _, repair in shown(state)} == {ConfirmDown("b", "member")}, "b cannot be started or removed"
 
 
 def test_the_advice_for_a_lost_member_does_not_assume_how_it_was_started() -> None:
