@@ -57,8 +57,11 @@ JOBS_REMEMBERED_MAX: Final = 10_000
 _STEPS: Final = 100_000
 
 _ADD_INCIDENT: Final = "INSERT OR IGNORE INTO incidents VALUES (?, ?, ?, ?)"
-#: True for a run that has run again after a recovery or a restore. It replaces the earlier one, as in the ledger.
-_IS_RERUN: Final = f"excluded.token >> {GENERATION_SHIFT} > token >> {GENERATION_SHIFT}"
+#: True if this is the run to keep of a slot that has run in two generations: a success, and otherwise the later one.
+#: A repair would repeat a success that the history has dropped.
+_IS_RERUN: Final = (
+    f"(excluded.outcome = 0, excluded.token >> {GENERATION_SHIFT}) > (outcome = 0, token >> {GENERATION_SHIFT})"
+)
 #: True if the old cluster has seen a better end of a run that was live at a recovery: a success before a failure, a
 #: cancel and a loss, and then the later attempt. So all members keep the same end, whichever they have seen first.
 _IS_FOUND: Final = (

@@ -103,16 +103,20 @@ async def test_a_slot_that_has_run_in_the_lost_time_is_not_shown_as_missed(start
         assert (await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))).rows == [ran]
 
 
-async def test_all_members_keep_the_later_run_of_a_slot_that_has_run_again(start_site: StartSite) -> None:
+@pytest.mark.parametrize("first", ["succeeded", "timed_out"])
+@pytest.mark.parametrize("second", ["succeeded", "failed"])
+async def test_all_members_keep_the_success_of_a_slot_or_else_its_later_run(start_site: StartSite, first, second):
     survivor, returned = await recovered(start_site, 2)
     token = (1 << GENERATION_SHIFT) + 3
-    again = row(MONDAY, outcome="failed", exit_code=1, started_ms=END + 1, ended_ms=END + 2, token=token)
+    again = row(MONDAY, outcome=second, started_ms=END + 1, ended_ms=END + 2, token=token)
+    old = row(MONDAY, outcome=first, token=7)
+    kept = old if (first, second) == ("succeeded", "failed") else again
     survivor.node.history.file.add([again])
-    returned.node.history.file.add([row(MONDAY, token=7)])
+    returned.node.history.file.add([old])
     await copier(survivor).look()
     returned.node.history.file.add([again])
     for site in (survivor, returned):
-        assert (await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))).rows == [again]
+        assert (await site.node.history.ask(lambda found: newest_runs(found, Window(0, 2 * END), 9))).rows == [kept]
 
 
 @pytest.mark.parametrize("is_drained_first", [False, True])
@@ -140,7 +144,7 @@ async def test_an_end_that_a_member_has_seen_replaces_the_loss_of_that_run(
     start_site: StartSite, has_run_again, outcome
 ) -> None:
     survivor, returned = await recovered(start_site, 2)
-    seen = row(MONDAY, token=7)
+    seen = row(MONDAY, token=7, outcome="failed")
     lost = row(MONDAY, outcome=outcome, ended_ms=END + 2, token=7 + (has_run_again << GENERATION_SHIFT))
     survivor.node.history.file.add([lost])
     returned.node.history.file.add([seen, lost])
