@@ -21,6 +21,7 @@ from peercron.core.limits import (
     CHANGES_KEPT_BYTES,
     DELETED_JOBS_KEPT,
     FLOWS_KEPT_PER_JOB,
+    GENERATION_SHIFT,
     JOBS_MAX,
     LEDGER_KEPT,
     LEDGER_KEPT_PER_JOB,
@@ -251,7 +252,8 @@ def _attempts(state: ClusterState) -> Iterator[str]:
 
 def _is_slot_token(state: ClusterState, run: Run, attempt: Attempt) -> bool:
     """A rewind raises the tokens of slots, so that they still grow."""
-    return attempt.token == run.slot_ms or (state.rewind is not None and attempt.token > max(run.slot_ms, state.index))
+    token, index = (each % (1 << GENERATION_SHIFT) for each in (attempt.token, state.index))  # within their generations
+    return attempt.token == run.slot_ms or (state.rewind is not None and token > max(run.slot_ms, index))
 
 
 def _live_attempts(state: ClusterState) -> Iterator[str]:
