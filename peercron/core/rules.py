@@ -208,6 +208,8 @@ INTERRUPTIONS: Final = from_level(6)
 KEPT_CANCELLATIONS: Final = from_level(6)
 #: A late founder does not inherit the failure of its placeholder.
 LATE_FOUNDER_HEALTH: Final = from_level(6)
+#: A join takes the success of a run that it knows with another end, which a merged history has corrected.
+MERGED_JOIN_ENDS: Final = from_level(6)
 #: A young attempt has a `lost_after` too, and the lease of a member can grow.
 PATIENCE: Final = from_level(6)
 #: A forced recovery records where it has left the old cluster, and the drains of the members that it drops.

@@ -15,12 +15,12 @@ from typing import Final
 
 from peercron.core.limits import GENERATION_SHIFT, LEDGER_KEPT_PER_JOB
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.runs import LedgerEntry, Run, RunState
+from peercron.core.model.runs import UNREPORTED_STATES, LedgerEntry, Run
 from peercron.core.queries.runs import entries_of, find_run, runs_of
 from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
 from peercron.errors import Refused
 from peercron.node.history.history_file import Question
-from peercron.node.history.queries import rows_of_runs, runs_before_token
+from peercron.node.history.queries import foreign_runs, rows_of_runs
 from peercron.node.port import NodePort
 
 #: The lists of a job look at this many of its rows: a full ledger of each cluster.
@@ -50,8 +50,8 @@ async def merged_ledger(node: NodePort, key: str, uid: str) -> list[LedgerEntry 
 
 async def corrections(node: NodePort, listed: Sequence[tuple[str, str, int, str]]) -> dict[str, HistoryRow]:
     """Return run id -> row, where the history corrects a run. Each is given as (job key, run id, slot, its state)."""
-    outcomes = {run_id: outcome for _, run_id, _, outcome in listed if run_id not in node.state.runs}
-    runs = [each[:3] for each in listed if outcomes.get(each[1]) not in (None, RunState.SUCCEEDED)]
+    outcomes = {run_id: outcome for _, run_id, _, outcome in listed}
+    runs = [each[:3] for each in listed if each[3] in UNREPORTED_STATES]
     rows = await _ask(node, partial(rows_of_runs, runs=runs)) if runs else []
     return {row.run_id: row for row in rows if _corrects(row, outcomes[row.run_id])}
 
@@ -63,8 +63,8 @@ async def ends_of_live_runs(node: NodePort, runs: Sequence[Run]) -> list[History
 
 async def _lacking_rows(node: NodePort, key: str, uid: str) -> dict[str, HistoryRow]:
     """Return run id -> row, the oldest end first, for the runs or ends that the ledger lacks in the time it covers."""
-    token = (node.state.generation - 1) << GENERATION_SHIFT
-    rows = await _ask(node, partial(runs_before_token, key=key, uid=uid, token=token, limit=ROWS_COMPARED))
+    tokens = (node.state.generation - 1) << GENERATION_SHIFT, node.state.index
+    rows = await _ask(node, partial(foreign_runs, key=key, uid=uid, own_tokens=tokens, limit=ROWS_COMPARED))
     if not rows:
         return {}
     state = node.state
@@ -76,7 +76,8 @@ async def _lacking_rows(node: NodePort, key: str, uid: str) -> dict[str, History
 
 
 def _corrects(row: HistoryRow, listed: str) -> bool:
-    return row.attempts > 0 and listed not in (row.outcome, RunState.SUCCEEDED)
+    """Return whether the row has a run that the state lacks, or an end that no node has reported to this cluster."""
+    return row.attempts > 0 and listed != row.outcome and (not listed or listed in UNREPORTED_STATES)
 
 
 def _end_ms(run: Run | LedgerEntry | HistoryRow) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import product
 from typing import Final
 
@@ -19,7 +20,7 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import Success
-from peercron.core.model.runs import RunState
+from peercron.core.model.runs import UNREPORTED_STATES, RunState
 from peercron.core.queries.admission import retry_of
 from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.queries.slot_outcomes import jobs_of_slot, ledger_lacks_through_ms
@@ -42,10 +43,7 @@ async def successes_of_slot(node: NodePort, job: Job, slot_ms: int, origin: str)
     with suppress(Refused):  # the state is all that is known now
         of_jobs = await node.history.ask(lambda connection: [_rows(connection, each, slot_ms) for each in jobs])
         async for rows in iterate_cooperatively(of_jobs):
-            async for row in iterate_cooperatively(_successful(rows)):
-                if _is_lacking(node.state, row.run_id) and _has_done(node.state, row, origin, rows):
-                    found.append(Success(row.run_id, slot_ms, origin))
-                    break
+            found += await _success_among(node, rows, origin)
     return found
 
 
@@ -74,14 +72,22 @@ async def prepare_retry(node: NodePort, job: Job, slot_ms: int, origin: str) -> 
     await record_successes(node, [*of_steps, *await successes_of_joins(node, job, [slot_ms])])
 
 
-async def close_repaired_problems(node: NodePort) -> None:
-    """Record the successes of the slots that open problems call failed or missed. Raises as `record_successes`."""
-    async for problem in iterate_cooperatively(tuple(node.state.problems.values())):
+async def close_repaired_problems(node: NodePort, checked: set[str]) -> None:
+    """Record the successes of the slots that open problems call failed or missed. Raises as `record_successes`.
+
+    A reported failure needs a later success. `checked` remembers the runs of the problems that need no second look.
+    """
+    problems = [each for each in node.state.problems.values() if each.kind in (ProblemKind.FAILED, ProblemKind.MISSED)]
+    checked.intersection_update(problem.run_id for problem in problems)
+    async for problem in iterate_cooperatively(each for each in problems if each.run_id not in checked):
         state = node.state
-        job = state.jobs.get(state.job_uids.get(problem.subject, ""))
-        if problem.kind in (ProblemKind.FAILED, ProblemKind.MISSED) and job and find_entry(state, problem.run_id):
+        job, entry = state.jobs.get(state.job_uids.get(problem.subject, "")), find_entry(state, problem.run_id)
+        if job is not None and entry is not None:
             origin = retry_of(state, problem.run_id).origin
-            await record_successes(node, await successes_of_slot(node, job, problem.slot_ms, origin))
+            rows = await node.history.ask(partial(_rows, job=job, slot_ms=problem.slot_ms))
+            since_ms = 0 if entry.outcome in UNREPORTED_STATES else entry.decided_ms
+            await record_successes(node, await _success_among(node, rows, origin, since_ms))
+        checked.add(problem.run_id)
 
 
 async def record_successes(node: NodePort, successes: Sequence[Success]) -> None:
@@ -102,6 +108,15 @@ async def record_successes(node: NodePort, successes: Sequence[Success]) -> None
         if refused.code != "unsupported":
             raise
         raise Refused("conflict", f"{lost}, so this request could repeat it; upgrade all members first") from None
+
+
+async def _success_among(node: NodePort, rows: list[HistoryRow], origin: str, since_ms: int = 0) -> list[Success]:
+    """Return at most one success that the ledger lacks, among the rows of one job and slot."""
+    async for row in iterate_cooperatively(_successful(rows)):
+        state = node.state
+        if row.ended_ms >= since_ms and _is_lacking(state, row.run_id) and _has_done(state, row, origin, rows):
+            return [Success(row.run_id, row.slot_ms, origin)]
+    return []
 
 
 def _rows(connection: sqlite3.Connection, job: Job, slot_ms: int) -> list[HistoryRow]:

@@ -190,11 +190,19 @@ def show(run_id: str) -> None:
         ("finished", in_zone(row["finished_at"])),
         ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
         *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
+        ("attempts", _old_attempts(row)),
         *_shard_lines(row),
         ("contenders", ", ".join(row.get("asked", ()))),
         ("output", (plain_output(row["output_tail"]) if terminal_width(options) else row["output_tail"]).rstrip()),
     ]
     print_record(options, row, lines, name="id")
+
+
+def _old_attempts(row: RunView) -> str:
+    if (old := row.get("attempt_summary")) is None:
+        return ""
+    code = "" if old["exit_code"] is None else f", exit {old['exit_code']}"
+    return f"{old['attempts']} on {_node(row)}{code}  (only the history has this run)"
 
 
 def _shard_lines(row: RunView) -> list[tuple[str, str]]:
@@ -314,7 +322,8 @@ def retry(run_id: str, follow: bool, alone: bool, failed: bool) -> int:
 
     This creates a new run, with the same parameters if they are still known. The overlap policy of the job applies. The
     ledger keeps the outcome of the finished run. Jobs that depend on this job follow for the same slot. If another
-    run has succeeded for the slot, the new run is skipped; to repeat a success, retry that run.
+    run has succeeded for the slot, the new run is skipped and the later steps go on. To repeat a success, retry that
+    run; if only the history has it, use `job backfill --force`.
     """
     from peercron.formats.api import runs as api
 

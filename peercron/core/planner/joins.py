@@ -13,7 +13,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Pairing, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.joins import find_join_slot, job_of, outcomes_by_slot, scheduled_jobs
+from peercron.core.queries.joins import find_join_slot, is_same_end, job_of, outcomes_by_slot, scheduled_jobs
 from peercron.core.schedule.pairing import (
     is_slot,
     join_slots_of,
@@ -140,7 +140,9 @@ class JoinSlots:
         """Return whether a join slot is not decided yet, or would get this end."""
         join_slot = find_join_slot(self._state, self._job.uid, pairing.slot_ms)
         is_used = (end.job_key, end.slot_ms) in pairing.slots
-        return join_slot is None or (is_used and all(each.run_id != end.run_id for each in join_slot.ends))
+        return join_slot is None or (
+            is_used and not any(is_same_end(self._state, each, end) for each in join_slot.ends)
+        )
 
     def _partners(self, join_slot_ms: int) -> list[Partner]:
         join_slot = find_join_slot(self._state, self._job.uid, join_slot_ms)

@@ -163,7 +163,7 @@ def _has_succeeded(state: ClusterState, job_uid: str, slot_ms: int) -> bool:
 
 
 def _too_old(results: EarlierResults, key: str) -> str:
-    return f"{results.name(last_key(key))} succeeded for this slot long ago, and its result is no longer kept"
+    return f"{results.name(last_key(key))} had already succeeded for this slot, and its result is no longer kept"
 
 
 def _note_old_success(results: EarlierResults, state: ClusterState, key: str, reason: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.dependencies import NOT_NEEDED
@@ -139,6 +140,12 @@ def outcomes_by_slot(state: ClusterState, key: str) -> Mapping[int, LedgerEntry]
     """Return slot -> the job's newest ledger entry. See `is_silent` for the entries that do not count."""
     uid = state.job_uids[key]
     return _Outcomes(uid, state.ledger.get(uid, ()))
+
+
+def is_same_end(state: ClusterState, known: UpstreamEnd, end: UpstreamEnd) -> bool:
+    """Return whether an end tells a join nothing new. A slot that it knows as missed may have a merged success."""
+    is_better = end.state is RunState.SUCCEEDED and known.state is not RunState.SUCCEEDED
+    return known.run_id == end.run_id and not (is_better and state.level in rules.MERGED_JOIN_ENDS)
 
 
 def end_of_entry(state: ClusterState, key: str, entry: LedgerEntry) -> UpstreamEnd:

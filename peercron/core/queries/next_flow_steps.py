@@ -126,7 +126,13 @@ def without_successes(
         return again
     done.update(merged)
     once = (Require.ALL_SUCCEEDED, Require.ALL_DONE)
-    return [key for key in again if key not in done or job_of(state, key).definition.require not in once]
+    left: dict[str, None] = {}
+    for key in again:
+        definition = job_of(state, key).definition
+        is_idle = definition.require is Require.ANY_SUCCEEDED and left.keys().isdisjoint(definition.after)
+        if key not in done or not (definition.require in once or (is_idle and key in merged)):
+            left[key] = None
+    return list(left)
 
 
 def waits_for_repair(state: ClusterState, known: KnownFlow) -> bool:

@@ -110,6 +110,8 @@ class HistoryCopier:
         if roster != self._roster:
             self._roster, self._rests, self._next_rests, self._final_look = roster, 0, 1, 0
             self._is_merged = False
+        if not self._looks % READ_LOOKS:
+            await self._merger.close_problems()
         if self._rests:
             self._rests -= 1
             return

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import logging
 import sqlite3
+from contextlib import suppress
 from functools import partial
 
 from peercron.core.commands.merged_histories import RaiseGeneration
@@ -34,10 +35,13 @@ class HistoryMerger:
 
     def __init__(self, node: NodePort, others: OtherHistories) -> None:
         self._node, self._others = node, others
+        #: See `close_repaired_problems`.
+        self._checked: set[str] = set()
 
     async def merge(self) -> bool:
         """Copy from each online member that may have further forks. Returns False if the caller should retry."""
         state = self._node.state
+        self._checked.clear()
         online = [member for member in self._others.members() if member.open and member.info.id in state.seats]
         # In the first generation only an older release can keep a fork unknown. So ask only members that may leave.
         members = [member for member in online if state.generation > 1 or member.info.id in state.drained]
@@ -46,7 +50,7 @@ class HistoryMerger:
             is_taken_over = await self._node.history.ask(old_author) is None
             if held := await self._node.history.ask(forks):
                 await self._show_entries()
-                await self._update_state(held)
+                await self._raise_generation(held)
         except Refused as refused:
             return refused.code == "not_found"  # this node keeps no history
         except ProposalError:
@@ -56,6 +60,12 @@ class HistoryMerger:
             return False
         return is_taken_over and all(done)
 
+    async def close_problems(self) -> None:
+        """Close the problems of slots that have succeeded in another cluster, or in the time that a restore lost."""
+        if self._node.state.generation > 1:
+            with suppress(Refused, ProposalError):  # the next call tries again
+                await close_repaired_problems(self._node, self._checked)
+
     async def _show_entries(self) -> None:
         """Let the readers of the audit log use the file as far as it has entries of forks."""
         await self._node.history.flush()
@@ -63,14 +73,12 @@ class HistoryMerger:
         if last_index and (event_log := self._node.state.event_log) is not None:
             event_log.audit.changes.drop_through(last_index)
 
-    async def _update_state(self, held: list[Fork]) -> None:
+    async def _raise_generation(self, held: list[Fork]) -> None:
         command = RaiseGeneration(max(fork.generation for fork in held))
-        if objection(self._node.state, command):
-            return  # the copier asks again at the next feature level
-        if command.above >= self._node.state.generation:
+        # If a member is too old for it, the copier asks again at the next feature level.
+        if command.above >= self._node.state.generation and not objection(self._node.state, command):
             await self._node.propose(command, TIMEOUT_S)
             log.warning("generation_raised", extra={"above": command.above})
-        await close_repaired_problems(self._node)
 
     async def _merge_from(self, member: Member) -> bool:
         history = self._node.history

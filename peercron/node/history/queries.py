@@ -170,15 +170,12 @@ def rows_of_runs(connection: sqlite3.Connection, runs: Iterable[tuple[str, str, 
     return rows
 
 
-def runs_before_token(connection: sqlite3.Connection, key: str, uid: str, token: int, limit: int) -> list[HistoryRow]:
-    """Return the runs with a smaller fencing token, among a job's `limit` rows with the newest slots.
-
-    All slices are included, because their token is their slot.
-    """
+def foreign_runs(connection: sqlite3.Connection, key: str, uid: str, own_tokens: Range, limit: int) -> list[HistoryRow]:
+    """Return the runs whose fencing token is outside a range, among a job's `limit` rows with the newest slots."""
     found = connection.execute(
         f"SELECT * FROM (SELECT {_COLUMNS} FROM jobs CROSS JOIN runs ON job = jobs.id WHERE key = ? AND uid = ?"  # noqa: S608
-        " ORDER BY slot_ms DESC LIMIT ?) WHERE attempts > 0 AND (token < ? OR token = slot_ms)",
-        (key, uid, limit, token),
+        " ORDER BY slot_ms DESC LIMIT ?) WHERE attempts > 0 AND token NOT BETWEEN ? AND ?",
+        (key, uid, limit, *own_tokens),
     )
     return [_row(*values) for values in found]
 

@@ -10,6 +10,7 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
+from peercron.core.queries.joins import outcomes_by_slot
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.revisions import find_revision
@@ -154,6 +155,8 @@ def _repair_beyond_ledger(
     if job.definition.mode is Mode.PARALLEL and problem.kind == ProblemKind.FAILED:
         return Look(run=problem.run_id)  # the history does not know which shards have succeeded
     if job.definition.after:
+        if state.generation > 1 and slot_ms in outcomes_by_slot(state, job.key):  # this cluster has skipped the step
+            return repair_of_step(state, job.key, slot_ms)
         return Look(run=problem.run_id)  # a backfill would repeat the steps before it
     if allows_backfill(job):
         # Only an unbroken series is safe: the slots in between are unknown.

@@ -308,6 +308,7 @@ def test_logs_find_a_run_that_only_the_history_has(shell: Shell) -> None:
     shell.node.history.file.add([row(NOW_MS - 90_000, token=7), missed])
     (shell.node.folder / "7.log").write_text("done\n")
     assert shell.ok("job", "logs", "a") == "done\n"
+    assert "1 on n1, exit 0" in shell.ok("run", "show", f"uid-a/{NOW_MS - 90_000}")
 
 
 def test_logs_print_the_newest_output(shell: Shell) -> None:

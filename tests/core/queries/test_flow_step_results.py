@@ -200,7 +200,7 @@ def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_says_s
     if not is_kept:
         del state.ended_runs[job(state, "extract").uid], state.ended_flows[job(state, "extract").uid]
     done(state, Backfill("default/extract", (1,), judged_index=state.index))
-    missing = "extract succeeded for this slot long ago, and its result is no longer kept"
+    missing = "extract had already succeeded for this slot, and its result is no longer kept"
     assert got(state) == (({"extract": {"rows": 5}}, "") if is_kept else ({}, missing))
 
 
@@ -227,7 +227,7 @@ def test_the_retry_of_a_step_has_its_results_although_a_repetition_before_it_has
         uid = job(state, "extract").uid
         state.ended_runs[uid] = state.ended_runs[uid][1:]
     done(state, RunJob("default/load", again=load))
-    missing = "extract succeeded for this slot long ago, and its result is no longer kept"
+    missing = "extract had already succeeded for this slot, and its result is no longer kept"
     assert got(state) == (({"extract": {"rows": 5}}, "") if is_kept else ({}, missing))
 
 

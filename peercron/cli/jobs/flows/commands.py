@@ -230,7 +230,7 @@ def retry(name: str, slot: GivenTime | None, start: str | None, dry_run: bool) -
         return
     again, kept = (", ".join(map(short_name, keys)) for keys in (steps["again"], steps["kept"]))
     would = "would run" if dry_run else "runs"
-    print_message(options, f"flow {_title(row)}: {would} {again}{'; keeps ' * bool(kept)}{kept}")
+    print_message(options, f"flow {_title(row)}: {would} {again or 'no step'}{'; keeps ' * bool(kept)}{kept}")
 
 
 def _step_named(row: FlowView, name: str) -> str:

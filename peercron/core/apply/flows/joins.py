@@ -40,6 +40,7 @@ from peercron.core.queries.joins import (
     find_join_slot,
     has_schedule,
     is_join,
+    is_same_end,
     job_of,
     outcomes_by_slot,
 )
@@ -228,8 +229,10 @@ def _update_join_slot(
     state: ClusterState, job: Job, join_slot: JoinSlot, ends: tuple[UpstreamEnd, ...], events: Counter[str]
 ) -> None:
     """Give a join slot these ends. Run or skip the join if it is new, or all its `awaited` jobs have ended again."""
-    before = {end.job_key: end.run_id for end in join_slot.ends}
-    changed = [end.job_key for end in ends if before.get(end.job_key) != end.run_id]
+    before = {end.job_key: end for end in join_slot.ends}
+    changed = [
+        end.job_key for end in ends if end.job_key not in before or not is_same_end(state, before[end.job_key], end)
+    ]
     if not changed:
         return
     if job.definition.require is Require.ALL_SUCCEEDED:

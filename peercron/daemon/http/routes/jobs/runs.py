@@ -21,6 +21,8 @@ from peercron.core.names import short_name
 from peercron.core.queries import runs as run_queries
 from peercron.core.queries.admission import retry_of
 from peercron.core.queries.incoming_payloads import payload_of
+from peercron.core.queries.jobs_of_flow import first_job
+from peercron.core.queries.joins import job_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.daemon.http.auth import authenticate_attempt, catch_up_for_attempt
@@ -47,6 +49,7 @@ from peercron.views import json_rows
 from peercron.views.history import any_run_view
 from peercron.views.problems.advice import repair_of_ended_run
 from peercron.views.problems.repairs import repair_view
+from peercron.views.problems.run_repairs import allows_backfill
 from peercron.views.shard_summaries import shard_rows
 
 #: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
@@ -186,12 +189,10 @@ async def _run_to_retry(node: NodePort, run_id: str) -> api.RunView:
         old = await find_old_run(node, run_id)
     if old is None or old.job_key not in node.state.job_uids:
         raise RunNotFound(run_id)
-    name = short_name(old.job_key)
-    raise Refused(
-        "not_found",
-        f"cannot retry run {run_id}: only the history has it, without its params; "
-        f"use `peercron job run {name}`, or `peercron job backfill {name}` for a slot of its schedule",
-    )
+    first, advice = first_job(node.state, old.job_key), f"`peercron job run {short_name(old.job_key)}` starts a new run"
+    if allows_backfill(job_of(node.state, first)):
+        advice += f", and `peercron job backfill {short_name(first)}` repairs a slot"
+    raise Refused("not_found", f"cannot retry run {run_id}: only the history has it, without its params; {advice}")
 
 
 @serves_response(api.READ_PAYLOAD)

@@ -7,12 +7,16 @@ from urllib.parse import quote
 import pytest
 
 from peercron.core.apply import ledger
-from peercron.core.commands.runs import CancelRun
+from peercron.core.apply.flows.downstream_jobs import notify_followers
+from peercron.core.commands.runs import Backfill, CancelRun
 from peercron.core.limits import RUNS_KEPT_PER_JOB
-from peercron.core.model.runs import RunState
+from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.planner.joins import JoinSlots
+from peercron.daemon.background.history_copier import READ_LOOKS
 from peercron.node.merged_successes import close_repaired_problems
 from peercron.views.json_rows import instant
+from tests.core.builders import finished
+from tests.daemon.background.test_history_copier import copier
 from tests.daemon.http.conftest import NOW_MS, Site
 from tests.daemon.http.routes.jobs.test_flows import end, failed_flow, place, states, url_of
 from tests.node.history.rows import MINUTE, row
@@ -32,7 +36,8 @@ async def merge(site: Site, job: str, slot_ms: int, name: str = "", **changes) -
 
 def miss(site: Site, job: str, slot_ms: int, outcome: RunState = RunState.MISSED) -> str:
     uid = site.node.state.job_uids[f"default/{job}"]
-    ledger.record_slot(site.node.state, uid, f"{uid}/{slot_ms}", slot_ms, outcome, "late", notifies=False)
+    ledger.record_slot(site.node.state, uid, f"{uid}/{slot_ms}", slot_ms, outcome, "late")
+    notify_followers(site.node.state)
     return f"{uid}/{slot_ms}"
 
 
@@ -42,6 +47,17 @@ async def listed(site: Site, path: str) -> list[tuple[str, str]]:
 
 async def retry(site: Site, run_id: str):
     return await site.ask("POST", f"/v1/runs/{quote(run_id, safe='')}:retry")
+
+
+async def put_join(site: Site) -> None:
+    for name in "ab":
+        await site.put_job(name, every="1h")
+    await site.put_job("join", every=None, after=["a", "b"])
+
+
+async def pair(site: Site) -> None:
+    state = site.node.state
+    await site.node.do(JoinSlots(state, state.jobs[state.job_uids["default/join"]], NOW_MS).command()[0])
 
 
 def live_jobs(site: Site) -> list[str]:
@@ -105,7 +121,7 @@ async def test_a_run_that_was_live_at_the_split_counts_once(site: Site) -> None:
     assert (await site.get("/v1/jobs/hello/ledger")).json["ledger"] == []
     assert (await site.get("/v1/report")).json["counts"] == {"succeeded": 0, "running": 1}
     await site.node.do(CancelRun(run["id"]))
-    await site.node.finish_attempt(run["id"], exit_code=143)
+    await site.node.do(finished(site.node.state.runs[run["id"]], AttemptState.CANCELLED))
     assert [await listed(site, path) for path in paths] == [[(run["id"], "succeeded")]] * 3
 
 
@@ -186,23 +202,78 @@ async def test_a_run_that_only_the_history_has_says_how_to_repeat_it(site: Site)
 
 @pytest.mark.parametrize(("outcome", "live"), [("succeeded", []), ("failed", ["join"])])
 async def test_a_backfill_leaves_out_a_join_of_the_old_cluster(site: Site, outcome, live) -> None:
-    for name in "ab":
-        await site.put_job(name, every="1h")
-    await site.put_job("join", every=None, after=["a", "b"])
+    await put_join(site)
     await merge(site, "join", SLOT_MS, "e900", outcome=outcome)
     for name in "ab":
         await site.ask("POST", f"/v1/jobs/{name}:backfill", {"from": instant(SLOT_MS), "to": instant(SLOT_MS)})
         await place(site)
         await end(site, name)
-    state = site.node.state
-    await site.node.do(JoinSlots(state, state.jobs[state.job_uids["default/join"]], NOW_MS).command()[0])
+    await pair(site)
     assert live_jobs(site) == live
 
 
 @pytest.mark.parametrize(("outcome", "problems"), [("succeeded", 0), ("failed", 1)])
 async def test_a_merged_success_ends_the_problem_of_a_missed_slot(site: Site, outcome, problems) -> None:
     await site.put_job(every="1h")
-    miss(site, "hello", SLOT_MS)
     await merge(site, "hello", SLOT_MS, outcome=outcome)
-    await close_repaired_problems(site.node)
+    await (copying := copier(site)).look()
+    miss(site, "hello", SLOT_MS)  # as after a restore
+    for _ in range(READ_LOOKS):
+        await copying.look()
     assert len(site.node.state.problems) == problems
+
+
+@pytest.mark.parametrize(("ended_ms", "problems"), [(NOW_MS - 1, 1), (NOW_MS + 1, 0)])
+async def test_only_a_later_success_ends_the_problem_of_a_failure(site: Site, ended_ms, problems) -> None:
+    await site.put_job(every="1h")
+    run = await site.run_job()
+    await end(site, "hello", exit_code=1)
+    await merge(site, "hello", NOW_MS, run["id"].partition("/")[2], ended_ms=ended_ms, token=900)
+    await close_repaired_problems(site.node, set())
+    assert len(site.node.state.problems) == problems
+    assert await listed(site, "/v1/jobs/hello/runs") == [(run["id"], "failed")]
+
+
+async def missed_join(site: Site) -> list[str]:
+    """Let the old cluster run the jobs before a join, whose slots this cluster has missed. Return these runs."""
+    await put_join(site)
+    for name in "ab":
+        miss(site, name, SLOT_MS)
+    await pair(site)
+    return [await merge(site, name, SLOT_MS) for name in "ab"]
+
+
+async def test_the_advice_of_the_report_runs_a_join_that_has_failed_in_the_old_cluster(site: Site) -> None:
+    await missed_join(site)
+    await merge(site, "join", SLOT_MS, "e900", outcome="failed")
+    await close_repaired_problems(site.node, set())
+    for _ in range(2):
+        troubles = (await site.get("/v1/report")).json["troubles"]
+        (command,) = {each["command"] for each in troubles}
+        assert command.startswith("peercron run retry ")
+        await retry(site, command.split()[3])
+        await pair(site)
+    assert live_jobs(site) == ["join"]
+
+
+async def test_at_level_5_a_join_takes_no_second_end_of_a_run(site: Site) -> None:
+    runs = await missed_join(site)
+    site.node.state.level = 5
+    for name, run_id in zip("ab", runs, strict=True):
+        await site.node.do(Backfill(f"default/{name}", (SLOT_MS,), old_successes=((SLOT_MS, run_id),)))
+    await pair(site)
+    assert live_jobs(site) == []
+
+
+async def test_the_retry_of_a_merged_step_names_the_first_job(site: Site) -> None:
+    await failed_flow(site)
+    answer = await retry(site, await merge(site, "load", SLOT_MS, "e900", outcome="failed"))
+    assert "peercron job backfill extract" in answer.text
+
+
+async def test_a_dry_run_keeps_a_merged_step_that_any_success_starts(site: Site) -> None:
+    flow = await failed_flow(site)
+    await site.put_job("load", every=None, after=["clean_a", "clean_b"], require="any_succeeded")
+    for name in ("clean_a", "load"):
+        await merge(site, name, NOW_MS, "e900", flow=flow["id"])
+    assert (await site.ask("POST", url_of(flow, ":retry"), {"dry_run": True})).json["again"] == []
