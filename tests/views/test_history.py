@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from peercron.core.commands.runs import RunJob
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.model.runs import Run, RunState
-from peercron.views.history import history_view, run_of_row
+from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.queries.history_rows import row_of_run
+from peercron.core.queries.runs import find_entry
+from peercron.views.history import any_ledger_view, any_run_view, history_view, run_of_row
 from peercron.views.json_rows import instant
-from tests.core.builders import NOW
+from tests.core.builders import NOW, cluster, done, finished, only_run, put, run_row, started
 
 ROW = HistoryRow(
     "1/1",
@@ -83,3 +86,20 @@ def test_a_dropped_run_is_restored_from_its_row_without_its_attempts() -> None:
 
 def test_the_view_has_the_revision_number_of_a_row_that_knows_it() -> None:
     assert history_view(replace(ROW, revision_number=3), NOW)["revision_number"] == 3
+
+
+def test_a_row_of_the_history_looks_like_its_run_and_its_ledger_entry() -> None:
+    state = cluster("db.example.org")
+    done(state, RunJob(put(state).key))
+    done(state, started(run := only_run(state)))
+    done(state, finished(run, AttemptState.FAILED, exit_code=3, output_tail="error: no disk\n"))
+    kept = row_of_run(state, run := run_row(state, run.id))
+    assert any_ledger_view(state, kept) == any_ledger_view(state, find_entry(state, run.id))
+    whole, old = any_run_view(state, run), any_run_view(state, kept)
+    assert old == whole | {
+        "attempts": [],
+        "output_tail": "",
+        "attempt_summary": {"attempts": 1, "nodes": ["db.example.org"], "exit_code": 3},
+        "started_at": whole["attempts"][0]["started_at"],
+    }
+    assert not {"attempt_summary", "error"} & any_run_view(state, replace(kept, outcome="missed", attempts=0)).keys()
