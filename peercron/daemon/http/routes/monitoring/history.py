@@ -84,8 +84,10 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
         return page, missing(connection, history, window), happened
 
     page, lacking, happened = await history.ask(question)
-    # A live run has a row too if another cluster has ended it, or if it has ended during the query.
-    ended = [row for row in page.rows if row.run_id not in state.runs]
+    # A live run has a row too if another cluster has ended it. It is still live here. But a node without a leader may
+    # not have applied the end of its own log again, and then the row is newer than the state.
+    trusts_state = state.generation > 1 and node_of(request).leader() is not None
+    ended = [row for row in page.rows if not (trusts_state and row.run_id in state.runs)]
     ended_ids = {row.run_id for row in ended}
     views = (history_view(row, now) for row in (*[row for row in live if row.run_id not in ended_ids], *ended))
     rows = await encoded_list((_with_spans(state, view) for view in views) if query.spans else views)

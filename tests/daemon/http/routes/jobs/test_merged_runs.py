@@ -277,3 +277,12 @@ async def test_a_dry_run_keeps_a_merged_step_that_any_success_starts(site: Site)
     for name in ("clean_a", "load"):
         await merge(site, name, NOW_MS, "e900", flow=flow["id"])
     assert (await site.ask("POST", url_of(flow, ":retry"), {"dry_run": True})).json["again"] == []
+
+
+@pytest.mark.parametrize("generation", [1, 2])
+async def test_a_node_that_has_yet_to_apply_its_log_lists_the_ends_in_its_history(site: Site, generation) -> None:
+    await site.put_job(every="1h")
+    run = await site.run_job()
+    await merge(site, "hello", run["slot"], run["id"].partition("/")[2], ended_ms=NOW_MS)
+    site.node.state.generation, site.node.has_leader = generation, False
+    assert await listed(site, "/v1/history?consistency=stale") == [(run["id"], "succeeded")]
