@@ -164,7 +164,7 @@ class PayloadView(TypedDict):
 
 
 class AttemptSummary(TypedDict):
-    """What the history keeps of the attempts of a run.
+    """The attempts of a run, as the history keeps them.
 
     exit_code: that of the last attempt; null: it had none, or it is not known
     """
