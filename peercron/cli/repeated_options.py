@@ -8,15 +8,27 @@ from typing import Final
 
 import click
 
-#: These commands only warn, and take the last value. Each is named by its words, or by its last word. Any other
-#: command refuses. So does `export`, because its output may be the only copy of the jobs.
-_WARNING_ONLY: Final = frozenset({
-    # They only read, and an alias may have given the first value.
-    "check", "events", "explain", "grep", "history", "list", "logs", "next", "report", "runs", "shards", "show",
-    "simulate", "top", "watch",
-    # They start a node, which must still start after an upgrade if its unit overrides a setting.
-    "demo", "node", "service install", "worker",
-})  # fmt: skip
+#: Command -> its options that refuse a second value, because data is at stake. They say what runs, what guards it, or
+#: what is changed or copied, and the user may have meant both values. All other options warn, and take the last value:
+#: an alias, a wrapper or a unit may have given the first.
+_REFUSING: Final = {
+    "crontab import": "--host --namespace --owner",
+    "exec": "--script --shell",
+    "flow cancel": "--slot",
+    "flow retry": "--from --slot",
+    "job add": "--after --at --class --http-url --lock --no-retry-codes --queue --script --shell --where",
+    "job backfill": "--from --to",
+    "job export": "--namespace --owner --tag",
+    "queue cancel": "--key",
+    "queue put": "--group --key",
+    "queue reschedule": "--key",
+    "recover": "--backup-dir --confirm --data-dir",
+    "state put": "--if-revision",
+    "state rm": "--if-revision",
+    "state set": "--if-revision",
+    "token create": "--group --namespace --out",
+    "worker remove": "--group",
+}
 
 
 def check_repeated_options(root: click.Context, command: click.Command, words: Sequence[str]) -> None:
@@ -33,7 +45,7 @@ def check_repeated_options(root: click.Context, command: click.Command, words: S
         ctx = _context(root, default, words[0])
     for flag, count in _repeated(ctx, args):
         message = f"{flag} takes one value, but got {count}"  # without the values, which may be secret
-        if _WARNING_ONLY.isdisjoint((names[-1], " ".join(names))):
+        if flag in _REFUSING.get(" ".join(names), "").split():
             raise click.UsageError(f"{message}; give it once", ctx)
         click.echo(f"warning: {message}; only the last one counts", err=True)
 

@@ -9,7 +9,7 @@ import pytest
 
 from peercron.cli.cluster.run_worker import worker
 from peercron.cli.options import common
-from peercron.cli.repeated_options import check_repeated_options
+from peercron.cli.repeated_options import _REFUSING, check_repeated_options
 from peercron.cli.root import COMMANDS, cli
 from tests.cli.conftest import Shell
 
@@ -24,7 +24,7 @@ def commands(words: list[str], command: click.Command | None) -> Iterator[tuple[
 
 
 def test_each_option_of_each_command_takes_all_values_or_objects(capsys: pytest.CaptureFixture[str]) -> None:
-    root, silent, refusing = click.Context(cli), set[str](), set[str]()
+    root, silent, refusing = click.Context(cli), set[str](), dict[str, set[str]]()
     for name in COMMANDS:
         first = cli.get_command(root, name)
         assert first is not None
@@ -35,13 +35,14 @@ def test_each_option_of_each_command_takes_all_values_or_objects(capsys: pytest.
                 try:
                     check_repeated_options(root, first, [*words, param.opts[0], "1", param.opts[-1], "2"])
                 except click.UsageError:
-                    refusing.add(" ".join(words))
+                    refusing.setdefault(" ".join(words), set()).add(param.opts[-1])
                 else:
                     if param.opts[-1] not in capsys.readouterr().err:
                         silent.add(param.opts[-1])
     assert silent <= GLOBAL
-    assert refusing >= {"job add", "job export", "job backfill", "worker remove", "queue put", "crontab import"}
-    assert not refusing & {"node", "worker", "run list"}
+    assert refusing == {name: set(flags.split()) for name, flags in _REFUSING.items()}
+    assert refusing.keys() >= {"job add", "job export", "job backfill", "worker remove", "queue put", "crontab import"}
+    assert not refusing.keys() & {"node", "worker", "run list"}
 
 
 def test_a_change_with_two_values_for_one_option_is_refused(shell: Shell) -> None:
@@ -49,6 +50,12 @@ def test_a_change_with_two_values_for_one_option_is_refused(shell: Shell) -> Non
     assert (result.exit_code, "--shell takes one value" in result.stderr) == (2, True)
     assert "s3cret" not in result.output
     assert not shell.node.state.jobs
+
+
+def test_a_later_setting_overrides_an_earlier_one_with_a_warning(shell: Shell) -> None:
+    result = shell("job", "add", "x", "--shell", "true", "--retry", "1", "--retry", "3")
+    assert (result.exit_code, "--retry takes one value" in result.stderr) == (0, True)
+    assert "max = 3" in shell.ok("job", "export")
 
 
 def test_equal_values_and_the_options_of_an_alias_are_accepted(shell: Shell) -> None:
