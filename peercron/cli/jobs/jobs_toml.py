@@ -237,7 +237,8 @@ def _counts(changes: Sequence[Change], form: str) -> str:
 def export(**filters: str | None) -> None:
     """Print all jobs, calendars, pools and channels as a jobs.toml.
 
-    With a filter, it has only the calendars, pools and channels that the chosen jobs use.
+    With a filter, it has only the calendars, pools and channels that the chosen jobs use. `apply` creates those that
+    are missing, and replaces none.
 
     If you pass the output to `peercron apply`, nothing changes. -o json prints JSON, which `apply` also accepts.
     """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
@@ -24,6 +25,7 @@ from peercron.errors import Refused
 from peercron.formats.api.alerts import PUT_CHANNEL
 from peercron.formats.api.jobs_toml import ResourceChange
 from peercron.formats.api.pools_and_calendars import PUT_CALENDAR, PUT_POOL
+from peercron.formats.jobspec.parse import JobsDocument
 from peercron.formats.jobspec.resources import render_resource
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.system.redaction.credentials import without_passwords
@@ -35,6 +37,27 @@ _SCOPES: Final[dict[type, Scope]] = {
 }
 #: The slots are examined for this many changed calendars of a file. Each one takes a pass over all jobs.
 CALENDAR_PREVIEWS_MAX: Final = 20
+
+
+def without_kept_resources(
+    request: web.Request, state: ClusterState, document: JobsDocument
+) -> tuple[JobsDocument, list[ResourceChange]]:
+    """Return the document without the resources that `if_missing` leaves alone, and a row for each of those."""
+    if not document.if_missing:
+        return document, []
+    scopes, wanted, kept = scopes_of(request), list[Resource](), list[ResourceChange]()
+    for resource in document.resources:
+        present, scope = present_resource(state, resource), _SCOPES[type(resource)]
+        is_forbidden = Scope.JOBS in scopes and scope not in scopes
+        if (type(resource), resource.name) not in document.if_missing or (present is None and not is_forbidden):
+            wanted.append(resource)
+            continue
+        kept.append(ResourceChange(kind=NOUNS[type(resource)], name=resource.name, action="unchanged"))
+        if present is None:
+            kept[-1]["notes"] = [f"the cluster lacks it, and only a token with scope {scope} can create it"]
+        elif keys := [key for key in _difference(present, resource).get("fields", ()) if key != "owner"]:
+            kept[-1]["notes"] = [f"it keeps the cluster's {', '.join(keys)}; to change that, remove `if_missing`"]
+    return dataclasses.replace(document, resources=tuple(wanted)), kept
 
 
 def needed_resources(request: web.Request, state: ClusterState, resources: Sequence[Resource]) -> tuple[Resource, ...]:

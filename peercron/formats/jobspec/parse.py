@@ -78,6 +78,8 @@ class JobsDocument:
     resources: tuple[Resource, ...] = ()
     #: The owners of further files that were merged into this one.
     more_owners: tuple[str, ...] = ()
+    #: The type and the name of each resource that is only created, and never replaced.
+    if_missing: frozenset[tuple[type, str]] = frozenset()
 
     @property
     def moves(self) -> tuple[tuple[str, str], ...]:
@@ -134,10 +136,10 @@ def document_steps(
     specs = yield from _read_jobs(
         _tables_of_jobs(document.get("jobs", []), problems), owner, defaults, problems, may_move=may_move
     )
-    resources = yield from resource_steps(document, problems)
+    resources, if_missing = yield from resource_steps(document, problems)
     if problems.found:
         raise ConfigError(problems.found)
-    return JobsDocument(specs, owner, resources)
+    return JobsDocument(specs, owner, resources, if_missing=if_missing)
 
 
 def completed_jobs(document: Mapping[str, object]) -> list[object]:

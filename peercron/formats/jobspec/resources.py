@@ -28,6 +28,7 @@ TARGET_KINDS: Final = frozenset({ChannelKind.MAIL, ChannelKind.WEBHOOK, ChannelK
 _PASSWORD: Final = re.compile(r"https?://[^/@]*:[^/@]*@", re.IGNORECASE)
 _URL: Final = re.compile(r"https?://[^/\s]+\S*$", re.IGNORECASE)
 _CHANNEL_TEXTS: Final = ("target", "file", "digest", "quiet", "timezone")
+_IfMissing = Annotated[bool, Key("only create it: if the cluster has one of this name, that stays as it is")]
 
 
 class CalendarEntry(Table):
@@ -41,6 +42,7 @@ class CalendarEntry(Table):
             limits={"minItems": 1, "maxItems": limits.CALENDAR_RULES_MAX},
         ),
     ]
+    if_missing: _IfMissing = False
 
 
 class PoolEntry(Table):
@@ -51,6 +53,7 @@ class PoolEntry(Table):
         int,
         Key("how many attempts may run at a time; 0: none", limits={"minimum": 0, "maximum": limits.POOL_SIZE_MAX}),
     ]
+    if_missing: _IfMissing = False
 
 
 class ChannelEntry(Table):
@@ -69,6 +72,7 @@ class ChannelEntry(Table):
     cluster: Annotated[
         bool | None, Key("whether the channel hears of nodes, disks, clocks and certificates; missing: no change")
     ] = None
+    if_missing: _IfMissing = False
 
 
 #: Key of a document -> the type of its entries.
@@ -82,8 +86,12 @@ _MOST: Final = {"calendars": limits.CALENDARS_MAX, "pools": limits.POOLS_MAX, "c
 
 def resource_steps(
     document: Mapping[str, object], add_problem: AddProblem
-) -> Generator[None, None, tuple[Resource, ...]]:
-    """Return the resources of a document, and report all their problems. Yields before each resource."""
+) -> Generator[None, None, tuple[tuple[Resource, ...], frozenset[tuple[type, str]]]]:
+    """Return the resources of a document, and the type and name of those with `if_missing`.
+
+    Reports all their problems. Yields before each resource.
+    """
+    if_missing = set[tuple[type, str]]()
     found: dict[tuple[str, str], Resource] = {}
     for section, kind in RESOURCE_TABLES.items():
         for path, table in _entries(section, document.get(section, []), add_problem):
@@ -96,7 +104,9 @@ def resource_steps(
                 continue
             if found.setdefault((section, resource.name), resource) is not resource:
                 add_problem(f"{path}.name", f"must be unique; there are two {section} {resource.name}")
-    return tuple(found.values())
+            if isinstance(table, dict) and table.get("if_missing"):
+                if_missing.add((type(resource), resource.name))
+    return tuple(found.values()), frozenset(if_missing)
 
 
 def _entries(section: str, given: object, add_problem: AddProblem) -> list[tuple[str, object]]:

@@ -37,6 +37,7 @@ from peercron.daemon.http.job_file_resources import (
     needed_resources,
     resource_changes,
     used_resources,
+    without_kept_resources,
 )
 from peercron.daemon.http.jobs_toml_commit import commit_job_file
 from peercron.daemon.http.request_parameters import (
@@ -77,6 +78,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
     state = await fresh_state(request)
+    document, kept = without_kept_resources(request, state, document)
     document, command = await _for_cluster(request, state, document, prune)
     owned = await _owned_jobs(state, document, prune)
     await asyncio.sleep(0)
@@ -91,8 +93,8 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
         raise Refused("unsupported", with_missing_members(state, words(detail)))
     await asyncio.sleep(0)
     answer: api.Plan = {"changes": await _changes(request, state, document, owned, prune)}
-    if document.resources:
-        answer["resource_changes"] = await resource_changes(request, state, document.resources)
+    if document.resources or kept:
+        answer["resource_changes"] = await resource_changes(request, state, document.resources) + kept
     return answer
 
 
@@ -127,10 +129,11 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
     state = await fresh_state(request)
+    document, kept = without_kept_resources(request, state, document)
     document, command = await _for_cluster(request, state, document, prune)
     await authorize_resources(request, command.resources)
     changes = await _changes(request, state, document, await _owned_jobs(state, document, prune), prune)
-    of_resources = await resource_changes(request, state, document.resources)
+    of_resources = await resource_changes(request, state, document.resources) + kept
     done = await commit_job_file(request, command)
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
     return answer | {"resource_changes": of_resources} if of_resources else answer
@@ -141,9 +144,9 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     """Export all jobs as one file. If this file is applied again, nothing changes.
 
     The file also has the calendars, pools and channels. ?namespace=, ?owner= and ?tag= select jobs, with those that
-    they use. ?name= selects one job alone. ?format=toml returns TOML instead of JSON.
+    they use, which then have `if_missing`. ?name= selects one job alone. ?format=toml returns TOML instead of JSON.
     """
-    state = await fresh_state(request)
+    state, mark = await fresh_state(request), dict[str, bool]()
     if query.name is not None:
         jobs, resources = [find_job(state, with_namespace(query.name))], list[Resource]()
     else:
@@ -151,12 +154,14 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
         chosen = await chosen_jobs(state, query.namespace, query.owner, query.tag)
         jobs = [job async for job in iterate_cooperatively(chosen) if not is_one_off(job.definition)]
         if (query.namespace, query.owner, query.tag) != (None, None, None):
-            resources = await used_resources(resources, jobs)
+            resources, mark = await used_resources(resources, jobs), {"if_missing": True}
     head = render_head(await list_cooperatively(job.definition for job in jobs))
     is_subset = query.name is None and "owner" in head and (query.namespace, query.tag) != (None, None)
     if is_subset and len(await chosen_jobs(state, None, head["owner"], None)) > len(jobs):
         del head["owner"]  # with it, --prune would delete the owner's other jobs
-    sections = {key: map(render_resource, entries) for key, entries in by_section(resources).items()}
+    sections = {
+        key: (render_resource(each) | mark for each in entries) for key, entries in by_section(resources).items()
+    }
     tables = (_exported(state, job, head.get("owner", "")) for job in jobs)
     if query.format == "toml" or ("format" not in request.query and TOML in request.headers.get("Accept", "")):
         entries = ({key: [table]} for key, each in {**sections, "jobs": tables}.items() for table in each)

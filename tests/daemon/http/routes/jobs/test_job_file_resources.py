@@ -171,9 +171,44 @@ async def test_a_filtered_export_has_the_resources_of_its_jobs(site: Site) -> No
     await site.ask("POST", "/v1/apply", FILE)
     await site.ask("POST", "/v1/apply", {"pools": [POOL | {"name": "other"}], "jobs": [{"name": "b", "shell": "x"}]})
     channel = {key: value for key, value in CHANNEL.items() if key != "cluster"}
-    assert await exported(site, "?owner=ops") == FILE | {"channels": [channel]}
+    used = {"calendars": CALENDAR, "pools": POOL, "channels": channel}
+    assert await exported(site, "?owner=ops") == FILE | {key: [used[key] | {"if_missing": True}] for key in used}
     assert await exported(site, "?tag=none") == EMPTY
     assert (await exported(site, "?name=a")).keys() == {"version", "owner", "jobs"}
+
+
+@pytest.mark.parametrize("scope", [Scope.ADMIN, Scope.JOBS])
+async def test_a_filtered_export_leaves_the_resources_of_its_target_alone(site: Site, scope: Scope) -> None:
+    await site.ask("POST", "/v1/apply", FILE)
+    document = await exported(site, "?namespace=default")
+    others = {"calendars": [CALENDAR | {"days": ["mon"]}], "pools": [POOL | {"size": 9}]}
+    others |= {"channels": [CHANNEL | {"file": "/production"}]}
+    await site.ask("POST", "/v1/apply?prune=1", FILE | others | {"jobs": []})
+    await create_token(site)
+    token = with_token(await create_token(site, scope, name="ci"))
+    for route in ("/v1/plan", "/v1/apply"):
+        answer = await site.ask("POST", route, document, **token)
+        assert answer.status == 200
+        assert [*actions(answer).values()] == ["unchanged"] * 3
+        assert all("if_missing" in change["notes"][0] for change in answer.json["resource_changes"])
+    assert (await site.get("/v1/export", **token)).json == FILE | others
+
+
+@pytest.mark.parametrize(("scope", "channels"), [(Scope.ADMIN, ["ops"]), (Scope.JOBS, [])])
+async def test_a_filtered_export_creates_the_missing_resources_that_its_sender_may_set(
+    site: Site, scope: Scope, channels: list[str]
+) -> None:
+    document = FILE | {key: [FILE[key][0] | {"if_missing": True}] for key in ("calendars", "pools", "channels")}
+    await create_token(site)
+    answer = await site.ask("POST", "/v1/apply", document, **with_token(await create_token(site, scope, name="ci")))
+    state = site.node.state
+    assert (len(state.jobs), [*state.calendars], state.pools, [*state.channels]) == (
+        1,
+        ["weekend"],
+        {"db": 2},
+        channels,
+    )
+    assert ("scope admin" in str(answer.json["resource_changes"])) == (not channels)
 
 
 async def test_the_text_of_one_job_must_not_have_resources(site: Site) -> None:
