@@ -218,6 +218,8 @@ RECOVERY_RECORDS: Final = from_level(6)
 RESTORED_TOKENS: Final = from_level(6)
 #: The state records what a rewind needs: when deadlines were set, and long gaps.
 REWINDS: Final = from_level(6)
+#: A script keeps the name of its file.
+SCRIPT_NAMES: Final = from_level(6)
 #: The members compare their states.
 STATE_COMPARISONS: Final = from_level(6)
 #: The leader reports calls that no job takes, and calls that keep losing their process.

@@ -24,7 +24,7 @@ from peercron.system.serialization.json_conversion import definition_json
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
 NOT_ATTRIBUTES = frozenset(
     {"command", "shell", "http", "tcp", "class", "container", "application", "owner", "name", "background"}
-    | {"pause", "done", "script", "script_file", "moved_from"}
+    | {"pause", "done", "script", "script_file", "script_name", "moved_from"}
 )
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"

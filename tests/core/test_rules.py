@@ -59,7 +59,7 @@ COMPATIBILITY: dict[str, set[str]] = {
     "core/placement/eligibility.py": {
         "member.info.level < LEVEL",
         "worker.info.level < LEVEL",
-        "worker.info.level < level_of(definition)",
+        "worker.info.level < _level_to_run(definition)",
     },
     "core/queries/packed_runs.py": {"level_of_field(field) > 2"},
     "core/validation/members.py": {"info.level < 1"},

@@ -35,6 +35,7 @@ TESTS: Final = {
         "node/workers/test_updates.py::test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output",
     ),
     5: (
+        "cli/jobs/test_scripts.py::test_a_cluster_at_level_5_takes_a_script_without_its_name",
         "core/apply/test_restored_tokens.py::test_a_new_cluster_at_level_5_keeps_to_its_own_tokens",
         "daemon/background/test_backups.py::test_no_failing_backup_is_reported_at_level_5",
         "daemon/background/test_stuck_calls.py::test_no_stuck_call_is_reported_at_level_5",

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from peercron.cli.errors import CHANGES, OK
-from peercron.cli.jobs.older_nodes import TOO_NEW, upgrade_advice
+from peercron.cli.jobs.older_nodes import TOO_NEW, send_to_any_release, upgrade_advice
 from peercron.cli.jobs.scripts import print_script_diff
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import print_line, print_message, print_record, print_rows, short_name
@@ -100,7 +100,12 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
     params = {"prune": 1} if prune else {}
     with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
-        sent = connection.request("POST", f"/v1/{action}", document, params=params, answer_s=answer_s, again=again)
+        sent = send_to_any_release(
+            lambda body: connection.request(
+                "POST", f"/v1/{action}", body, params=params, answer_s=answer_s, again=again
+            ),
+            document,
+        )
     answer = sent.json
     # Programs expect the key `job` in each row, and only jobs in the plan of an unchanged export.
     others = [{"job": ""} | each for each in answer.get("resource_changes", ()) if each["action"] != "unchanged"]

@@ -15,8 +15,8 @@ import click
 from peercron.cli.administration.completion import complete_group
 from peercron.cli.errors import DEGRADED, FAILED, INTERRUPTED, OK
 from peercron.cli.jobs.host_output import HostOutput
-from peercron.cli.jobs.older_nodes import upgrade_advice
-from peercron.cli.jobs.scripts import script_option
+from peercron.cli.jobs.older_nodes import send_to_any_release, upgrade_advice
+from peercron.cli.jobs.scripts import print_script_notes, script_option
 from peercron.cli.options import Options, common, duration, name_and_value, options_of
 from peercron.cli.output import print_line
 from peercron.cli.route_paths import job_path, run_path
@@ -81,7 +81,8 @@ def run_on_hosts(**given: Any) -> int:
     with _terminated_as_interrupted():
         try:
             with upgrade_advice({"jobs": [job]}):
-                options.post("/v1/jobs", job)
+                saved = send_to_any_release(lambda body: options.post("/v1/jobs", body), job)
+            print_script_notes(saved.get("notes", ()) if options.for_people else ())
             _check_hosts(options, key)
             may_run = True
             run_id = options.post(job_path(key, ":run"), {"params": {"command": _command_text(job)}})["id"]
@@ -125,6 +126,7 @@ def _job(given: dict[str, Any]) -> dict[str, Any]:
         "max_failures": int(budget) if budget and budget.isascii() and budget.isdecimal() else budget,
         "timeout": given["timeout"],
         "user": given["user"],
+        "script_name": given.get("script_name"),
         "env": dict(name_and_value(text, "--env") for text in given["env"]) or None,
     }
     job = {"name": _name(task), "namespace": NAMESPACE, "owner": OWNER, "mode": "parallel", "guarantee": "at_most_once"}

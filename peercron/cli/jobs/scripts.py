@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import click
 
 from peercron.cli.options import PATH
-from peercron.cli.output import print_data_line
+from peercron.cli.output import print_data_line, print_line
 from peercron.system.redaction.credentials import without_passwords
 
 
 def _read(ctx: click.Context, param: click.Parameter, path: str | None) -> str | None:
     if path is None or ctx.resilient_parsing:  # the completion of the shell must not wait for standard input
         return None
-    from peercron.formats.jobspec.scripts import read_script
+    from peercron.formats.jobspec.scripts import read_script, script_name_of
 
+    ctx.params["script_name"] = script_name_of(path)
     try:
         return read_script(path)
     except ValueError as error:
         raise click.BadParameter(str(error), ctx, param) from None
 
 
-#: The command gets the text of the script, or None.
+#: The command gets the text of the script, or None. With a script, it also gets `script_name`.
 script_option = click.option(
     "--script",
     type=PATH,
@@ -37,3 +40,10 @@ def print_script_diff(before: str, after: str) -> None:
     print_data_line("    script:")
     for line in script_diff(before, after):
         print_data_line(f"      {without_passwords(line)}")
+
+
+def print_script_notes(notes: Iterable[str]) -> None:
+    """Print those notes on a job that concern its script, to standard error."""
+    for note in notes:
+        if note.startswith("script: "):
+            print_line(f"note: {note}", err=True)

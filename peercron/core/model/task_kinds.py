@@ -78,6 +78,8 @@ class CommandTask:
     env_file: Reference | None = since(4, default=None)
     #: The text of a program, which the interpreter in its `#!` line runs.
     script: str = since(5, default="")
+    #: The file name of the script's copy. Empty: the name of the job.
+    script_name: str = since(6, default="")
 
 
 @tagged("http", since=1)

@@ -9,6 +9,7 @@ from peercron.core.feature_level import LEVEL, level_of
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, Role
 from peercron.core.model.policies import Concurrency, Losers, Mode
+from peercron.core.model.script_names import without_script_name
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.workers import Worker
 from peercron.core.queries.capacity import node_full
@@ -119,11 +120,17 @@ def _why_not_member(state: ClusterState, definition: Definition, member: Member)
     return coded("not_a_member") if state.seats and seat is None else ""
 
 
+def _level_to_run(definition: Definition) -> int:
+    """Return the level that a worker needs for the job. An older worker gets a script without its name."""
+    task = without_script_name(definition.task)
+    return level_of(definition if task is definition.task else replace(definition, task=task))
+
+
 def _why_not_worker(definition: Definition, worker: Worker) -> str:
     if worker.group not in definition.workers:
         return coded("not_in_workers")
     if worker.removed:
         return coded("worker_removed")
-    if worker.info.level < LEVEL and worker.info.level < level_of(definition):
+    if worker.info.level < LEVEL and worker.info.level < _level_to_run(definition):
         return coded("worker_too_old", worker.info.version)
     return ""

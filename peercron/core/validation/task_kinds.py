@@ -17,6 +17,7 @@ from peercron.core.limits import (
     TARGET_LENGTH_MAX,
     URL_LENGTH_MAX,
 )
+from peercron.core.model.script_names import SCRIPT_NAME_BYTES_MAX, is_valid_script_name
 from peercron.core.model.task_kinds import (
     ApplicationTask,
     Background,
@@ -56,6 +57,8 @@ def flaw_of_task(task: Task, level: int) -> str:
 
 
 def _flaw_of_command(task: CommandTask) -> str:
+    if task.script_name and not is_valid_script_name(task.script_name):
+        return coded("invalid_script_name", SCRIPT_NAME_BYTES_MAX)
     if task.script:
         if task.argv or task.shell or task.container is not None:
             return coded("one_command")

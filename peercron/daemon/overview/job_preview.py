@@ -34,6 +34,7 @@ from peercron.daemon.overview.join_preview import notes_on_join
 from peercron.daemon.overview.secrets_preview import notes_on_secrets
 from peercron.formats.api.jobs_toml import Preview
 from peercron.system.shell.remote_commands import note_on_remote_work
+from peercron.system.shell.script_notes import notes_on_script
 from peercron.system.text.mail_addresses import invalid_address
 from peercron.units import format_duration, format_instant
 from peercron.views.doctor.calendars import calendar_trouble
@@ -146,6 +147,9 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         yield "shell: /bin/sh runs this text, and ignores its #! line; write `script` instead of `shell`"
     if isinstance(task, CommandTask) and (note := note_on_remote_work(task.shell or task.argv)):
         yield f"{'shell' if task.shell else 'command'}: {note}"
+    if isinstance(task, CommandTask) and task.script:
+        for note in notes_on_script(task.script, name=task.script_name, has_cwd=bool(task.cwd)):
+            yield f"script: {note}"
     yield from notes_on_secrets(task)
     yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
     if definition.pool and definition.pool not in state.pools:

@@ -30,7 +30,7 @@ const STARTS = [
 /** @type {Kind[]} */
 const TASKS = [
   ["shell", "Shell command", ""],
-  ["script", "Script", "#!/bin/bash\n"],
+  ["script", "Script", "#!/bin/bash\n", ["script_name"]],
   ["command", "Program", []],
   ["http", "HTTP call", { url: "" }],
   ["class", "Python class", ""],

@@ -82,6 +82,7 @@ JobDefinition = TypedDict(
         "shell": str,
         "script": str,
         "script_file": str,
+        "script_name": str,
         "http": dict[str, AnyJson],
         "tcp": dict[str, AnyJson],
         "class": str,

@@ -17,6 +17,7 @@ from peercron.formats.jobspec.directories import toml_files
 from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, open_jobs_file
 from peercron.formats.jobspec.problem_locations import EQUAL_SHOWN, Locator, summarized
+from peercron.formats.jobspec.scripts import SCRIPTS_BYTES_MAX, TOO_MANY_SCRIPTS, scripts_bytes
 
 #: Maximum number of files in one change. Together they may be as large as one file.
 FILES_MAX: Final = 20_000
@@ -110,10 +111,13 @@ def open_file_set(paths: Sequence[str]) -> FileSet:
 
 
 def _open_all(paths: Sequence[str], skip: Callable[[str], None]) -> list[JobsFile]:
-    files, problems, length = dict[str, JobsFile](), list[Problem](), 0
+    files, problems, length, of_scripts = dict[str, JobsFile](), list[Problem](), 0, 0
     for path in dict.fromkeys(paths):
         for real_path, file in _open_path(path, skip, problems):
             length += 0 if real_path in files else len(file.text)
+            of_scripts += 0 if real_path in files else scripts_bytes(file.document)
+            if of_scripts > SCRIPTS_BYTES_MAX:
+                raise ConfigError([Problem(file.name, TOO_MANY_SCRIPTS)])
             files.setdefault(real_path, file)
             if len(files) > FILES_MAX or length > FILE_BYTES_MAX:
                 limit = f"{FILES_MAX:,} job files" if len(files) > FILES_MAX else f"{FILE_BYTES_MAX} bytes of job files"

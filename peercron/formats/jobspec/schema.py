@@ -426,6 +426,10 @@ class JobTable(Table):
             in_defaults=False,
         ),
     ] = None
+    script_name: Annotated[
+        str | None,
+        Key("file name under which the script runs; default: that of script_file, or of the job", in_defaults=False),
+    ] = None
     http: Annotated[HttpTable | None, Key("an HTTP call", main_key="url", role="task", in_defaults=False)] = None
     tcp: Annotated[
         TcpTable | None,

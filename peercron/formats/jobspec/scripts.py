@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 import sys
+from copy import deepcopy
 from typing import Any, Final
 
 from peercron.core.limits import ARGUMENT_BYTES_MAX
@@ -14,6 +15,12 @@ from peercron.system.text.decoding import TextError, decode_text
 
 #: No more is read of a script file. In UTF-32 with CRLF, an empty line takes 8 bytes.
 _FILE_BYTES_MAX: Final = 8 * (ARGUMENT_BYTES_MAX + 1)
+#: A node takes no larger change. Each job is sent with its own copy of a script.
+SCRIPTS_BYTES_MAX: Final = 32 * 1024 * 1024
+TOO_MANY_SCRIPTS: Final = (
+    f"counted once for each job, the scripts of one change must have at most {SCRIPTS_BYTES_MAX >> 20} MiB; "
+    "apply fewer jobs at a time, or install a shared script on the hosts and run it with `command`"
+)
 _TOO_LONG: Final = f"must have at most {ARGUMENT_BYTES_MAX} bytes"
 _INSTALL_IT: Final = "install a larger program on the hosts, or use a container"
 
@@ -49,6 +56,21 @@ def read_script(path: str) -> str:
         raise ValueError(f"{'standard input' if path == '-' else path}: {error}") from None
 
 
+def script_name_of(path: str) -> str | None:
+    """Return the name under which the script in this file runs. None: it has no name, as in a pipe."""
+    from peercron.core.model.script_names import is_valid_script_name
+
+    name = os.path.basename(path)
+    is_stream = path in ("-", "/dev/stdin") or path.startswith(("/dev/fd/", "/proc/"))
+    return name if is_valid_script_name(name) and not is_stream else None
+
+
+def scripts_bytes(document: dict[str, Any]) -> int:
+    """Return the size of the `script` of all jobs of a job file."""
+    scripts = (job.get("script") for job in _jobs_of(document) if isinstance(job, dict))
+    return sum(len(script.encode(errors="surrogatepass")) for script in scripts if isinstance(script, str))
+
+
 def _decoded(data: bytes) -> str:
     if len(data) > _FILE_BYTES_MAX:
         raise ValueError(f"{_TOO_LONG}; {_INSTALL_IT}")
@@ -61,8 +83,8 @@ def _decoded(data: bytes) -> str:
 
 
 def insert_script_files(document: dict[str, Any], folder: str) -> list[Problem]:
-    """Replace each `script_file` of a job file with `script`, and return the problems. Paths start at `folder`."""
-    problems, scripts = [], dict[str, str]()
+    """Replace each `script_file` with `script` and `script_name`, and return the problems. Paths start at `folder`."""
+    problems, scripts, size = [], dict[str, str](), scripts_bytes(document)
     for number, job in enumerate(_jobs_of(document)):
         if not isinstance(job, dict) or not isinstance(name := job.get("script_file"), str):
             continue  # `parse` reports wrong types
@@ -72,11 +94,24 @@ def insert_script_files(document: dict[str, Any], folder: str) -> list[Problem]:
         except ValueError as error:
             problems.append(Problem(f"jobs[{number}].script_file", str(error)))
             continue
+        if (size := size + len(scripts[path].encode())) > SCRIPTS_BYTES_MAX:
+            return [*problems, Problem(f"jobs[{number}].script_file", TOO_MANY_SCRIPTS)]
         if "script" in job:
             problems.append(Problem(f"jobs[{number}].script_file", "give only one of script and script_file"))
         job["script"] = scripts[path]
+        if script_name := script_name_of(path):
+            job.setdefault("script_name", script_name)
         del job["script_file"]
     return problems
+
+
+def without_script_names(document: dict[str, Any]) -> dict[str, Any]:
+    """Return a copy of a job file in which no job has `script_name`."""
+    document = deepcopy(document)
+    for job in _jobs_of(document):
+        if isinstance(job, dict):
+            job.pop("script_name", None)
+    return document
 
 
 def _script_of(job: dict[str, Any], path: str) -> str:

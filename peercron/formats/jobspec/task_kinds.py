@@ -84,7 +84,7 @@ def render_task(task: Task) -> dict[str, Any]:
         case CommandTask(argv, shell, env, cwd, user, memory_max_bytes, background):
             table: dict[str, Any] = {"shell": shell} if shell else {"command": list(argv)}
             if task.script:
-                table = {"script": task.script}
+                table = ({"script_name": task.script_name} if task.script_name else {}) | {"script": task.script}
             if task.container is not None:
                 table = {"container": render_container(task.container)}
             table |= _render_environment(env) | _render_env_file(task.env_file)
@@ -134,6 +134,8 @@ def _command(table: JobTable, add_problem: AddProblem) -> CommandTask:
         container=read_container(table.container) if table.container is not None else None,
         env_file=_env_file(table, add_problem),
         script=_script(table, add_problem),
+        # A client that replaces the script with another task need not know this key.
+        script_name=(table.script_name or "") if table.script else "",
     )
 
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.script_names import without_script_name
 from peercron.core.queries.counted_shards import is_one_of_many
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
@@ -135,6 +136,8 @@ class Updates:
         spec = build_spec(state, rows, node=info.name, url=self._url, credential=credential, held=False)
         if info.level not in rules.OUTPUT_LIMIT:
             spec = replace(spec, output_bytes_max=0)
+        if info.level not in rules.SCRIPT_NAMES:
+            spec = replace(spec, task=without_script_name(spec.task))
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
         upload = not is_one_of_many(state.runs[run_id])
         return Spec(replace(spec, env=env), rows.definition.mailto, rows.definition.mailfrom, upload)

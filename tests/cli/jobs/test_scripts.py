@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from peercron.alerts.cron_subject import cron_subject
+from peercron.client.blocking_connection import Connection
 from peercron.core.model.task_kinds import CommandTask
+from peercron.errors import ConfigError, Problem
 from tests.cli.conftest import Shell
 
 SCRIPT = "#!/usr/bin/env python3\n" + "".join(f"print({n})\n" for n in range(9))
@@ -50,3 +54,46 @@ def test_a_first_line_in_shell_is_noted(shell: Shell) -> None:
 
 def test_the_subject_of_a_mail_describes_the_script() -> None:
     assert cron_subject(CommandTask(script=SCRIPT, user="www"), "n1") == "Cron <www@n1> script of 10 lines for python3"
+
+
+def job_file(folder: Path, script: str = SCRIPT) -> str:
+    (folder / "dump db.py").write_text(script)
+    (folder / "jobs.toml").write_text('[[jobs]]\nname = "a"\nscript_file = "dump db.py"\n')
+    return str(folder / "jobs.toml")
+
+
+def test_a_script_keeps_the_name_of_its_file_also_in_an_export(shell: Shell, tmp_path: Path) -> None:
+    shell.ok("apply", "-f", job_file(tmp_path))
+    shell.ok("job", "add", "b", "--script", str(tmp_path / "dump db.py"))
+    shell.ok("job", "add", "c", "--script", "-", stdin=SCRIPT)
+    assert [shell.json("job", "show", job).get("script_name") for job in "abc"] == ["dump db.py", "dump db.py", None]
+    shell.ok("plan", "-f", "-", "--detailed-exitcode", stdin=shell.ok("job", "export"))
+
+
+def test_a_cluster_at_level_5_takes_a_script_without_its_name(shell: Shell, tmp_path: Path) -> None:
+    shell.node.state.level = 5
+    shell.ok("apply", "-f", job_file(tmp_path))
+    assert "script_name" not in shell.json("job", "show", "a")
+    shell.ok("plan", "-f", job_file(tmp_path), "--detailed-exitcode")
+
+
+def test_a_node_of_0_5_gets_a_script_without_its_name(shell: Shell, tmp_path: Path, monkeypatch) -> None:
+    request = Connection.request
+
+    def refuse_names(self, method, path, body=None, **more):
+        if "script_name" in str(body):
+            raise ConfigError([Problem("jobs[0].script_name", "unknown key; did you mean script_file?")])
+        return request(self, method, path, body, **more)
+
+    monkeypatch.setattr(Connection, "request", refuse_names)
+    shell.ok("apply", "-f", job_file(tmp_path))
+    shell.ok("job", "add", "b", "--script", str(tmp_path / "dump db.py"))
+    assert [shell.json("job", "show", job)["script"] for job in "ab"] == [SCRIPT, SCRIPT]
+
+
+@pytest.mark.parametrize(
+    ("script", "note"),
+    [('#!/bin/sh\n. "$(dirname "$0")/lib.sh"\n', "line 2 looks for files beside"), ("x = 1\n", "it has no #! line")],
+)
+def test_plan_notes_what_works_only_by_hand(shell: Shell, tmp_path: Path, script: str, note: str) -> None:
+    assert f"note: script: {note}" in shell.ok("plan", "-f", job_file(tmp_path, script))

@@ -12,6 +12,7 @@ import pytest
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.commands import seed_command
 from peercron.formats.jobspec.differences import difference
+from peercron.formats.jobspec.file_sets import open_file_set
 from peercron.formats.jobspec.jobs_toml import open_jobs_file, to_toml
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.render import render_job
@@ -37,7 +38,9 @@ def job_file(folder, script, text=JOB):
     "saved", [SCRIPT, SCRIPT[:-1], *(SCRIPT.replace("\n", end) for end in ("\r\n", "\r\r\n", "\r"))]
 )
 def test_a_script_is_the_same_however_it_was_saved(tmp_path, encoding, saved):
-    assert seed_command(job_file(tmp_path, saved.encode(encoding))).definitions == (definition(SCRIPT),)
+    assert seed_command(job_file(tmp_path, saved.encode(encoding))).definitions == (
+        definition(SCRIPT, script_name="a.sh"),
+    )
     assert definition(f"\ufeff{saved}") == definition(SCRIPT)
 
 
@@ -50,7 +53,9 @@ def test_a_script_is_the_same_however_it_was_saved(tmp_path, encoding, saved):
     ],
 )
 def test_each_form_of_a_job_file_can_name_a_script(tmp_path, text):
-    assert seed_command(job_file(tmp_path, SCRIPT.encode(), text)).definitions == (definition(SCRIPT),)
+    assert seed_command(job_file(tmp_path, SCRIPT.encode(), text)).definitions == (
+        definition(SCRIPT, script_name="a.sh"),
+    )
 
 
 @pytest.mark.parametrize(
@@ -128,3 +133,32 @@ def test_a_revision_shows_the_changed_lines():
         *("  script = '''", "  echo 48", "  echo 49", "- echo 50", "+ date", "  echo 51", "  echo 52", "  '''")
     ]
     assert difference(None, definition("date")).lines == ['+ name = "a"', "+ script = '''", "+ date", "+ '''"]
+
+
+def write_jobs_with_one_script(folder, *, files, jobs):
+    (folder / "a.sh").write_text("date\n" * 12_000)
+    for file in range(files):
+        (folder / f"{file}.toml").write_text(
+            "".join(f'[jobs.j{file}-{n}]\nscript_file = "a.sh"\n' for n in range(jobs))
+        )
+
+
+@pytest.mark.parametrize("files", [1, 100])
+def test_a_shared_script_counts_for_each_job_before_the_change_is_built(tmp_path, files):
+    write_jobs_with_one_script(tmp_path, files=files, jobs=10_000 // files)
+    with pytest.raises(ConfigError, match="the scripts of one change must have at most 32 MiB") as raised:
+        open_file_set([str(tmp_path)])
+    assert len(raised.value.problems) == 1
+
+
+def test_the_scripts_of_a_file_that_is_named_twice_count_once(tmp_path):
+    write_jobs_with_one_script(tmp_path, files=1, jobs=550)
+    assert len(open_file_set([str(tmp_path), str(tmp_path / "0.toml")]).document["jobs"]) == 550
+
+
+def test_a_given_name_counts_and_goes_with_the_script(tmp_path):
+    (found,) = seed_command(job_file(tmp_path, b"date", JOB + 'script_name = "b"')).definitions
+    assert found.task.script_name == "b"
+    assert not read_job({"name": "a", "shell": "date", "script_name": "b"}).definition.task.script_name
+    with pytest.raises(ConfigError, match="script_name: must be the name of a file"):
+        definition(SCRIPT, script_name="../b")

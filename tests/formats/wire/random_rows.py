@@ -445,4 +445,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     MoveCalls("default", "mail", "default/send-mail"),
     RaiseGeneration(2),
     RecordSuccesses((Success("12/2000", 2_000), Success("13/e9", 2_500, "12/m7"))),
+    PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(script="date\n", script_name="a.sh"))),
 )

@@ -114,3 +114,11 @@ def test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output(single, lev
     single.assign(line, job_of(keep=Keep(output_bytes_max=5 << 20)))
     (message,) = line.all(Spec)
     assert (message.spec.output_bytes_max, len(to_plain(AttemptSpec, message.spec))) == (sent, fields)
+
+
+@pytest.mark.parametrize(("level", "name"), [(5, ""), (6, "a.sh")])
+def test_only_a_worker_that_can_read_it_gets_the_name_of_a_script(single, level, name) -> None:
+    line = single.join("w", info=replace(hello_of("w").info, level=level))
+    single.assign(line, replace(job_of(), task=CommandTask(script="date\n", script_name="a.sh")))
+    (message,) = line.all(Spec)
+    assert message.spec.task == CommandTask(script="date\n", script_name=name)

@@ -186,7 +186,7 @@ async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
         raise ConfigError(
             [Problem("owner", "required with prune, which deletes the jobs of this owner that are not in the file")]
         )
-    if (level := node_of(request).state.level) not in rules.TRIGGER_ZONES:
+    if (level := node_of(request).state.level) not in rules.SCRIPT_NAMES:
         specs = await list_cooperatively(_for_level(spec, level) for spec in document.specs)
         return replace(document, specs=tuple(specs))
     return document

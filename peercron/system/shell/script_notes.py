@@ -1,0 +1,94 @@
+"""Finds the lines of a script that work by hand, and may not work in the copy that a job runs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from peercron.system.shell.scripts import DEFAULT_INTERPRETER
+
+#: The rest of a longer line is not searched.
+LINE_CHARS_MAX: Final = 300
+_OWN_PATH: Final = r"\$\{?(?:0|BASH_SOURCE)\b"
+#: Matches the ways in which shells, Python, Perl, Ruby, PHP, Node.js and PowerShell find the folder of a script.
+_OWN_FOLDER: Final = re.compile(
+    r"(?:dirname|realpath|readlink|abs_?path|rel2abs|expand_path|Path)\b[^\n;|]{0,40}?"
+    rf"(?:{_OWN_PATH}|__file__|__FILE__|__filename|argv\[0\]|\$PROGRAM_NAME)(?!\)\.(?:name|stem))"
+    r"|\$\{(?:0|BASH_SOURCE(?:\[0\])?)(?:%|:[aAh])|\$\{?0\}?\.\w|sys\.path\[0\]|FindBin|__dir__\b(?!\()"
+    r"|__DIR__|__dirname|require_relative|import\.meta\.(?:url|dirname)|\$PSScriptRoot"
+    r"|require\(['\"]\.\.?/|from ['\"]\.\.?/"
+)
+#: Matches a path that begins with a dot, and a file that a script includes without naming a folder.
+_RELATIVE_PATH: Final = re.compile(
+    r"[\s=\"'(]\.\.?/[\w.$]|\n(?:source|\.) +[\"']?[\w.]"
+    r"|(?:require|include)(?:_once)?[ (]{1,3}['\"][\w.-]+\.p(?:hp|l)\b"
+)
+_OWN_LOCK: Final = re.compile(
+    rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|\d< ?\"?{_OWN_PATH}|pidof [^\n]{{0,30}}-x|flock[ (]{{1,3}}DATA"
+)
+_INTERPRETERS: Final = {
+    "py": "python3",
+    "pl": "perl",
+    "rb": "ruby",
+    "php": "php",
+    "lua": "lua",
+    "ps1": "pwsh",
+    "r": "Rscript",
+    "js": "node",
+    "mjs": "node",
+    "cjs": "node",
+    "bash": "bash",
+    "zsh": "zsh",
+    "ksh": "ksh",
+    "fish": "fish",
+}
+#: Only the first line of code counts, because a shell script may quote another language further down.
+_FIRST_LINES: Final = {
+    "node": re.compile(r"(?:const|var) [\w{]|['\"]use strict|console\.log\(|import .* from ['\"]"),
+    "python3": re.compile(r"import [\w., ]+$|from [\w.]+ import |print\([^)]|def \w+\(.*:$|\"{3}"),
+    "perl": re.compile(r"use [\w:.]+\b.*;|my [$@%]"),
+    "ruby": re.compile(r"(?:require|puts) ['\"]"),
+    "php": re.compile(r"<\?php"),
+}
+_BASH: Final = re.compile(
+    r"\s\[\[ |\n(?:source|declare|shopt|function) |\n\w+=\(| [<>]\(|<<<|&>|o pipefail|BASH_SOURCE"
+)
+
+
+def notes_on_script(script: str, *, name: str, has_cwd: bool) -> Iterator[str]:
+    """Yield notes on a script, whose file has this name. They quote nothing, because a line may hold a secret."""
+    lines = [line.strip()[:LINE_CHARS_MAX] for line in script.split("\n")]
+    code = "".join(["\n" if line.startswith(("#", "//")) else f"\n{line}" for line in lines])
+    if not script.startswith("#!") and (interpreter := _likely_interpreter(code, name)):
+        yield (
+            f"it has no #! line, so {DEFAULT_INTERPRETER} runs it, but it looks like a script for {interpreter}; "
+            f"begin it with #!/usr/bin/env {interpreter}"
+        )
+    if number := _line_of(_OWN_FOLDER, code):
+        yield (
+            f"line {number} looks for files beside the script, but each run has a copy in a new, empty folder, and "
+            "only the last runs keep what they write there; use absolute paths"
+        )
+    elif not has_cwd and (number := _line_of(_RELATIVE_PATH, re.split(r"\b(?:cd|pushd|chdir)\b", code, maxsplit=1)[0])):
+        yield (
+            f"line {number} has a relative path, but a run starts in its user's home directory, and the files beside "
+            "the script do not travel; set `cwd`, or use absolute paths"
+        )
+    if number := _line_of(_OWN_LOCK, code):
+        yield f"line {number} looks for other runs of its file, but each has its own copy; use `overlap` or `lock`"
+
+
+def _line_of(pattern: re.Pattern[str], code: str) -> int:
+    """Return the number of the first line that matches, or 0. Each line of `code` begins with a line end."""
+    found = pattern.search(code)
+    return code.count("\n", 0, found.end()) if found else 0
+
+
+def _likely_interpreter(code: str, name: str) -> str:
+    stem, _, suffix = name.lower().rpartition(".")
+    if stem and suffix in _INTERPRETERS:
+        return _INTERPRETERS[suffix]
+    first = code.lstrip().partition("\n")[0]
+    found = (interpreter for interpreter, pattern in _FIRST_LINES.items() if pattern.match(first))
+    return next(found, "bash" if _BASH.search(code) else "")
