@@ -194,6 +194,8 @@ WORKER_NAME_RETURN: Final = from_level(5)
 
 # Level 6
 
+#: A backfill follows edits of its job's schedule, calendars and steps.
+BACKFILLS_FOLLOW_EDITS: Final = from_level(6)
 #: A member reports that it cannot save its backups.
 BACKUP_PROBLEMS: Final = from_level(6)
 #: A call carries the headers of its caller's hooks.
@@ -202,6 +204,8 @@ CALL_HEADERS: Final = from_level(6)
 CALL_RETRIES: Final = from_level(6)
 #: A change of the members carries its time.
 DATED_CONFIGURATIONS: Final = from_level(6)
+#: A run tells given params from defaults, and the steps of a flow inherit the defaults of its first job.
+GIVEN_PARAMS: Final = from_level(6)
 #: The state keeps the interruptions of each node.
 INTERRUPTIONS: Final = from_level(6)
 #: A cancelled call is kept for the `keep_result` of its job.

@@ -7,8 +7,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from peercron.core import rules
 from peercron.core.limits import OLD_SUCCESSES_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.policies import Require
 from peercron.core.model.runs import UNREPORTED_STATES, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.runs import entries_of, find_entry
@@ -66,8 +68,16 @@ async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> 
         lacks_ms = ledger_lacks_through_ms(node.state, each.uid)
         for known in evidence.values() if lacks_ms >= 0 else ():
             known.note_lacks(each, recorded.lacks, lacks_ms)
-    left = [known async for known in iterate_cooperatively(evidence.values()) if not known.is_success(job)]
-    if unknown := [known for known in left if known.doubts]:
+    later = jobs[1:] if node.state.level in rules.BACKFILLS_FOLLOW_EDITS else ()
+    steps = {each.uid for each in later if each.definition.require is not Require.ANY_FAILED}
+    left, unknown = list[_Evidence](), list[_Evidence]()
+    async for known in iterate_cooperatively(evidence.values()):
+        is_success = known.is_success(job)
+        if known.doubts and not is_success:
+            unknown.append(known)
+        elif not is_success or steps - known.seen_jobs():  # a step without any outcome is newer than the slot's flow
+            left.append(known)
+    if unknown:
         raise Refused("conflict", _refusal(job, unknown))
     old = [(known.slot_ms, run_id) for known in left for run_id in known.successes.values()]
     if len(old) > OLD_SUCCESSES_MAX:  # the ledger usually has them too
@@ -125,10 +135,13 @@ class _Evidence:
             if overlaps and self.slot_ms <= lack.slots_through_ms:
                 self.doubts.setdefault(job.uid, lack.why)
 
+    def seen_jobs(self) -> set[str]:
+        """Return the uids of the jobs that have an outcome."""
+        return {run_id.partition("/")[0] for run_id in self.outcomes}
+
     def is_success(self, job: Job) -> bool:
         """Return whether the slot is known to have succeeded. A step whose runs may all be missing may have failed."""
-        seen = {run_id.partition("/")[0] for run_id in self.outcomes}
-        return seen >= self.doubts.keys() and has_succeeded(job.uid, [*self.outcomes.values()])
+        return self.seen_jobs() >= self.doubts.keys() and has_succeeded(job.uid, [*self.outcomes.values()])
 
 
 async def _read_history(node: NodePort, jobs: Sequence[Job], slots: Sequence[int]) -> list[Recorded]:

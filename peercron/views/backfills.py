@@ -9,6 +9,7 @@ from peercron.core.model.repairs import BackfillRow
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import timezone_of
 from peercron.core.queries.admission import has_begun, holds_backfills
+from peercron.core.reasons import code_of, words
 from peercron.views.json_rows import instant
 
 if TYPE_CHECKING:
@@ -17,9 +18,9 @@ if TYPE_CHECKING:
 
 def backfill_view(state: ClusterState, row: BackfillRow) -> BackfillView:
     """Return the view of a backfill whose job exists."""
-    job = state.jobs[row.job_uid]
+    job, reasons = state.jobs[row.job_uid], dict(row.left_out)
     slots: list[BackfillSlot] = [
-        {"slot": instant(slot_ms), "run": f"{row.id}-{nth}", "state": _state_of_slot(state, row, nth).value}
+        _slot_view(state, row, nth, reasons.get(nth, ""))
         for nth, slot_ms in enumerate(row.slots)
         if slot_ms  # see `apply.earlier_repairs`
     ]
@@ -35,6 +36,14 @@ def backfill_view(state: ClusterState, row: BackfillRow) -> BackfillView:
     }
 
 
+def _slot_view(state: ClusterState, row: BackfillRow, nth: int, reason: str) -> BackfillSlot:
+    outcome = _state_of_slot(state, row, nth)
+    view: BackfillSlot = {"slot": instant(row.slots[nth]), "run": f"{row.id}-{nth}", "state": outcome.value}
+    if reason:
+        view["reason"] = words(reason)
+    return view
+
+
 def _state_of_slot(state: ClusterState, row: BackfillRow, nth: int) -> RunState:
     run = state.runs.get(f"{row.id}-{nth}")
     if row.outcomes[nth] is not RunState.QUEUED or (run is not None and not has_begun(run)):
@@ -45,6 +54,7 @@ def _state_of_slot(state: ClusterState, row: BackfillRow, nth: int) -> RunState:
 def _state(state: ClusterState, row: BackfillRow) -> BackfillState:
     if not row.ended_ms:
         return "paused" if holds_backfills(state, state.jobs[row.job_uid]) and not row.cancelled else "running"
-    if all(outcome in (RunState.SUCCEEDED, RunState.SKIPPED) for outcome in row.outcomes):
+    is_undone = any(code_of(why) == "slot_left_schedule" for _, why in row.left_out)
+    if not is_undone and all(outcome in (RunState.SUCCEEDED, RunState.SKIPPED) for outcome in row.outcomes):
         return "succeeded"
     return "cancelled" if row.cancelled else "failed"

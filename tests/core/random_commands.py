@@ -62,6 +62,7 @@ from peercron.core.commands.runs import (
     PairEnds,
     PlaceRun,
     RetryFlow,
+    ReviewBackfill,
     RunJob,
 )
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
@@ -123,6 +124,7 @@ from peercron.core.model.triggers import (
 from peercron.core.planner.joins import JoinSlots
 from peercron.core.queries.jobs_by_topic import CHECKED
 from peercron.core.queries.packed_flows import unpack_flow
+from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from tests.core.builders import HOUR, SECOND, all_runs, definition, info
 
@@ -395,6 +397,10 @@ def _cancel(dice: Random, state: ClusterState) -> Command:
 
 
 def _place(dice: Random, state: ClusterState) -> Command:
+    for row in state.backfills.values():
+        if row.edited_index and not row.ended_ms:
+            left_out = [(nth, str(coded("slot_left_schedule"))) for nth in dice.sample(range(-1, 4), 2)]
+            return ReviewBackfill(row.id, row.edited_index - (dice.random() < 0.2), tuple(left_out))
     run_id = dice.choice(list(state.unplaced)) if state.unplaced and dice.random() < 0.9 else _run_id(dice, state)
     has_more = state.level >= 5 and state.index % (2 if "#" in run_id else 20) == 0
     return PlaceRun(run_id, (1, 2, 1, 99) if has_more else ())

@@ -56,6 +56,8 @@ def _turns(state: ClusterState, job: Job, runs: list[Run]) -> Iterator[str]:
     fresh = [run for run in runs if not _has_begun(run)]
     slots = [run for run in fresh if not run.is_repair]
     paused = [run for run in fresh if (job.paused or state.paused) and run.manual and "-" in run.id.split("/")[1]]
+    edited = {row.id for row in state.backfills.values() if row.edited_index}
+    paused += [run for run in fresh if run.id.rpartition("-")[0] in edited]
     free = [run for run in fresh if run not in paused and not _waits_for_flow(state, run)]
     due = [run for run in fresh if run.id in state.unplaced]
     for run in due:

@@ -88,6 +88,8 @@ def show(backfill_id: str, wait: bool) -> int:
             Column("STATE", lambda slot: slot["state"].replace("_", " ")),
             Column("RUN", lambda slot: slot["run"]),
         )
+        if any("reason" in slot for slot in row["slots"]):
+            columns += (Column("REASON", lambda slot: slot.get("reason", ""), below=True),)
         print_rows(options, row["slots"], columns)
     else:
         print_record(options, row, (), name="id")

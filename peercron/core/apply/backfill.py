@@ -54,12 +54,20 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
     if wanted and state.level in rules.REPAIRS:
         outcomes, repair = (RunState.QUEUED,) * len(wanted), Repair(command.force)
         row = BackfillRow(backfill_id, job.uid, state.now_ms, wanted, outcomes, command.force)
-        state.backfills[backfill_id] = replace(row, old_successes=command.old_successes)
+        edited_index = state.index if _may_be_outdated(state, job, command) else 0
+        state.backfills[backfill_id] = replace(row, old_successes=command.old_successes, edited_index=edited_index)
     for nth, slot_ms in enumerate(wanted):
         request = RunRequest(f"{backfill_id}-{nth}", slot_ms, manual=True, flows_at_once=command.at_once, repair=repair)
         enqueue(state, job, request)
     state.touch(job.uid)
     return Done(state.index, len(wanted))
+
+
+def _may_be_outdated(state: ClusterState, job: Job, command: Backfill) -> bool:
+    """Return whether an edit may have come between the choice of the slots and this command."""
+    has_calendars = job.definition.include or job.definition.exclude  # a calendar has no revision
+    edited_index = state.index - 1 if has_calendars else job.revision
+    return state.level in rules.BACKFILLS_FOLLOW_EDITS and 0 < command.judged_index < edited_index
 
 
 def waiting_runs(state: ClusterState, job: Job) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 
 from peercron.core import rules
+from peercron.core.apply.backfill_reviews import hold_for_review
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -79,6 +80,7 @@ def _follow_edit_of_calendars(state: ClusterState, names: Iterable[str], calenda
             state.jobs[job.uid] = edited
             state.cursors[job.uid] = replace(cursor, next_ms=next_ms, calendars_index=state.index)
             state.touch(job.uid)
+        hold_for_review(state, state.jobs[job.uid])
 
 
 def after_edit(

@@ -10,6 +10,7 @@ from peercron.core.apply.flows.edited_jobs import move_in_join_slots
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Definition, Job
+from peercron.core.queries.admission import waiting_backfills
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
@@ -53,6 +54,8 @@ def obstacle_to_move(state: ClusterState, job: Job, steps: Container[str], *chan
     for follower in [state.jobs[uid].key for uid in state.followers.get(job.key, ())]:
         if not any(follower in keys for keys in changed):
             return coded("move_followers", job.key, follower)
+    if state.level in rules.BACKFILLS_FOLLOW_EDITS and (backfills := waiting_backfills(state, job.uid)):
+        return coded("move_backfill", job.key, backfills[0].id)
     if job.uid in state.live_runs or job.key in steps:
         return coded("move_live_runs", job.key)
     return ""

@@ -10,8 +10,9 @@ from peercron.core.apply import ledger, placement_history, revisions
 from peercron.core.apply.alerts.edited_jobs import follow_former_steps, forget_alerts
 from peercron.core.apply.alerts.pings import forget_pings
 from peercron.core.apply.application_jobs.changes import note_change, note_deletion
+from peercron.core.apply.backfill_reviews import hold_for_review
 from peercron.core.apply.backfill_rows import forget_backfills
-from peercron.core.apply.calendars import after_edit, first_cursor_ms, unknown_calendar
+from peercron.core.apply.calendars import after_edit, calendar_keys, first_cursor_ms, unknown_calendar
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
@@ -34,6 +35,7 @@ from peercron.core.apply.modes.slice_mode import arrange
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
 from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_resources
+from peercron.core.apply.run_params import follow_default_params
 from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import (
     admit,
@@ -51,7 +53,6 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PauseJob, PutJob, ResumeJob, RollBackJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX, PAUSE_MS_MAX, REASON_LENGTH_MAX
-from peercron.core.model import params
 from peercron.core.model.application_jobs import PAUSED_BY
 from peercron.core.model.flows import ALONE
 from peercron.core.model.job_statuses import JobStatus
@@ -60,6 +61,7 @@ from peercron.core.model.resources import DeclaredCalendar
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
+from peercron.core.names import short_name
 from peercron.core.preconditions import is_expected
 from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
@@ -68,7 +70,7 @@ from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
 from peercron.core.queries.rewinds import set_now_ms
-from peercron.core.queries.run_params import params_of_retry
+from peercron.core.queries.run_params import RunParams, kept_params, lacks_given_params
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
@@ -289,9 +291,9 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     before = _run_to_repeat(state, job, command.again)
     if isinstance(before, Refused):
         return before
-    slot_ms, given = before
+    slot_ms, (given, inherited) = before
     given = command.params or given
-    problem = flaw_of_run(job.definition, given, state.level)
+    problem = flaw_of_run(job.definition, RunParams(given, inherited).passed_to(job.definition), state.level)
     if problem:
         return Refused(state.index, Refusal.INVALID, problem)
     payload = payload_to_repeat(state, command.again)
@@ -304,7 +306,9 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     run_id = ledger.run_id_of_request(job.uid, state.index)
     is_repair = command.again and state.level in rules.REPAIRS
     repair = retry_of(state, command.again) if is_repair else None
-    request = RunRequest(run_id, slot_ms, manual=True, params=given, cause=cause, earlier=earlier, repair=repair)
+    request = RunRequest(
+        run_id, slot_ms, manual=True, params=given, inherited=inherited, cause=cause, earlier=earlier, repair=repair
+    )
     if command.alone:
         request = replace(request, flow=ALONE)
     elif command.again:
@@ -336,25 +340,28 @@ def _rejoin_flow(state: ClusterState, job: Job, request: RunRequest, repeated_id
     return replace(request, flow=flow_id)
 
 
-def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, params.Params] | Refused:
+def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, RunParams] | Refused:
     """Return the slot and the params of the run to repeat, or why it cannot be repeated.
 
     If `run_id` is empty, the slot is the current time, and there are no params.
     """
     if not run_id:
-        return state.now_ms, ()
+        return state.now_ms, RunParams()
+    known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level in rules.REPAIRS else None
+    flow = known.flow if known is not None else None
     run = find_run(state, run_id)
     if run is not None and run.job_uid == job.uid and not run.parent:
         if run.finished_ms is None:
             return refuse(state.index, Refusal.CONFLICT, "run_not_ended", run_id, run.state.value)
         if run.payload_bytes and run_id not in state.payloads:
             return refuse(state.index, Refusal.NOT_FOUND, "payload_dropped", run_id)
-        return run.slot_ms, params_of_retry(state, job, run, None)
+        return run.slot_ms, kept_params(state, job, run, flow)
     entry = find_entry(state, run_id)
     if entry is None or run_id.partition("/")[0] != job.uid:
         return refuse(state.index, Refusal.NOT_FOUND, "no_such_run_of_job", job.key, run_id)
-    known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level in rules.REPAIRS else None
-    return entry.slot_ms, params_of_retry(state, job, None, known.flow if known is not None else None)
+    if lacks_given_params(state, run_id, flow):
+        return refuse(state.index, Refusal.NOT_FOUND, "given_params_dropped", run_id, short_name(job.key))
+    return entry.slot_ms, kept_params(state, job, None, flow)
 
 
 def find(state: ClusterState, key: str) -> Job | None:
@@ -413,7 +420,7 @@ def _edit(
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
     state.jobs[job.uid] = job
     follow_upstreams(state, job, with_moved_upstreams(present.definition, moves))
-    revisions.follow_default_params(state, job, present.definition)
+    follow_default_params(state, job, present.definition)
     if definition.pool != present.definition.pool:
         for run in live_runs_and_shards(state, job.uid):
             leave_pool_queue(state, run)
@@ -424,6 +431,10 @@ def _edit(
         update_waiting_runs(state, job)
     if (definition.mode, definition.queue) != (present.definition.mode, present.definition.queue):
         move_waiting_runs(state, job)
+    if definition.trigger != present.definition.trigger or calendar_keys(definition) != calendar_keys(
+        present.definition
+    ):
+        hold_for_review(state, job)
     arrange(state, job)
     index_triggers(state, job, present.definition)
     note_change(state, job, has_new_task=definition.task != present.definition.task)

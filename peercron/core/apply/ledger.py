@@ -25,6 +25,7 @@ from peercron.core.queries.history_rows import row_of_entry, row_of_run
 from peercron.core.queries.packed_runs import is_of, pack_entry, pack_run
 from peercron.core.queries.repeated_runs import is_repeated
 from peercron.core.reasons import coded, stored
+from peercron.core.row_copies import replace
 
 PAUSED = coded("job_paused")
 CLUSTER_PAUSED = coded("cluster_paused")
@@ -61,6 +62,7 @@ def record_slot(
     manual: bool = False,
     flow: str = "",
     notifies: bool = True,
+    had_params: bool = False,
 ) -> None:
     """Record a slot that got no run: skipped or missed, with the reason.
 
@@ -69,6 +71,8 @@ def record_slot(
     """
     kept = stored(state.level, reason)
     entry = LedgerEntry(run_id, slot_ms, manual, outcome, kept, 0, "", 0, state.now_ms)
+    if (had_params or (flow in state.flows and state.flows[flow].params)) and state.level in rules.GIVEN_PARAMS:
+        entry = replace(entry, had_params=True)
     job = state.jobs.get(job_uid)
     if job is not None and outcome is RunState.SKIPPED:
         note_skipped_slot(state, job, entry)
@@ -98,6 +102,7 @@ def entry_of_run(state: ClusterState, run: Run) -> LedgerEntry:
         decided_ms=state.now_ms,
         revision_number=run.revision_number,
         origin=origin_in_ledger(run) if state.level in rules.REPAIRS else "",
+        had_params=run.given_count > 0,
     )
 
 

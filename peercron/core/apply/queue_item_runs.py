@@ -42,7 +42,8 @@ from peercron.core.queries.admission import success_of
 from peercron.core.queries.calls import callee_mismatch
 from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_to_continue, slot_of_item, waits_in_queue
 from peercron.core.queries.retries import has_failed_for_good
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.run_params import RunParams, flaw_in_command, kept_params, with_params
+from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
@@ -76,6 +77,7 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
     """Create the run for a received item. That for the replayed dead letter of a slot is a repair of this slot."""
     replayed_ms = slot_of_item(state, job.uid, item) if state.level in rules.REPAIRS else None
     slot_ms = state.now_ms if replayed_ms is None else replayed_ms
+    params = _params_of_item(state, job, item)
     run = Run(
         id=run_id,
         job_uid=job.uid,
@@ -84,10 +86,10 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
         manual=False,
         state=RunState.QUEUED,
         created_ms=state.now_ms,
-        params=job.definition.params,
         delivery=token,
-        flow=begin_flow(state, job, run_id, slot_ms, ()),
+        flow=begin_flow(state, job, run_id, slot_ms, params.given),
     )
+    run = with_params(state, run, job.definition, params)
     if item.progress is not None and isinstance(job.definition.task, ClassTask):
         run = replace(run, checkpoint=item.progress.checkpoint, failed_on=item.progress.failed_on)
     if replayed_ms is not None:
@@ -97,10 +99,19 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
             settle_item(state, token, "", done=True)
             run = replace(run, delivery=0, done_by=done_by)
     mismatch = callee_mismatch(job, item)
+    if passed := params.passed_to(job.definition):
+        mismatch = mismatch or flaw_in_command(state, job, passed)
     begin(state, job, run, granting=not mismatch)
     if mismatch and run_id in state.runs:  # the call returns to its queue: its function may yet become the job's
         end(state, state.runs[run_id], RunState.FAILED, mismatch)
         advance(state, job.uid)
+
+
+def _params_of_item(state: ClusterState, job: Job, item: Item) -> RunParams:
+    """Return the params of the run that has left this item behind, such as a replayed dead letter."""
+    is_own = state.level in rules.GIVEN_PARAMS and item.key.startswith(f"{job.uid}/")
+    run = find_run(state, item.key) if is_own else None
+    return kept_params(state, job, run, None) if run is not None else RunParams()
 
 
 def return_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason: str) -> None:

@@ -11,12 +11,9 @@ from typing import Any, Final
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import REVISIONS_KEPT_BYTES, REVISIONS_KEPT_PER_JOB
-from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.params import merged
+from peercron.core.model.jobs import Job
 from peercron.core.model.revisions import Revision
 from peercron.core.queries.revisions import current_revision
-from peercron.core.queries.run_params import params_of_step
-from peercron.core.queries.runs import live_runs
 from peercron.core.row_copies import replace
 
 #: About the memory of a revision without its texts.
@@ -47,22 +44,6 @@ def as_next_revision(state: ClusterState, present: Job, job: Job, *, is_applied:
         is_applied=is_applied,
         restored=restored,
     )
-
-
-def follow_default_params(state: ClusterState, job: Job, before: Definition) -> None:
-    """Give the runs that have not begun the job's new default params, because they will get its new task too.
-
-    Only slots and steps of flows do so. The params of another run may have been given, and only look like defaults.
-    """
-    if state.level not in rules.OWN_HOSTS or job.definition.params == before.params:
-        return
-    for run in live_runs(state, job.uid):
-        flow, name = state.flows.get(run.flow), run.id.partition("/")[2]
-        is_of_schedule = name.isdecimal() or (run.manual and "-" in name)  # a slot, or one of a backfill
-        is_step = flow is not None and not run.manual
-        if run.definition is None and (is_of_schedule or is_step):
-            given = params_of_step(state, flow, job) if flow else ()
-            state.runs[run.id] = replace(run, params=merged(job.definition.params, given))
 
 
 def forget_revisions(state: ClusterState, job_uid: str) -> None:

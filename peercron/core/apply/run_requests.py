@@ -19,6 +19,8 @@ class RunRequest:
     earlier: tuple[tuple[str, bool], ...] = ()
     #: These override the params of the job.
     params: Params = ()
+    #: The defaults of the flow's first job. Those of the job override them.
+    inherited: Params | None = None
     #: Id of the existing flow to which the run belongs, or `model.flows.ALONE`. Empty: there is none.
     flow: str = ""
     #: A run without `flow` begins a new flow if its job needs one. False: it stays outside all flows.

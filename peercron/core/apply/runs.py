@@ -45,7 +45,6 @@ from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, POSTED_RUNS_MAX, RECENT_
 from peercron.core.model.flows import ALONE, Flow
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
-from peercron.core.model.params import merged
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
@@ -67,7 +66,7 @@ from peercron.core.placement.shard_actions import (
 )
 from peercron.core.queries.admission import (
     WAITS_FOR_FLOWS,
-    WAITS_FOR_RESUME,
+    backfill_hold,
     has_begun,
     has_repairs,
     is_same_work,
@@ -79,7 +78,6 @@ from peercron.core.queries.admission import (
     turn_has_come,
     unblocked_runs,
     waits_for_flow,
-    waits_for_resume,
 )
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.capacity import has_room_for, node_full, room_on
@@ -87,7 +85,7 @@ from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.misfire_and_overlap import Admission, admission
 from peercron.core.queries.queue_item_runs import waits_in_queue
 from peercron.core.queries.retries import jittered_start_ms
-from peercron.core.queries.run_params import flaw_in_command
+from peercron.core.queries.run_params import RunParams, flaw_in_command, with_params
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import coded, stored, words
 from peercron.core.row_copies import replace
@@ -110,7 +108,15 @@ def admit(state: ClusterState, job: Job, request: RunRequest, *, granting: bool 
         why_not = _make_way_for_flow(state, job, policy, run_id, is_retry=is_retry)
     if why_not:
         ledger.record_slot(
-            state, job.uid, run_id, request.slot_ms, RunState.SKIPPED, why_not, manual=request.manual, flow=request.flow
+            state,
+            job.uid,
+            run_id,
+            request.slot_ms,
+            RunState.SKIPPED,
+            why_not,
+            manual=request.manual,
+            flow=request.flow,
+            had_params=bool(request.params),
         )
         return False
     if policy in (Overlap.FORBID, Overlap.REPLACE) and _must_wait_for_live_flows(state, job, is_retry=is_retry):
@@ -220,9 +226,9 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
     `granting`: see `admit`.
     """
     live = state.live_runs.get(job.uid, ())
-    flow, params = request.flow, request.params
+    flow, params = request.flow, RunParams(request.params, request.inherited)
     if request.is_first_step:
-        flow = begin_flow(state, job, request.run_id, request.slot_ms, params, at_once=request.flows_at_once)
+        flow = begin_flow(state, job, request.run_id, request.slot_ms, params.given, at_once=request.flows_at_once)
     due_ms = state.now_ms if request.flow else request.slot_ms
     run = Run(
         id=request.run_id,
@@ -233,13 +239,13 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
         state=RunState.QUEUED,
         created_ms=state.now_ms,
         reason=stored(state.level, coded("waits_for_run", live[0])) if live else "",
-        params=merged(job.definition.params, params),
         cause=stored(state.level, request.cause),
         not_before_ms=0 if request.manual else jittered_start_ms(job, due_ms),
         member=request.member,
         flow=flow,
         earlier=request.earlier,
     )
+    run = with_params(state, run, job.definition, params)
     if state.level in rules.REPAIRS:
         run = _with_admission(state, run, request.repair, is_rerun=request.is_rerun)
     if waits_for_flow(state, run):
@@ -247,7 +253,7 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
     if is_application_job(job):  # for example, a flow is retried from its first step
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.CANCELLED, coded("runs_in_application", job.key))
-    elif job.definition.declared_params and (problem := flaw_in_command(state, job, params)):
+    elif job.definition.declared_params and (problem := flaw_in_command(state, job, params.passed_to(job.definition))):
         # A step or a probe has no caller whom a refusal could reach. A failed run causes an alert, and fails its flow.
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.FAILED, problem)
@@ -386,7 +392,7 @@ def _hold_back(state: ClusterState, job: Job, in_turn: list[str]) -> None:
         if run.id in state.unplaced:
             _leave_queues(state, run)
         reason = WAITS_FOR_FLOWS if waits_for_flow(state, run) else behind
-        reason = WAITS_FOR_RESUME if waits_for_resume(state, job, run) else reason
+        reason = backfill_hold(state, job, run) or reason
         if run.reason != reason and not is_under_way(run):
             state.runs[run.id] = replace(run, reason=stored(state.level, reason))
 

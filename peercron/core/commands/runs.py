@@ -58,6 +58,17 @@ class CancelBackfill(Command):
     backfill_id: str
 
 
+@command("review_backfill", since=6)
+class ReviewBackfill(Command):
+    """Skip the waiting slots of a backfill that an edit has taken from its job, and let the others go on."""
+
+    backfill_id: str
+    #: `BackfillRow.edited_index` when the plan was made.
+    edited_index: int
+    #: As in `BackfillRow`. The leader finds them, because the time zone data of the members may differ.
+    left_out: tuple[tuple[int, str], ...] = ()
+
+
 @command("retry_flow", since=3)
 class RetryFlow(Command):
     """Repeat steps of a flow, and all steps after them."""

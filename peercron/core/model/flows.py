@@ -45,6 +45,8 @@ class Flow:
     ended_ms: int = 0
     #: Number of characters in the results of all steps.
     results_length: int = 0
+    #: The default params with which the first job has run. A later step gets those for which it has no default.
+    defaults: Params = since(6, default=())
 
 
 @as_struct

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from peercron.core.model.runs import RunState
+from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
 
 
@@ -33,6 +34,10 @@ class BackfillRow:
     ended_ms: int = 0
     #: Successes that the ledger has dropped, each as (slot, run id). The proposing node has found them in its history.
     old_successes: tuple[tuple[int, str], ...] = ()
+    #: Index of an edit that may have taken slots from the job. No slot starts before its `ReviewBackfill`. 0: none.
+    edited_index: int = since(6, default=0)
+    #: The slots that were skipped because of an edit, each as (its place in `slots`, coded reason).
+    left_out: tuple[tuple[int, str], ...] = since(6, default=())
 
 
 @as_struct

@@ -190,6 +190,10 @@ class Run:
     done_by: str = since(5, default="")
     #: If the run is the retry of a call: as in `model.message_queues.CallProgress`. An ended run has none.
     failed_on: tuple[str, ...] = since(6, default=())
+    #: How many of `params`, at their end, a request or an event has given. -1: unknown, or there are no params.
+    given_count: int = since(6, default=-1)
+    #: For a later step: the `Flow.defaults` of its flow. None: the run is no later step, or no params are involved.
+    inherited: tuple[tuple[str, str], ...] | None = since(6, default=None)
 
     @property
     def is_pinned_shard(self) -> bool:
@@ -243,3 +247,5 @@ class LedgerEntry:
     revision_number: int = since(4, default=0)
     #: For a success: the run by hand or of an event whose work it has done, as a retry or a later step. Empty: none.
     origin: str = since(5, default="")
+    #: True: a request or an event has given params. So the entry alone is not enough for a retry.
+    had_params: bool = since(6, default=False)

@@ -16,7 +16,7 @@ from peercron.core.commands.cluster_pause import ResumeCluster
 from peercron.core.commands.jobs import Fire, ResumeJob
 from peercron.core.commands.locks import GrantLock
 from peercron.core.commands.message_queues import TakeItem
-from peercron.core.commands.runs import PairEnds, PlaceRun
+from peercron.core.commands.runs import PairEnds, PlaceRun, ReviewBackfill
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import AbandonRestore
 from peercron.core.limits import (
@@ -40,6 +40,7 @@ from peercron.core.placement.shard_actions import (
     shard_problem,
     with_shards,
 )
+from peercron.core.planner.backfill_reviews import BackfillPlanner
 from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.planner.cursors import backlog_fire, is_pending, next_fire
@@ -127,6 +128,7 @@ class Planner:
         self._slices = SlicePlanner(state)
         self._pauses = PausePlanner(state)
         self._one_offs = OneOffPlanner(state)
+        self._backfills = BackfillPlanner(state)
         self._joins = JoinPlanner(state)
         self._locks = LockPlanner(state)
         self._queues = QueuePlanner(state)
@@ -162,6 +164,7 @@ class Planner:
         self.observe()
         self._examine_batch()
         self._now_ms = max(now_ms, self._state.now_ms)
+        reviews = self._backfills.plan(self._now_ms, self._room())
         grants = self._locks.plan(self._now_ms, self._room())
         takes = self._queues.plan(self._now_ms, self._room())
         absent = self._slices.plan(self._now_ms)
@@ -169,7 +172,8 @@ class Planner:
         pairs = self._joins.plan(self._now_ms, self._room())
         restores = self._restores.plan(self._now_ms)
         deletions = self._one_offs.plan(self._now_ms, self._room())
-        return [*ends, *grants, *takes, *pairs, *deletions, *self._placements(), *self._fires(), *absent, *restores]
+        places, fires = self._placements(), self._fires()
+        return [*reviews, *ends, *grants, *takes, *pairs, *deletions, *places, *fires, *absent, *restores]
 
     def observe(self) -> None:
         """Examine the jobs, runs, locks and queues that have changed since the last call. `plan` calls this."""
@@ -207,6 +211,8 @@ class Planner:
             self._pauses.settle(command, rest_ms)
         elif isinstance(command, PairEnds):
             self._joins.settle(command, rest_ms)
+        elif isinstance(command, ReviewBackfill):
+            self._backfills.settle(command, rest_ms)
         elif isinstance(command, GrantLock):
             self._locks.settle(command, verdict, self._now_ms)
         elif isinstance(command, TakeItem):
@@ -231,7 +237,7 @@ class Planner:
         if not self._room():
             return None
         parts = (self._uncomputed, self._slices, self._pauses, self._locks, self._queues, self._restores, self._joins)
-        dues = [part.next_ms() for part in (*parts, self._one_offs)]
+        dues = [part.next_ms() for part in (*parts, self._one_offs, self._backfills)]
         if self._room_to_place():
             if state.changed_worker_queues or any(run_id not in self._placing for run_id in runs_with_room(state)):
                 return state.now_ms
@@ -256,7 +262,7 @@ class Planner:
 
     def _room(self) -> int:
         """Return how many more commands may be proposed now. At most PLANS_IN_FLIGHT_MAX may await their result."""
-        under_way = (self._firing, self._placing, self._locks, self._queues, self._pauses, self._joins)
+        under_way = (self._firing, self._placing, self._locks, self._queues, self._pauses, self._joins, self._backfills)
         return max(0, PLANS_IN_FLIGHT_MAX - sum([len(commands) for commands in under_way]) + len(self._more_shards))
 
     def _room_to_place(self) -> int:
@@ -269,6 +275,7 @@ class Planner:
         self._pauses.examine(uid)
         self._one_offs.examine(uid)
         self._joins.examine(uid)
+        self._backfills.examine(uid)
         job, cursor = self._state.jobs.get(uid), self._state.cursors.get(uid)
         fire = self._firing.get(uid)
         if fire is not None and job is not None and cursor is not None and is_pending(fire, job, cursor):

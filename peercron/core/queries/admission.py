@@ -13,7 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
-from peercron.core.model.repairs import Repair, backfill_of, work_key
+from peercron.core.model.repairs import BackfillRow, Repair, backfill_of, work_key
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import has_outcome, id_of_packed, slot_ms_of, unpack_entry, unpack_run
@@ -23,6 +23,7 @@ from peercron.core.reasons import coded, parts_of
 
 WAITS_FOR_FLOWS = coded("waits_for_flows")
 WAITS_FOR_RESUME = coded("waits_for_resume")
+WAITS_FOR_REVIEW = coded("waits_for_review")
 
 
 def success_of(state: ClusterState, run: Run) -> str:
@@ -187,6 +188,21 @@ def waits_for_resume(state: ClusterState, job: Job, run: Run) -> bool:
     return holds_backfills(state, job) and run.is_repair and not is_under_way(run) and bool(backfill_of(run.id))
 
 
+def backfill_hold(state: ClusterState, job: Job, run: Run) -> str:
+    """Return why a run of a backfill must not start: because of a pause, or of an edit. Otherwise return ""."""
+    if waits_for_resume(state, job, run):
+        return WAITS_FOR_RESUME
+    row = state.backfills.get(backfill_of(run.id)) if run.is_repair else None
+    return WAITS_FOR_REVIEW if row is not None and row.edited_index and not is_under_way(run) else ""
+
+
+def waiting_backfills(state: ClusterState, job_uid: str) -> list[BackfillRow]:
+    """Return the job's backfills that have a slot which has not begun."""
+    runs = live_runs(state, job_uid) if state.backfills else ()
+    ids = dict.fromkeys([backfill_of(run.id) for run in runs if run.is_repair and not has_begun(run)])
+    return [state.backfills[each] for each in ids if each in state.backfills]
+
+
 def has_repairs(state: ClusterState, job_uid: str) -> bool:
     return any(state.runs[run_id].is_repair for run_id in state.live_runs.get(job_uid, ()))
 
@@ -221,15 +237,15 @@ def next_run(state: ClusterState, job_uid: str) -> str:
 
 
 def unblocked_runs(state: ClusterState, job: Job) -> list[Run]:
-    """Return the job's live runs that wait neither for flows nor for the end of a pause.
+    """Return the job's live runs that neither wait for flows nor have a `backfill_hold`.
 
     While the flow of a slot waits, the repairs wait too, although their `at_once` may allow more flows. Only those go
     on whose flow stays before the slot anyway.
     """
     live = live_runs(state, job.uid)
     if job.uid not in state.live_flows and not holds_backfills(state, job):
-        return live
-    free = [run for run in live if not waits_for_flow(state, run) and not waits_for_resume(state, job, run)]
+        return [run for run in live if not (run.is_repair and backfill_hold(state, job, run))]
+    free = [run for run in live if not waits_for_flow(state, run) and not backfill_hold(state, job, run)]
     waiting = next((run for run in live if not run.is_repair and waits_for_flow(state, run)), None)
     if waiting is None:
         return free

@@ -32,13 +32,14 @@ class KnownFlow(NamedTuple):
 def pack_flow(flow: Flow, steps: dict[str, Step]) -> bytes:
     """Pack an ended flow. The id comes first, so that `find_flow` need not unpack other flows."""
     rows = [[key, *_step_values(step)] for key, step in steps.items()]
-    return dumps([*astuple(flow), rows], ensure_ascii=False, separators=(",", ":")).encode("utf-8", "surrogatepass")
+    values = astuple(flow) if flow.defaults else astuple(flow)[:-1]  # the same bytes as in older releases
+    return dumps([*values, rows], ensure_ascii=False, separators=(",", ":")).encode("utf-8", "surrogatepass")
 
 
 def unpack_flow(packed: bytes) -> KnownFlow:
     """Return the flow that `pack_flow` packed."""
     *values, rows = loads(packed)
-    values[5] = tuple([tuple(pair) for pair in values[5]])
+    values = [tuple(map(tuple, value)) if isinstance(value, list) else value for value in values]
     return KnownFlow(Flow(*values), {key: _unpack_step(*step) for key, *step in rows})
 
 

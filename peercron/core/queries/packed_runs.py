@@ -174,9 +174,10 @@ def _unpack_shard(n: int, member: str, state: str, attempts: list[list[Any]], fi
 
 
 def pack_entry(entry: LedgerEntry) -> bytes:
-    """Pack a ledger entry. The number of a revision and the origin, if there are any, stand before the last field."""
-    newer = f"{entry.revision_number}," if entry.revision_number or entry.origin else ""
-    newer += f"{quoted(entry.origin)}," if entry.origin else ""
+    """Pack a ledger entry. The newer fields, as far as they are set, stand before the last field."""
+    newer = f"{entry.revision_number}," if entry.revision_number or entry.origin or entry.had_params else ""
+    newer += f"{quoted(entry.origin)}," if entry.origin or entry.had_params else ""
+    newer += "true," if entry.had_params else ""
     text = (
         f'["{_name_unless_slot(entry.run_id, entry.slot_ms)}",{entry.slot_ms},"{entry.outcome}",{quoted(entry.reason)},'
         f"{entry.attempts},{quoted(entry.member)},{entry.token},{newer}{entry.decided_ms}]"

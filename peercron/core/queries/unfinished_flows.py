@@ -23,6 +23,7 @@ _STOPPED: Final = frozenset(
         "cancelled_on_request",
         "job_deleted",
         "flow_edited",
+        "slot_left_schedule",
         "ended_for_restore",
     }
 )

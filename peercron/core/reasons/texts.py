@@ -35,6 +35,13 @@ TEXTS: Final[dict[str, str]] = {
     "waits_for_run": "waits for run {0}",
     "waits_for_flows": "waits until earlier flows of the job have ended",
     "waits_for_resume": "waits until its job or the cluster is resumed",
+    "waits_for_review": "waits until the leader has compared its slot with the edited schedule",
+    "slot_left_schedule": "an edit has taken this slot from the schedule; backfill the range again for its new slots",
+    "review_outdated": "backfill {0} has ended, or its job was edited again",
+    "given_params_dropped": (
+        "cannot retry run {0}: the params that it was given are not kept; start a new run with "
+        "`peercron job run {1} --param NAME=VALUE`"
+    ),
     "done_by": "run {0} has already succeeded for this slot",
     "waits_for_grant": "waits for the leader to choose a node",
     "job_full": "{0:attempt of the job is|attempts of the job are} already running (concurrency.per_job)",
@@ -439,6 +446,10 @@ TEXTS: Final[dict[str, str]] = {
     "move_name_taken": "name: there is already a job {0}; choose another name, or delete that job first",
     "move_application_job": "job {0} cannot be moved: its application gives it its name",
     "move_followers": "job {0} cannot be moved: job {1} names it in `after`; change that job first",
+    "move_backfill": (
+        "job {0} cannot be moved while backfill {1} has waiting slots, which do not run during a pause; let it end "
+        "without a pause, or stop it with `peercron backfill cancel {1}` and backfill again after the move"
+    ),
     "move_live_runs": "job {0} cannot be moved while it has a live run or flow; pause it, and wait for their end",
     "moved_from_in_use": (
         "moved_from: {0} is still a job of this change; a former name must be free, so reuse it in a later apply"

@@ -1,6 +1,6 @@
 """Backfills that were started: list, read and cancel them. `jobs.BACKFILL` starts one."""
 
-from typing import Final, Literal, TypedDict
+from typing import Final, Literal, NotRequired, TypedDict
 
 from peercron.core.model.runs import RunState
 from peercron.core.model.tokens import Scope
@@ -15,12 +15,14 @@ class BackfillSlot(TypedDict):
     """One slot of a backfill.
 
     run: id of its run, and of the flow that this run begins
-    state: that of the run, or of its whole flow; skipped: another run has done the work
+    state: that of the run, or of its whole flow; skipped: another run has done the work, or see `reason`
+    reason: why the slot was left out after an edit of the schedule or of a calendar
     """
 
     slot: Instant
     run: str
     state: ValueOf[RunState]
+    reason: NotRequired[str]
 
 
 class BackfillView(TypedDict):

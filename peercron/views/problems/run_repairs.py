@@ -35,7 +35,7 @@ from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slo
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.revisions import find_revision
-from peercron.core.queries.run_params import params_of_retry
+from peercron.core.queries.run_params import kept_params, lacks_given_params
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.queries.unfinished_flows import Cause, cause_of
 from peercron.core.schedule.job_slots import slots_in_range
@@ -254,12 +254,13 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair:
 
 
 def _has_refused_params(state: ClusterState, job: Job, run_id: str) -> bool:
-    """Return whether the job's declarations refuse the params that a retry of this run would have."""
-    if not job.definition.declared_params:
+    """Return whether a retry of this run lacks its params, or the job's declarations refuse them."""
+    if not job.definition.declared_params and not lacks_given_params(state, run_id, None):
         return False
     known = find_flow(state, flow_to_repeat(state, job, run_id))
-    given = params_of_retry(state, job, find_run(state, run_id), known.flow if known is not None else None)
-    return bool(flaw_of_run(job.definition, given))
+    flow = known.flow if known is not None else None
+    passed = kept_params(state, job, find_run(state, run_id), flow).passed_to(job.definition)
+    return lacks_given_params(state, run_id, flow) or bool(flaw_of_run(job.definition, passed))
 
 
 def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> SuggestedRepair:

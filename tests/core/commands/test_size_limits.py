@@ -85,7 +85,7 @@ CUT = {
     "AbandonRestore", "AdoptSnapshot", "AttemptFinished", "AttemptReady", "AttemptStarted", "BeginMessage",
     "BeginRestore", "ConfirmDown", "Contend", "ExpireAttempt", "ExtendAttempt", "StopSession", "SuspectSession",
     "DrainMember", "EndRuns", "ExpireSession", "Fire", "GrantLock", "NackItems", "OpenSession", "PlaceRun",
-    "SetFaults",
+    "SetFaults", "ReviewBackfill",
     "SetProcesses", "PairEnds", "OpenWorkerSession", "RemoveWorker", "RemoveOfflineWorkers", "WorkerReport",
     "RecordDelivery", "RecordPing", "RecordSlices", "ReportHealth", "ReportProblems", "StageSnapshot", "TakeItem",
 }  # fmt: skip

@@ -76,6 +76,9 @@ def note_run(state: ClusterState, run: Run, entry: LedgerEntry) -> None:
     job = state.jobs.get(run.job_uid)
     if job is None or state.level not in rules.ALERTS:
         return
+    if run.state is RunState.SKIPPED and not run.done_by and state.level in rules.BACKFILLS_FOLLOW_EDITS:
+        close_problems(state, _limits_kept_again(state, job), coded("over_cancelled", run.id), is_well=False)
+        return  # an edit has taken the slot from its backfill
     note_end(state, job, run.id, has_succeeded=run.state is RunState.SUCCEEDED, has_failed=run.state in FAILURES)
     if state.level in rules.ALERT_OUTCOMES:
         _note_run(state, job, run, entry)

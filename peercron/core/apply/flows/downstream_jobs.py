@@ -37,6 +37,7 @@ from peercron.core.queries.next_flow_steps import decide, new_ends, origin
 from peercron.core.queries.run_params import params_of_step
 from peercron.core.queries.runs import live_runs
 from peercron.core.reasons import coded, coded_again
+from peercron.core.row_copies import replace
 
 
 def notify_followers(state: ClusterState) -> None:
@@ -219,15 +220,15 @@ def start_step(state: ClusterState, flow: Flow, job: Job, events: Counter[str], 
     new = Step(run_id, used, failed=decision.failed, needless=decision.needless, is_forced=is_forced)
     begin_step(state, flow.id, job.key, new)
     state.touch(job.uid)
-    why_not, given = decision.why_not or _obstacle(state, flow, job), params_of_step(state, flow, job)
+    why_not = decision.why_not or _obstacle(state, flow, job)
+    given, inherited = params_of_step(state, flow, job)
+    request = RunRequest(run_id, flow.slot_ms, params=given, inherited=inherited, flow=flow.id, is_rerun=is_rerun)
     if why_not:
         ledger.record_slot(state, job.uid, run_id, flow.slot_ms, RunState.SKIPPED, why_not, flow=flow.id)
     elif flow.beside or flow.id in state.repair_flows:
-        enqueue(
-            state, job, RunRequest(run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun or is_forced)
-        )
+        enqueue(state, job, replace(request, is_rerun=is_rerun or is_forced))
     else:
-        admit(state, job, RunRequest(run_id, flow.slot_ms, params=given, flow=flow.id, is_rerun=is_rerun))
+        admit(state, job, request)
 
 
 def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
@@ -241,7 +242,7 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
         )
     if job.paused or state.paused:
         return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
-    together = params.merged(job.definition.params, params_of_step(state, flow, job))
+    together = params.merged(job.definition.params, params_of_step(state, flow, job).passed_to(job.definition))
     return params.flaw(together, job.definition.task, state.level)
 
 

@@ -27,6 +27,7 @@ from peercron.core.queries.packed_flows import (
     pack_flow,
     partial_flow_of_slot,
 )
+from peercron.core.queries.run_params import given_params, with_defaults_of_run
 from peercron.core.queries.runs import find_run, live_runs
 from peercron.core.reasons import stored
 from peercron.core.row_copies import replace
@@ -62,7 +63,8 @@ def adopt_live_runs(state: ClusterState, job: Job) -> None:
     for run_id in state.live_runs.get(job.uid, ()):
         run = state.runs[run_id]
         if not run.flow:
-            flow_id = begin_flow(state, job, run.id, run.slot_ms, run.params)
+            given = given_params(state, job, run) if state.level in rules.GIVEN_PARAMS else run.params
+            flow_id = begin_flow(state, job, run.id, run.slot_ms, given)
             state.runs[run_id] = replace(run, flow=flow_id)
             state.touch(run.job_uid)
             add_run(state, state.runs[run_id])
@@ -93,7 +95,7 @@ def begin_step(state: ClusterState, flow_id: str, job_key: str, step: Step) -> N
 
 def record_end(state: ClusterState, end: End) -> None:
     """Record the end of a step in its flow. If the step has several runs, each outcome replaces the one before it."""
-    flow, steps = state.flows[end.flow], state.flow_steps[end.flow]
+    flow, steps = with_defaults_of_run(state, state.flows[end.flow], end.run_id), state.flow_steps[end.flow]
     step = steps.get(end.job_key, Step(end.run_id))
     result = end.result if has_room_for_result(state, flow.id, end.job_key, end.result) else ""
     live, length = flow.live - end.has_run, flow.results_length - len(step.result) + len(result)
@@ -139,10 +141,16 @@ def withdraw_flow(state: ClusterState, run: Run) -> bool:
     flow = state.flows.get(run.id)
     if flow is None or flow.live > 1 or flow.id in state.repair_flows:
         return False
+    forget_flow(state, flow)
+    return True
+
+
+def forget_flow(state: ClusterState, flow: Flow) -> None:
+    """Drop a live flow as if it had never begun."""
     del state.flows[flow.id]
     state.flow_steps.pop(flow.id, None)
+    state.repair_flows.pop(flow.id, None)
     _drop_live(state, flow)
-    return True
 
 
 def reopen_flow(state: ClusterState, flow_id: str) -> Flow | None:

@@ -13,6 +13,7 @@ from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.joins import end_of_step, outcomes_by_slot
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
+from peercron.core.queries.run_params import with_defaults_of_run
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import parts_of
 from peercron.core.row_copies import replace
@@ -29,6 +30,7 @@ def count_for_flow(state: ClusterState, end: End) -> None:
         return
     result = end.result if known.flow.results_length + len(end.result) <= RESULTS_PER_FLOW_BYTES_MAX else ""
     flow = replace(known.flow, results_length=known.flow.results_length + len(result))
+    flow = with_defaults_of_run(state, flow, end.run_id)
     steps = known.steps | {end.job_key: Step(end.run_id, old.after, end.state, state.now_ms, result=result)}
     _store(state, KnownFlow(flow, steps))
     for uid in state.followers.get(end.job_key, ()):

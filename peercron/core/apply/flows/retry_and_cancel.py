@@ -50,11 +50,13 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
         job = state.jobs[state.job_uids[key]]
         if key in (flow.job_key, command.start):
             run_id = ledger.run_id_of_request(job.uid, state.index)
+            given, inherited = params_of_step(state, flow, job)
             request = RunRequest(
                 run_id,
                 flow.slot_ms,
                 manual=True,
-                params=params_of_step(state, flow, job),
+                params=given,
+                inherited=inherited,
                 cause=coded("cause_again", flow.id),
                 flow=flow.id,
                 repair=repair if key == command.start else None,

@@ -174,14 +174,14 @@ async def test_a_slot_that_a_retry_has_repaired_is_left_out(site: Site) -> None:
     assert await due(site) == SLOTS[1:]
 
 
-async def test_a_success_stays_one_after_a_failed_forced_run_and_after_a_new_step(site: Site) -> None:
+async def test_a_success_stays_one_after_a_failed_forced_run_until_a_step_is_added(site: Site) -> None:
     await chain(site)
     await fill(site)
     await end_runs(site)
     await fill(site, force=True)
     await end_runs(site, failing="load")
     await site.put_job("publish", every=None, after=["load"])
-    assert await due(site) == []
+    assert await due(site) == SLOTS
 
 
 async def test_a_second_backfill_runs_only_the_steps_that_the_first_has_left_undone(site: Site) -> None:
@@ -336,3 +336,23 @@ async def test_a_success_from_before_a_recovery_counts_although_the_ledger_lacks
     assert await due(site) == SLOTS
     site.node.history.file.add([row(slot_ms, "hello", run_id=run_id, job_uid=uid)])
     assert await due(site) == SLOTS[:2]
+
+
+@pytest.mark.usefixtures("small_ledger")
+@pytest.mark.parametrize("is_old", [False, True])
+async def test_a_new_last_step_is_backfilled_without_the_good_steps(site: Site, is_old: bool) -> None:
+    await site.put_job(every="1h")
+    await fill(site)
+    await end_runs(site)
+    if is_old:
+        await push_out_of_ledger(site)
+    await site.ask("PUT", "/v1/jobs/alarm", {"after": ["hello"], "require": "any_failed", "shell": "true"})
+    assert await due(site) == []
+    for name, before in (("load", "hello"), ("mail", "load")):
+        await site.ask("PUT", f"/v1/jobs/{name}", {"after": [before], "shell": "true"})
+        assert (await fill(site)).json["slots"] == SLOTS
+        ran = []
+        while running := [run for run in site.node.state.runs.values() if run.live_attempt]:
+            ran.append(running[0].job_key)
+            await site.node.do(finished(running[0]))
+        assert (ran, await due(site)) == ([f"default/{name}"] * 3, [])

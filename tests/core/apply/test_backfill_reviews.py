@@ -1,0 +1,126 @@
+"""The waiting slots of a backfill follow edits of calendars and schedules."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron.core.commands.calendars import SetCalendar
+from peercron.core.commands.jobs import MoveJob, PauseJob, PutJob
+from peercron.core.commands.runs import Backfill, CancelBackfill
+from peercron.core.model.policies import Concurrency, Mode, Overlap, Require
+from peercron.core.model.triggers import CronTrigger, ManualTrigger
+from peercron.core.planner.planner import Planner
+from peercron.core.reasons import words
+from peercron.core.row_copies import replace
+from peercron.core.schedule.slots import ScheduleError
+from peercron.views.backfills import backfill_view
+from tests.core.apply.flows.nightly_cluster import DAY, MONDAY, NightlyCluster, scheduled, step
+from tests.core.builders import HOUR, finished, job
+
+MON, TUE, WED = SLOTS = tuple([MONDAY + HOUR + day * DAY for day in range(3)])
+QUEUE = {"mode": Mode.QUEUE, "queue": "default/q", "concurrency": Concurrency(per_node=1)}
+CLOSE_TUESDAY = SetCalendar("closed", ("tue",))
+
+
+def backfilling(*steps, folder=None, level=6, paused=False, **keys):
+    cluster = NightlyCluster(folder, start_ms=WED + HOUR, level=level)
+    cluster.must(SetCalendar("closed", ("12-25",)))
+    for each in (scheduled("a", "0 1 * * *", **{"exclude": ("closed",)} | keys), *steps):
+        cluster.must(PutJob(each))
+    if paused:
+        cluster.must(PauseJob("default/a"))
+    cluster.must(Backfill("default/a", SLOTS))
+    return cluster
+
+
+def edit(cluster, **changes):
+    cluster.must(PutJob(replace(job(cluster.state, "a").definition, **changes)))
+
+
+def ran(cluster, name="a"):
+    cluster.settle()
+    return [slot_ms for slot_ms, _ in cluster.runs(name)]
+
+
+def view(cluster):
+    return backfill_view(cluster.state, *cluster.state.backfills.values())
+
+
+@pytest.mark.parametrize("keys", [{}, {"overlap": Overlap.ALLOW}, QUEUE, QUEUE | {"overlap": Overlap.ALLOW}])
+@pytest.mark.parametrize("steps", [(), (step("b", "a", require=Require.ALL_DONE),)])
+def test_a_waiting_slot_does_not_run_on_a_day_that_was_excluded_meanwhile(tmp_path, keys, steps):
+    cluster = backfilling(*steps, folder=tmp_path, **keys)
+    cluster.must(CLOSE_TUESDAY)
+    assert (ran(cluster), ran(cluster, "b")) == ([MON, WED], [MON, WED] if steps else [])
+    slot = view(cluster)["slots"][1]
+    assert (slot["state"], slot["reason"]) == ("skipped", "2026-10-20 is in calendar closed, which the job excludes")
+    assert (view(cluster)["state"], cluster.lines(), cluster.state.item_bytes) == ("succeeded", [], 0)
+    cluster.close()
+
+
+def test_no_slot_starts_between_the_edit_and_its_review_by_a_new_leader():
+    cluster = backfilling(exclude=())
+    cluster.must(CLOSE_TUESDAY)
+    edit(cluster, exclude=("closed",))
+    cluster.must(finished(next(iter(cluster.state.runs.values()))))
+    cluster.planner = Planner(cluster.state)
+    assert ran(cluster) == [WED]
+
+
+@pytest.mark.parametrize(
+    ("trigger", "slots", "outcome"),
+    [
+        (CronTrigger("0 1,13 * * *", "UTC"), [MON, TUE, WED], "succeeded"),
+        (CronTrigger("0 1 * * 3", "UTC"), [MON, WED], "failed"),
+        (CronTrigger("0 1 * * *", "Asia/Tokyo"), [MON], "failed"),
+        (ManualTrigger(), [MON], "failed"),
+    ],
+)
+def test_only_begun_slots_and_those_of_the_new_schedule_run(trigger, slots, outcome):
+    cluster = backfilling(exclude=())
+    edit(cluster, trigger=trigger)
+    assert (ran(cluster), view(cluster)["state"]) == (slots, outcome)
+
+
+def test_a_review_of_an_earlier_edit_is_refused():
+    cluster = backfilling()
+    cluster.must(CLOSE_TUESDAY)
+    plans = cluster.planner.plan(cluster.now_ms)
+    cluster.must(SetCalendar("closed", ("wed",)))
+    for command in plans:
+        cluster.planner.settle(command, cluster.do(command))
+    assert ran(cluster) == [MON, TUE]
+
+
+def test_slots_that_were_chosen_before_an_edit_are_reviewed():
+    cluster = backfilling()
+    judged_index = cluster.state.index
+    cluster.must(CLOSE_TUESDAY)
+    cluster.must(Backfill("default/a", (TUE - 7 * DAY,), judged_index=judged_index))
+    assert ran(cluster) == [MON, WED]
+
+
+def test_a_leader_that_cannot_compute_the_slots_tries_again(monkeypatch):
+    def fail(*_):
+        raise ScheduleError("unknown zone")
+
+    cluster = backfilling()
+    cluster.must(CLOSE_TUESDAY)
+    with monkeypatch.context() as patch:
+        patch.setattr("peercron.core.planner.backfill_reviews.slots_of", fail)
+        assert ran(cluster) == [MON]
+    cluster.now_ms += HOUR
+    assert ran(cluster) == [MON, WED]
+
+
+def test_the_advice_of_a_refused_move_ends_a_paused_backfill():
+    cluster, move = backfilling(paused=True), MoveJob("default/a", "default", "b")
+    assert f"peercron backfill cancel {view(cluster)['id']}" in words(cluster.do(move).detail)
+    cluster.must(CancelBackfill(view(cluster)["id"]))
+    cluster.must(move)
+
+
+def test_level_5_runs_all_slots():
+    cluster = backfilling(level=5)
+    cluster.must(CLOSE_TUESDAY)
+    assert ran(cluster) == [MON, TUE, WED]
