@@ -93,6 +93,7 @@ from peercron.core.commands.runs import (
     PairEnds,
     PlaceRun,
     RetryFlow,
+    ReviewBackfill,
     RunJob,
 )
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
@@ -446,4 +447,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     RaiseGeneration(2),
     RecordSuccesses((Success("12/2000", 2_000), Success("13/e9", 2_500, "12/m7"))),
     PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(script="date\n", script_name="a.sh"))),
+    ReviewBackfill("12/m17", 21, ((1, "left out"),)),
 )
