@@ -111,6 +111,7 @@ _CLEAN_UP_CALL: Final = _any_of(r"\b(?:os\.remove|unlink|rmdir|rmtree|rollback|r
 _FRAME_LINES_MAX: Final = 8
 #: The path of a job's script differs in each attempt. With it, equal failures would have different lines.
 _SCRIPT_PATH: Final = _any_of(r"/tmp/peercron-script-[\w-]{1,40}/script", r"^/proc/\d{1,9}/fd/1\d\d(?=:)")  # noqa: S108
+_SCRIPT_FOLDER: Final = _any_of(r"(?:/var)?/tmp/peercron-run-[\w-]{1,40}/(?:bin/)?")
 
 
 def find_error_line(output: str) -> ErrorLine:
@@ -144,7 +145,7 @@ def _ranked_from_end(output: str) -> Iterator[tuple[int, str, Rank]]:
         frame = _python_frame_above(lines, at)
         is_clean_up = frame and _CLEAN_UP_CALL.search(frame)
         for row in filter(str.strip, reversed(shown_line(lines[at]).split("\n"))):
-            text = _SCRIPT_PATH.sub("script", row.strip())
+            text = _SCRIPT_PATH.sub("script", _SCRIPT_FOLDER.sub("", row.strip()))
             rank = _rank(text, is_indented=row[0].isspace())
             if frame and _RAISED.match(row):  # an exception of any name
                 rank = Rank.VAGUE if is_clean_up else _rank(text, is_raised=True)

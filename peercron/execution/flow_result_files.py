@@ -30,7 +30,7 @@ PARENT: Final = "/tmp"  # noqa: S108 - the folders in it have random names, and 
 
 
 def remove_left_files(records: str) -> None:
-    """Remove the result files and the scripts that attempts left behind because their shepherd was killed.
+    """Remove the result files and the certificates that attempts left behind because their shepherd was killed.
 
     `records` is the folder of this guardian's attempt records. Guardians with other folders may still run attempts.
     """
@@ -47,7 +47,7 @@ def _prefix(records: str, content: str = "result") -> str:
 
 
 def script_prefix(records: str) -> str:
-    """Return the name prefix of the folders in which a guardian's attempts have their scripts."""
+    """Return the name prefix of the folders in which a guardian's attempts have an `AttemptFile`."""
     return _prefix(records, "script")
 
 

@@ -18,6 +18,7 @@ from urllib.parse import quote
 from peercron.clock import Clock
 from peercron.core.limits import PROCESSES_MAX_MAX
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.script_names import name_of_copy
 from peercron.core.model.task_kinds import Background, ClassTask, CommandTask
 from peercron.execution import reasons
 from peercron.execution.constants import CONTAINER_PROCESSES_MAX, LINE_BYTES_MAX, PROCESSES_MAX
@@ -289,6 +290,7 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         launch["input"] = b64encode(spec.payload).decode()
     if command.script:
         launch["script"] = command.script
+        launch["script_name"] = name_of_copy(command.script_name, spec.job_key)
     if command.container is not None:
         # The engine limits the container. The limits of a launch would count its clients and helpers.
         limits = {"memory": launch.pop("memory"), "processes": spec.processes_max or CONTAINER_PROCESSES_MAX}

@@ -46,6 +46,10 @@ def kept_background(names: list[str]) -> str:
     return f"{_processes(names)} went on in the background when the command exited"
 
 
+def kept_files(folder: str) -> str:
+    return f"the files beside the script are kept for now in {folder}"
+
+
 def _processes(names: list[str]) -> str:
     """Return a text like "3 processes (sleep, nginx, …)"."""
     different = list(dict.fromkeys(names))

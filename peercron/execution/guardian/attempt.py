@@ -141,6 +141,8 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
         reason = "; ".join(filter(None, (reason, f"results missing: {missing[: REASON_CHARS_MAX // 2]}")))
     if report["result_dropped"] and outcome == SUCCEEDED:
         reason = "; ".join(filter(None, (reason, f"result dropped: {report['result_dropped']}")))
+    if folder := report.get("kept_folder"):
+        reason = reasons.with_warning(reason, reasons.kept_files(folder))
     reason = reasons.with_warning(reason, report.get("container_stays", ""))
     result = _result(attempt.key, attempt.started_ms, outcome, reason)
     result["deadline_passed"] = forced is not None and forced.deadline_passed

@@ -100,6 +100,8 @@ class Launch(TypedDict):
     environ: NotRequired[dict[str, str]]
     #: The text of a script. The shepherd writes it into a file, and then sets `argv`.
     script: NotRequired[str]
+    #: The name of that file. Missing: "script".
+    script_name: NotRequired[str]
     #: The certificates of PEERCRON_CACERT, if the job gets a copy of that file. The shepherd sets this key.
     authorities: NotRequired[str]
     #: How many bytes of the output are kept. Missing: `limits.ATTEMPT_OUTPUT_BYTES`.
@@ -172,6 +174,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "environ": dict,
     "container": dict,
     "script": str,
+    "script_name": str,
     "authorities": str,
     "output_bytes_max": int,
     "reuse": bool,

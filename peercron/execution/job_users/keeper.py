@@ -20,9 +20,10 @@ from peercron.execution.job_users.protocol import Descriptors, Report
 from peercron.execution.lease import now
 from peercron.execution.shepherd.authority_file import write_authorities
 from peercron.execution.shepherd.command_start import ChildPipes, as_child, execute, exit_failure, explain_exit
+from peercron.execution.shepherd.late_writers import LateWriters
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
-from peercron.execution.shepherd.script_file import write_script
+from peercron.execution.shepherd.script_file import script_variables, write_script
 from peercron.execution.termination import Termination
 from peercron.system import linux
 
@@ -67,9 +68,10 @@ class Keeper:
         self._is_ending = False
         self._kill_at = self._left_behind_at = math.inf
         self._count_at = now() + TASK_COUNT_S
+        self._late_writers = LateWriters()
         with session.as_user():
             self._result_files = StepResult(launch, _FILES)
-            self._files = [write_script(launch, _FILES), write_authorities(launch, _FILES)]
+            self._script, self._authorities = write_script(launch, _FILES), write_authorities(launch, _FILES)
 
     def start(self) -> None:
         go, start = os.pipe2(os.O_CLOEXEC)
@@ -91,7 +93,7 @@ class Keeper:
             os.setgroups(session.groups)
             os.setgid(session.user.pw_gid)
             os.setuid(session.user.pw_uid)
-            own = {name: value for name, _, value in launch["env"]} | launch["variables"]
+            own = script_variables(launch) | {name: value for name, _, value in launch["env"]} | launch["variables"]
             execute(launch, session.environment | own | self._result_files.variables, keeper)
 
     def stop(self) -> None:
@@ -171,7 +173,11 @@ class Keeper:
         if self._is_ending or not (names := list(left.values())):
             return
         orphans = {name for process, name in left.items() if process.parent == os.getpid()}
-        if self._launch.get("background") or (orphans and orphans <= _DELIVERS_MAIL):
+        go_on = bool(self._launch.get("background") or (orphans and orphans <= _DELIVERS_MAIL))
+        ended_at = self._report.get("ended_at", instant)
+        if self._late_writers.need_time(list(left), instant=instant, ended_at=ended_at, go_on=go_on):
+            self._left_behind_at = instant + LEFT_BEHIND_S
+        elif go_on:
             self._report.update({"is_released": True, "left_behind": reasons.kept_background(names)})
             self._count_at = math.inf
             self._finish()
@@ -191,8 +197,11 @@ class Keeper:
             cause = explain_exit(self._launch, status, self._session.environment)
             report.setdefault("failure", exit_failure(status, cause))
             report["result"], report["result_dropped"] = self._result_files.take()
-            for file in filter(None, self._files):
-                file.remove()
+            if self._authorities:
+                self._authorities.remove()
+            if self._script:
+                is_in_use = report.get("is_released", False) and self._launch.get("background", False)
+                report["kept_folder"] = self._script.close(is_in_use=is_in_use)
         report.update({"is_over": True, "cpu_ms": self._usage.cpu_ms, "peak_bytes": self._usage.peak_bytes})
         os.close(self._descriptors.lock)
         self._send()

@@ -46,6 +46,8 @@ class Report(TypedDict, total=False):
     #: Why the keeper has ended the command without an order.
     why: str
     left_behind: str
+    #: The folder with the files that a script has written beside itself.
+    kept_folder: str
     result: str
     result_dropped: str
     cpu_ms: int

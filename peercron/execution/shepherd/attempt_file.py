@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pwd
 import shutil
 import tempfile
 
@@ -13,7 +12,7 @@ from peercron.execution.flow_result_files import PARENT, script_prefix
 class AttemptFile:
     """Writes a text into a new folder of its own. `path` is empty if that fails, as on a full disk."""
 
-    def __init__(self, records: str, *, name: str, text: str, mode: int, owner: str = "") -> None:
+    def __init__(self, records: str, *, name: str, text: str, mode: int) -> None:
         self.path = ""
         try:
             folder = tempfile.mkdtemp(prefix=script_prefix(records), dir=PARENT)
@@ -21,11 +20,8 @@ class AttemptFile:
             with open(self.path, "xb") as file:
                 file.write(text.encode())
                 os.fchmod(file.fileno(), mode)
-                if owner:
-                    entry = pwd.getpwuid(int(owner)) if owner.isdigit() else pwd.getpwnam(owner)
-                    os.fchown(file.fileno(), entry.pw_uid, -1)
             os.chmod(folder, 0o711)  # noqa: S103 - the job's user must reach the file
-        except (OSError, KeyError):  # the start of the command reports an unknown user
+        except OSError:
             self.remove()
 
     def remove(self) -> None:

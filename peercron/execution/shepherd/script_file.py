@@ -8,35 +8,50 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 from typing import Final
 
 from peercron.execution.guardian.protocol import Launch
-from peercron.execution.shepherd.attempt_file import AttemptFile
+from peercron.execution.shepherd.script_folders import SCRIPT_MODE, ScriptFolder
 from peercron.system import linux
 from peercron.system.shell.scripts import interpreter_of
 
-#: Only the job's user may read the script. `core.error_lines` knows its paths.
-_MODE: Final = 0o500
 #: A script in memory has at least this descriptor. Scripts redirect the low ones, and shells take those after 9.
 _DESCRIPTOR_MIN: Final = 100
 
 
-def write_script(launch: Launch, records: str) -> AttemptFile | None:
+def write_script(launch: Launch, records: str) -> ScriptFolder | None:
     """Write the script of a launch to disk, if it has one, and set its `argv`. If that fails, `argv` stays empty.
 
     The script is alone in its folder, because Python imports modules from there.
     """
     if "script" not in launch:
         return None
-    file = AttemptFile(records, name="script", text=launch["script"], mode=_MODE, owner=launch["user"])
-    if file.path:
-        launch["argv"] = [*interpreter_of(launch["script"]), file.path]
-    return file
+    job, name = launch.get("attempt", {}).get("job_key", ""), launch.get("script_name", "script")
+    folder = ScriptFolder(records, job=job, name=name, text=launch["script"], owner=launch["user"])
+    if folder.script_path:
+        launch["argv"] = [*_unbuffered_interpreter(launch["script"]), folder.script_path]
+    return folder
+
+
+def script_variables(launch: Launch) -> dict[str, str]:
+    """Return the variables that make Python print each line at once, as in a terminal. The job can override them."""
+    return {"PYTHONUNBUFFERED": "1"} if "script" in launch else {}
+
+
+def _unbuffered_interpreter(script: str) -> list[str]:
+    """Return the interpreter, with an option to print at once if no variable does that."""
+    program, *arguments = interpreter_of(script)
+    name = os.path.basename(program).rstrip("0123456789.")
+    if name == "perl":
+        return [program, "-M5;$|=1", *arguments]  # Perl reads this as `use 5; $|=1;`
+    ignores_variables = name == "python" and any(re.match(r"-[a-zA-Z]*[EI]", each) for each in arguments)
+    return [program, "-u", *arguments] if ignores_variables else [program, *arguments]
 
 
 def program_for_script_in_memory(script: str) -> list[str]:
     """Put the script into memory, and return the command that runs it. Call this as the job's user, before the exec."""
     descriptor = fcntl.fcntl(linux.file_in_memory(script.encode()), fcntl.F_DUPFD, _DESCRIPTOR_MIN)
-    os.fchmod(descriptor, _MODE)
+    os.fchmod(descriptor, SCRIPT_MODE)
     # Unlike /dev/fd, this path also works in children that have closed their descriptors.
-    return [*interpreter_of(script), f"/proc/{os.readlink('/proc/self')}/fd/{descriptor}"]
+    return [*_unbuffered_interpreter(script), f"/proc/{os.readlink('/proc/self')}/fd/{descriptor}"]

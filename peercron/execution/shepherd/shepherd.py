@@ -43,11 +43,13 @@ from peercron.execution.shepherd.authority_file import read_authorities, write_a
 from peercron.execution.shepherd.command_start import ChildPipes, exit_failure, explain_exit, run_command
 from peercron.execution.shepherd.environment import read_references, resolve
 from peercron.execution.shepherd.guardian_context import GuardianContext
+from peercron.execution.shepherd.late_writers import LateWriters
 from peercron.execution.shepherd.launch_errors import NOT_STARTED
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.process_groups import ProcessGroups
 from peercron.execution.shepherd.resource_usage import Usage, cpu_ms_of
 from peercron.execution.shepherd.script_file import write_script
+from peercron.execution.shepherd.script_folders import ScriptFolder
 from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_command
 from peercron.execution.shepherd.users import explain_sandbox
 from peercron.execution.shepherd.wait_for_background import stay_with_background
@@ -127,7 +129,10 @@ class Shepherd:
         self._error_pipe = -1
         self._childless = False
         self._result_files: StepResult | None = None
-        self._files: list[AttemptFile | None] = []
+        self._authorities: AttemptFile | None = None
+        self._script: ScriptFolder | None = None
+        #: The folder with the files that the script has written beside itself. Empty: none.
+        self._kept_folder = ""
         self._output_pipe = -1
         self._output_open = False
 
@@ -138,6 +143,7 @@ class Shepherd:
         self._kill_at = math.inf
         #: Text for users about the processes that were alive when the command exited.
         self._left_behind = ""
+        self._late_writers, self._writers_seen_at = LateWriters(), -math.inf
         #: True: the command has left background processes, and they may keep running after the attempt has ended.
         self._released = False
         self._begin(launch)
@@ -195,8 +201,10 @@ class Shepherd:
             if self._done is not None:
                 self._end_without_exit(self._done)
         self._groups.release()
-        for file in filter(None, self._files):
-            file.remove()
+        if self._authorities:
+            self._authorities.remove()
+        if self._script:
+            self._kept_folder = self._script.close(is_in_use=self._released)
         self._report_result()
         if self._released:
             if self._death_signal:
@@ -256,7 +264,8 @@ class Shepherd:
             return
         self._result_files = StepResult(self._launch, self._context.records)
         self._launch["variables"] |= self._result_files.variables
-        self._files = [write(self._launch, self._context.records) for write in (write_script, write_authorities)]
+        self._script = write_script(self._launch, self._context.records)
+        self._authorities = write_authorities(self._launch, self._context.records)
         if self._death_signal is None or not can_spawn(self._launch) or not self._spawn_command(self._death_signal):
             self._fork_command()
 
@@ -277,6 +286,7 @@ class Shepherd:
             return
         self._selector.unregister(keeper.reports)
         self._released, self._left_behind = report.get("is_released", False), report.get("left_behind", "")
+        self._kept_folder = report.get("kept_folder", "")
         self._usage.add_run(report.get("cpu_ms", 0), report.get("peak_bytes", 0))
 
     def _read_references(self) -> bool:
@@ -613,15 +623,21 @@ class Shepherd:
     def _left_behind_at(self) -> float:
         """Return when to look for processes that the exited command has left behind. inf: never."""
         is_open = self._status is not None and not self._childless and self._kill_at == math.inf
-        return self._ended_at + LEFT_BEHIND_S if is_open and not (self._container or self._keeper) else math.inf
+        look_at = max(self._ended_at, self._writers_seen_at) + LEFT_BEHIND_S
+        return look_at if is_open and not (self._container or self._keeper) else math.inf
 
     def _settle_left_behind(self, instant: float) -> None:
         """End the processes that the command has left behind, unless the job has `background = "keep"`."""
         if self._memory.has_killed():
             self._kill_at = instant
             return
-        names = [host_processes.name_of(process) for process in host_processes.descendants(os.getpid())]
-        self._released = self._launch.get("background", False) and bool(names)
+        left, go_on = host_processes.descendants(os.getpid()), self._launch.get("background", False)
+        is_command = self._class_process is None
+        if is_command and self._late_writers.need_time(left, instant=instant, ended_at=self._ended_at, go_on=go_on):
+            self._writers_seen_at = instant
+            return
+        names = [host_processes.name_of(process) for process in left]
+        self._released = go_on and bool(names)
         if names:
             self._left_behind = reasons.kept_background(names) if self._released else reasons.ended_background(names)
         if not self._released:
@@ -707,6 +723,7 @@ class Shepherd:
             "output_tail": output_tail,
             "output_lost": self._output.error,
             "left_behind": self._left_behind,
+            **({"kept_folder": self._kept_folder} if self._kept_folder else {}),
             "started_ms": self._started_ms if self._report_start_at < math.inf else None,
             "never_started": self._never_started,
             "idle": self._is_reusable(),

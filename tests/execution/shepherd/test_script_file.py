@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from peercron.core.error_lines import find_error_line
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import Background, CommandTask
 from tests.execution.conftest import Harness
+from tests.polling import until
 
 PYTHON = f"#!{sys.executable}\n"
 #: The child reads the script again, and has none of its parent's descriptors.
@@ -80,7 +81,7 @@ async def test_a_missing_interpreter_is_named(node: Harness, line: str) -> None:
 @pytest.mark.processes
 async def test_the_error_line_is_the_same_in_each_attempt(node: Harness) -> None:
     for script, line in {
-        "#!/bin/bash\nset -e\nrsnyc\n": "script: line 3: rsnyc: command not found",
+        "#!/bin/bash\nset -e\nrsnyc\n": "job: line 3: rsnyc: command not found",
         f"{PYTHON}{{}}['day']\n": "KeyError: 'day'",
     }.items():
         result = await node.run(CommandTask(script=script), env={"LC_ALL": "C"})
@@ -88,7 +89,7 @@ async def test_the_error_line_is_the_same_in_each_attempt(node: Harness) -> None
 
 
 @pytest.mark.root
-@pytest.mark.parametrize(("options", "place"), [("noexec", "/tmp/"), ("ro", "/proc/"), ("full", "/proc/")])
+@pytest.mark.parametrize(("options", "place"), [("noexec", "/var/tmp/"), ("ro", "/proc/"), ("full", "/proc/")])
 def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
     tmp_path: Path, options: str, place: str
 ) -> None:
@@ -100,7 +101,7 @@ def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
     steps = ["mount -t tmpfs -o size=64k,noexec tmpfs /mnt"]
     steps += [f"mkdir /mnt/{name} && mount --rbind /tmp/{name} /mnt/{name}" for name in kept]
     steps += {"ro": ["mount -o remount,ro /mnt"], "full": ["! cat /dev/zero > /mnt/junk"]}.get(options, [])
-    steps += ["mount --rbind /mnt /tmp", 'exec "$@"']
+    steps += ["mount --rbind /mnt /var/tmp", "mount --rbind /mnt /tmp", 'exec "$@"']
     script = '#!/bin/bash\nexec 3<&0\necho "$0"; cat; echo; stat -L -c "%U %a" "$0"; head -n 1 "$0" 100<&-\nrsnyc\n'
     program = [sys.executable, "-c", ON_A_NODE, str(tmp_path), "nobody", script]
     command = ["unshare", "--mount", "sh", "-c", " && ".join(steps), "sh", *program]
@@ -112,4 +113,53 @@ def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
     path, *lines, _, error_line = done.stdout.splitlines()
     assert path.startswith(place)
     assert lines == ["body", "nobody 500", "#!/bin/bash"]
-    assert error_line == "script: line 4: rsnyc: command not found"
+    assert error_line == f"{'script' if place == '/proc/' else 'job'}: line 4: rsnyc: command not found"
+
+
+@pytest.mark.processes
+async def test_jobs_that_lock_by_their_name_have_a_lock_each(node: Harness) -> None:
+    script, cwd = 'mkdir "$(basename "$0").lock" || exit 0\nbasename "$0"\n', str(node.folder)
+    for name in ("db", "files"):
+        assert (await node.run(CommandTask(script=script, cwd=cwd), job_key=f"shop/{name}")).output_tail == f"{name}\n"
+    assert (await node.run(CommandTask(script=script, cwd=cwd, script_name="ä b.sh"))).output_tail == "ä b.sh\n"
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("user", ["", pytest.param("nobody", marks=pytest.mark.root)])
+@pytest.mark.parametrize("place", ["dumps", "../dumps"])
+async def test_a_dump_beside_the_script_is_kept_and_the_run_says_where(node: Harness, place: str, user: str) -> None:
+    if user and os.geteuid():
+        pytest.skip("needs root, to change the user")
+    script = f'set -e; cd "$(dirname "$0")"; mkdir -p {place}; cd {place}; echo rows > db.sql; pwd\n'
+    result = await node.run(CommandTask(script=script, user=user))
+    dump = Path(result.output_tail.strip(), "db.sql")
+    assert (result.outcome.value, dump.read_text()) == ("succeeded", "rows\n")  # noqa: ASYNC240
+    (folder,) = [each for each in dump.parents if each.name.startswith("peercron-run-")]
+    assert result.reason.endswith(f" in {folder}")
+    shutil.rmtree(folder)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    "script",
+    [
+        f"{PYTHON}import signal; print('live'); open('printed', 'w'); signal.pause()\n",
+        f"#!{sys.executable} -I\nimport signal; print('live'); open('printed', 'w'); signal.pause()\n",
+        f"{sys.executable} -c \"import signal; print('live'); open('printed', 'w'); signal.pause()\" & wait\n",
+        '#!/usr/bin/env perl\nprint "live\\n"; mkdir "printed"; sleep;\n',
+    ],
+    ids=["python", "isolated", "child", "perl"],
+)
+async def test_a_script_that_is_ended_has_its_lines_in_the_log(node: Harness, script: str) -> None:
+    key = node.launch(CommandTask(script=script, cwd=str(node.folder)))
+    await until((node.folder / "printed").exists)
+    node.supervisor.stop(*key, "enough")
+    assert (await node.result(key)).output_tail == "live\n"
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("background", Background)
+async def test_a_filter_of_the_output_writes_all_its_lines(node: Harness, background: Background) -> None:
+    script = '#!/bin/bash\nexec > >(while read l; do echo "$(date +%T) $l"; done)\nseq 301\n'
+    result = await node.run(CommandTask(script=script, background=background))
+    assert (result.output_tail.split()[-1], result.reason) == ("301", "")

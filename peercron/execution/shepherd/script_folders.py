@@ -1,0 +1,182 @@
+"""The folder in which an attempt has the copy of its script. It stays if the script has written files into it.
+
+    /var/tmp/peercron-run-GUARDIAN-JOB-RANDOM/bin/backup.sh
+
+The copy lies one level down, so that `../logs` and `../.env` are no paths that all users share. A kept folder has the
+sticky bit: unlike a file, that mark needs no room on the disk. The folder belongs to the job's user, who can put links
+into it, so this module follows none.
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shutil
+import stat
+import tempfile
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from hashlib import blake2b
+from itertools import islice
+from typing import Final
+
+#: The first one that can be written is taken. /var/tmp is on a disk, and outlasts a reboot.
+PARENTS: Final = ("/var/tmp", "/tmp")  # noqa: S108 - the folders in them have random names
+#: Kept folders of one job on a host, and their size together. The newest one stays, whatever its size is.
+KEPT_PER_JOB_MAX: Final = 10
+KEPT_BYTES_PER_JOB_MAX: Final = 1024**3
+#: Kept folders of all jobs of one user on a host.
+KEPT_MAX: Final = 1_000
+#: A folder with more entries is not measured, and counts as too large.
+MEASURED_ENTRIES_MAX: Final = 10_000
+#: Only the job's user may read the script.
+SCRIPT_MODE: Final = 0o500
+#: `core.error_lines` knows these parts of the path.
+_PREFIX: Final = "peercron-run-"
+_INNER: Final = "bin"
+_KEPT_MODE: Final = stat.S_ISVTX | 0o700
+
+
+class ScriptFolder:
+    """Writes a script into a new folder. `script_path` is empty if that fails, as on a full disk."""
+
+    def __init__(self, records: str, *, job: str, name: str, text: str, owner: str) -> None:
+        self.script_path = self._path = ""
+        for parent in PARENTS:
+            try:
+                self._path = tempfile.mkdtemp(prefix=f"{_PREFIX}{_digest(records)}-{_digest(job)}-", dir=parent)
+                self.script_path = self._write(name, text, owner)
+            except (OSError, KeyError):  # the start of the command reports an unknown user
+                shutil.rmtree(self._path, ignore_errors=True)
+            else:
+                break
+
+    def _write(self, name: str, text: str, owner: str) -> str:
+        inner = os.path.join(self._path, _INNER)
+        path = os.path.join(inner, os.fsdecode(os.path.basename(name).encode()))
+        os.mkdir(inner)
+        with open(path, "xb") as file:
+            file.write(text.encode())
+        user = (pwd.getpwuid(int(owner)) if owner.isdigit() else pwd.getpwnam(owner)) if owner else None
+        # The outer folder opens last. Others may pass through it, because a script may call `su`.
+        for each, mode in ((path, SCRIPT_MODE), (inner, 0o711), (self._path, 0o711)):
+            os.chmod(each, mode)
+            if user is not None:
+                os.chown(each, user.pw_uid, -1)
+        return path
+
+    def close(self, *, is_in_use: bool = False) -> str:
+        """Remove the folder and return "", or keep it and return its path. `is_in_use`: processes of the job go on."""
+        if not self.script_path:
+            return ""
+        if not is_in_use:
+            with suppress(OSError), _opened(self._path) as outer:
+                with _opened(_INNER, outer) as inner:
+                    os.unlink(os.path.basename(self.script_path), dir_fd=inner)
+                os.rmdir(_INNER, dir_fd=outer)
+                os.rmdir(self._path)
+                return ""
+        return self._path if _settle(self._path, files_min=0 if is_in_use else 1) else ""
+
+
+def settle_left_folders(records: str) -> None:
+    """Remove or keep the folders of a guardian's attempts whose shepherd was killed. These still have the script."""
+    for path, status in _folders(f"{_PREFIX}{_digest(records)}-"):
+        if not status.st_mode & stat.S_ISVTX:
+            _settle(path, files_min=2)
+
+
+def _settle(path: str, *, files_min: int) -> bool:
+    """Keep a folder that has this many files, and remove it otherwise. Returns whether it is kept."""
+    if _measure(path)[0] < files_min:
+        _remove(path)
+        return False
+    with suppress(OSError), _opened(path) as folder:
+        os.fchmod(folder, _KEPT_MODE)
+        os.utime(folder)
+        _remove_oldest(path, os.fstat(folder).st_uid)
+    return os.path.isdir(path)
+
+
+def _remove_oldest(newest: str, uid: int) -> None:
+    """Bring the kept folders of a user within the limits. The last folder of each job goes last."""
+    kept = [
+        (status.st_mtime_ns, path)
+        for path, status in _folders(_PREFIX)
+        if status.st_uid == uid and status.st_mode & stat.S_ISVTX and path != newest
+    ]
+    own, size = _job_of(newest), _measure(newest)[1]
+    counts, ranks = Counter([own]), dict[str, int]()
+    for _, path in sorted(kept, reverse=True):
+        job = _job_of(path)
+        counts[job] += 1
+        size += _measure(path)[1] if job == own else 0
+        if job == own and (counts[job] > KEPT_PER_JOB_MAX or size > KEPT_BYTES_PER_JOB_MAX):
+            _remove(path)
+        else:
+            ranks[path] = counts[job]
+    for path in sorted(ranks, key=ranks.__getitem__)[KEPT_MAX - 1 :]:
+        _remove(path)
+
+
+def _measure(path: str) -> tuple[int, int]:
+    """Return the number of the files in and below a folder, and their bytes. In doubt, both are large."""
+    with suppress(OSError):
+        entries = list(islice(_entries(path), MEASURED_ENTRIES_MAX + 1))
+        if len(entries) <= MEASURED_ENTRIES_MAX:
+            sizes = [status.st_size for _, status in entries if not stat.S_ISDIR(status.st_mode)]
+            return len(sizes), sum(sizes)
+    return MEASURED_ENTRIES_MAX, KEPT_BYTES_PER_JOB_MAX + 1
+
+
+def _entries(path: str) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield all that is in and below a folder, each folder before its content. Raises OSError."""
+    waiting = [path]
+    while waiting:
+        with os.scandir(waiting.pop()) as entries:
+            for entry in entries:
+                yield entry.path, entry.stat(follow_symlinks=False)
+                if entry.is_dir(follow_symlinks=False):
+                    waiting.append(entry.path)
+
+
+def _remove(path: str) -> None:
+    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
+        if os.fsencode(os.path.basename(path)) in mounts.read():  # a script has left its backup disk mounted
+            return
+    with suppress(OSError):
+        # Only root can empty a read-only folder, such as `cp -a` makes.
+        for inner, status in _entries(path) if os.geteuid() == os.lstat(path).st_uid != 0 else ():
+            if stat.S_ISDIR(status.st_mode):
+                os.chmod(inner, 0o700)
+    with suppress(RecursionError):
+        shutil.rmtree(path, ignore_errors=True)
+
+
+def _folders(prefix: str) -> list[tuple[str, os.stat_result]]:
+    found = []
+    for parent in {os.path.realpath(each): each for each in reversed(PARENTS)}.values():  # one may link to the other
+        with suppress(OSError), os.scandir(parent) as entries:
+            for entry in entries:
+                if entry.name.startswith(prefix) and entry.is_dir(follow_symlinks=False):
+                    with suppress(FileNotFoundError):  # its attempt has just ended
+                        found.append((entry.path, entry.stat(follow_symlinks=False)))
+    return found
+
+
+@contextmanager
+def _opened(path: str, parent: int | None = None) -> Iterator[int]:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _job_of(path: str) -> str:
+    return path.split("-")[-2]
+
+
+def _digest(text: str) -> str:
+    return blake2b(text.encode(errors="surrogatepass"), digest_size=5).hexdigest()
