@@ -79,7 +79,11 @@ class Jobs:
         If the job already has this definition, nothing changes, and the job keeps its revision.
         """
         return await call(
-            self._connection, jobs_api.PUT, NoQuery(), _job(name), body=definition_json({**(definition or {}), **more})
+            self._connection,
+            jobs_api.PUT,
+            jobs_api.PutJobQuery(),
+            _job(name),
+            body=definition_json({**(definition or {}), **more}),
         )
 
     async def delete(self, name: str) -> bool:

@@ -11,6 +11,7 @@ from peercron.core.expressions.patterns import Matcher
 from peercron.core.model.alerts import Channel, Notice, OpenAlert, Silence, Streak
 from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.call_results import CallResult, CallResultIndex
+from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.dependencies import Heard
 from peercron.core.model.event_log import EventLog, audit_event
 from peercron.core.model.event_statistics import Statistics
@@ -325,6 +326,13 @@ class ClusterState:
     raised_generations: int = since(6, default=0)
     #: `work_key` -> run id, for the last OLD_SUCCESSES_MAX successes that the ledger lacks; see `RecordSuccesses`.
     merged_successes: dict[str, str] = since(6, default_factory=dict)
+    #: Job uid -> deleted job that can return, oldest first. Each also has a row in `deleted_jobs`.
+    returnable_jobs: dict[str, DeletedJob] = since(6, default_factory=dict)
+    #: `return_key` -> uid, for these jobs, and the sum of their `weight`.
+    returnable_uids: dict[str, str] = since(6, default_factory=dict)
+    returnable_weight: int = since(6, default=0)
+    #: `resource_key` -> owner of the calendar, pool or channel (absent: it has none).
+    resource_owners: dict[str, str] = since(6, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

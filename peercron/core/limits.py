@@ -62,6 +62,11 @@ LIVE_RUNS_PER_JOB_MAX = 256
 #: How many deleted jobs keep their runs and ledger. Beyond this, the jobs that were deleted first are dropped as soon
 #: as they have no live run.
 DELETED_JOBS_KEPT = 256
+#: A deleted job can return for this long. Meanwhile it does not count towards DELETED_JOBS_KEPT.
+RETURN_MS_MAX = 30 * 86_400_000
+#: Number and total size of the deleted jobs that can return. Beyond them, the first ones deleted no longer can.
+RETURNABLE_JOBS_MAX = 20_000
+RETURNABLE_JOBS_BYTES = 128 << 20
 #: Earlier revisions that a job keeps besides its current one.
 REVISIONS_KEPT_PER_JOB = 50
 #: Total size of the earlier revisions of all jobs. Beyond it, a job that changes drops its oldest revisions. Each job

@@ -206,6 +206,8 @@ CALL_RETRIES: Final = from_level(6)
 DATED_CONFIGURATIONS: Final = from_level(6)
 #: A run tells given params from defaults, and the steps of a flow inherit the defaults of its first job.
 GIVEN_PARAMS: Final = from_level(6)
+#: A job file ends only its own pauses, and replaces what another owner has only on request.
+FILE_OWNERS: Final = from_level(6)
 #: The state keeps the interruptions of each node.
 INTERRUPTIONS: Final = from_level(6)
 #: A cancelled call is kept for the `keep_result` of its job.
@@ -220,6 +222,8 @@ PATIENCE: Final = from_level(6)
 RECOVERY_RECORDS: Final = from_level(6)
 #: A restore into a new cluster brings the tokens of the snapshot, although the cluster has a first token.
 RESTORED_TOKENS: Final = from_level(6)
+#: A deleted job returns with its uid if its owner creates it again.
+RETURNING_JOBS: Final = from_level(6)
 #: The state records what a rewind needs: when deadlines were set, and long gaps.
 REWINDS: Final = from_level(6)
 #: A script keeps the name of its file.

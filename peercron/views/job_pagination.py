@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.queries.job_keys import creation_of
 
 _UID = re.compile(r"[0-9a-f]{1,16}(-[0-9]{1,6})?")
 
@@ -33,15 +34,3 @@ def place_after(uids: Sequence[str], uid: str) -> int:
     `uids` are in order of creation. The job `uid` may have been deleted.
     """
     return bisect_right(uids, creation_of(uid), key=creation_of)
-
-
-def creation_of(uid: str) -> tuple[int, int]:
-    """Return the index of the command that created the job, and the job's number within that command.
-
-    The number is -1 if the command was of a kind that creates only one job.
-
-    >>> creation_of("ff"), creation_of("ff-12")
-    ((255, -1), (255, 12))
-    """
-    index, _, number = uid.partition("-")
-    return int(index, 16), int(number or -1)

@@ -12,6 +12,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
 from peercron.core.limits import CALENDARS_MAX
 from peercron.core.model.jobs import Cursor, Definition, Job
+from peercron.core.model.resources import DeclaredCalendar, resource_key
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import is_valid_name
@@ -155,6 +156,7 @@ def delete_calendar(state: ClusterState, command: DeleteCalendar) -> Verdict:
     if users := jobs_of_calendar(state, name):
         return refuse(state.index, Refusal.CONFLICT, "calendar_in_use", users[0].key, name)
     del state.calendars[name]
+    state.resource_owners.pop(resource_key(DeclaredCalendar, name), None)
     state.record_event("calendar", "deleted", name)
     return Done(state.index, name)
 

@@ -33,6 +33,7 @@ from peercron.core.schedule.dropped_slots import is_rescheduled
 from peercron.core.schedule.moved_slots import CANNOT_MOVE
 
 NO_LEADER = coded("no_leader")
+ABSENT = coded("job_absent")
 
 
 @applies(Fire)
@@ -116,8 +117,10 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     pause_ends_ms = max(own_ends_ms, paused_until_ms(state, command.through_ms))
     _decide_unlisted_slots(state, job, command, own_ends_ms, pause_ends_ms)
     out = dict(command.left_out)
-    due = tuple(slot for slot in command.slots if slot > pause_ends_ms and slot not in out)
     is_of_trigger = command.backlog is None or command.backlog.trigger == job.definition.trigger
+    # The misfire policy decides about the only slot of an `at`, as it does for a new job.
+    absent_ms = 0 if isinstance(job.definition.trigger, AtTrigger) and is_of_trigger else job.returned_ms
+    due = tuple(slot for slot in command.slots if slot > max(pause_ends_ms, absent_ms) and slot not in out)
     if due and is_of_trigger and (why := _already_past(state, job, due[0])):
         # The cluster has missed nothing. So nobody gets an alert, and no flow begins.
         run_id = ledger.run_id_of_slot(job.uid, due[0])
@@ -137,6 +140,8 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
             _record(state, job, slot_ms, RunState.SKIPPED, paused)
         elif slot_ms in out:
             _record(state, job, slot_ms, RunState.MISSED if is_lost else RunState.SKIPPED, out[slot_ms])
+        elif slot_ms <= absent_ms:
+            _record(state, job, slot_ms, RunState.MISSED, ABSENT)
     for slot_ms, why in zip(due, missed, strict=True):
         if why:
             _record(state, job, slot_ms, *_outcome_without_run(command, slot_ms, why))
@@ -213,7 +218,9 @@ def _decide_unlisted_slots(state: ClusterState, job: Job, command: Fire, own_end
         # what was paused when the slot was due.
         is_own = job.paused or not state.paused
     outcome, why = RunState.SKIPPED, ledger.PAUSED if is_own else ledger.CLUSTER_PAUSED
-    if last_ms > pause_ends_ms:
+    if pause_ends_ms < last_ms <= job.returned_ms:
+        outcome, why = RunState.MISSED, ABSENT
+    elif last_ms > pause_ends_ms:
         outcome, why = _outcome_without_run(command, last_ms, coded("gap_too_long", GAP_SLOTS_MAX))
     _record(state, job, last_ms, outcome, coded("stands_for_all", why, command.after_ms))
 

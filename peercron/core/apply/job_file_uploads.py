@@ -59,6 +59,8 @@ def adopt_jobs(state: ClusterState, command: AdoptJobs) -> Verdict:
         command.prune_owner,
         paused=tuple(pair for part in in_order for pair in part.paused),
         more_prune_owners=command.more_prune_owners,
+        is_file=command.is_file,
+        take_over=command.take_over,
         moves=tuple(pair for part in in_order for pair in part.moves),
         statuses=tuple(pair for part in in_order for pair in part.statuses),
         resources=tuple(resource for part in in_order for resource in part.resources),

@@ -15,6 +15,7 @@ from peercron.core.apply.backfill_rows import forget_backfills
 from peercron.core.apply.calendars import after_edit, calendar_keys, first_cursor_ms, unknown_calendar
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.deleted_jobs import bring_back, keep_for_return, restore_job_order
 from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
 from peercron.core.apply.flows.edited_jobs import note_steps_at_risk
 from peercron.core.apply.flows.lifecycle import flow_to_repeat, reopen_step
@@ -34,7 +35,7 @@ from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners
 from peercron.core.apply.modes.slice_mode import arrange
 from peercron.core.apply.pools import leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
-from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_resources
+from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_owners, store_resources
 from peercron.core.apply.run_params import follow_default_params
 from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import (
@@ -56,7 +57,7 @@ from peercron.core.limits import JOBS_MAX, JOBS_PER_APPLY_MAX, JOBS_PER_FILE_MAX
 from peercron.core.model.application_jobs import PAUSED_BY
 from peercron.core.model.flows import ALONE
 from peercron.core.model.job_statuses import JobStatus
-from peercron.core.model.jobs import Cursor, Definition, Job
+from peercron.core.model.jobs import Cursor, Definition, Job, PauseSource
 from peercron.core.model.resources import DeclaredCalendar
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
@@ -66,7 +67,10 @@ from peercron.core.preconditions import is_expected
 from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.calls import former_targets
+from peercron.core.queries.deleted_jobs import returning_job
+from peercron.core.queries.file_pauses import is_paused_by_hand, pause_after_file, present_pause
 from peercron.core.queries.job_statuses import pause_after
+from peercron.core.queries.owners import new_resource_owners, overwrites, own_moves, owner_conflicts, pruned_owners
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
 from peercron.core.queries.rewinds import set_now_ms
@@ -83,10 +87,16 @@ from peercron.core.validation.params import flaw_of_run
 def put_job(state: ClusterState, command: PutJob) -> Verdict:
     """Create or replace a job. Returns its revision."""
     present = find(state, command.definition.key)
+    if command.minds_owner and present is not None and not command.definition.owner:
+        command = replace(command, definition=replace(command.definition, owner=present.definition.owner))
     if refused := refusal_of_put(state, present, command):
         return refused
+    if command.minds_owner and present is not None and overwrites(present, command.definition):
+        return refuse(state.index, Refusal.CONFLICT, "other_owner", "job", present.key, present.definition.owner)
+    if present is None and (present := _returned(state, command.definition, is_applied=False)) is not None:
+        restore_job_order(state, len(state.jobs) - 1)
     job = _put(state, present, command.definition, uid=f"{state.index:x}")
-    _set_status(state, job, command.paused, command.status, is_new=present is None)
+    _set_status_by_hand(state, job, command.paused, command.status, is_new=present is None)
     return Done(state.index, job.revision)
 
 
@@ -157,7 +167,7 @@ def move_job(state: ClusterState, command: MoveJob) -> Verdict:
     if state.level not in rules.FOLLOW_UIDS:
         _forget_key(state, present)
     job = _edit(state, present, definition)
-    _set_status(state, job, command.paused, command.status, is_new=False)
+    _set_status_by_hand(state, job, command.paused, command.status, is_new=False)
     return Done(state.index, job.uid)
 
 
@@ -186,15 +196,22 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
     note_steps_at_risk(state, pruned)
     for job in pruned:
         _delete(state, job)
+    store_owners(state, new_resource_owners(state, command))
     store_resources(state, command.resources, only_new=command.only_if_empty)
     if moves:
         move_keys(state, moves)
     changed, paused, statuses = len(pruned), dict(command.paused), dict(command.statuses)
+    staying, returnable = len(state.jobs), len(state.returnable_jobs)
     for at, (key, definition) in enumerate(wanted.items()):
         before = find(state, key)
-        job = _put(state, before, definition, uid=f"{state.index:x}-{at}", is_applied=True, moves=moves)
-        _set_status(state, job, paused.get(key), statuses.get(key), is_new=before is None)
+        present = before or _returned(state, definition, is_applied=True)
+        job = _put(state, present, definition, uid=f"{state.index:x}-{at}", is_applied=True, moves=moves)
+        set_status = _set_status_by_file if command.is_file else _set_status
+        if command.is_file or present is before:  # an import pauses only new jobs
+            set_status(state, job, paused.get(key), statuses.get(key), is_new=present is None)
         changed += state.jobs[job.uid] is not before
+    if len(state.returnable_jobs) < returnable:
+        restore_job_order(state, staying)
     if pruned:
         follow_former_steps(state)
     return Done(state.index, changed)
@@ -232,6 +249,7 @@ def pause_job(state: ClusterState, command: PauseJob) -> Verdict:
         if len(text) > REASON_LENGTH_MAX:
             return refuse(state.index, Refusal.INVALID, "chars_max", name, REASON_LENGTH_MAX)
     _pause(state, job, end_ms, note=command.why, by=command.by, is_named=bool(command.until_ms))
+    _note_pause_source(state, job.uid, PauseSource.HAND)
     return Done(state.index, job.revision)
 
 
@@ -264,6 +282,37 @@ def _set_status(state: ClusterState, job: Job, paused: bool | None, status: JobS
         _pause(state, job, pause.end_ms, note=pause.note, by=PAUSED_BY if pause.by_application else state.actor)
     elif is_new:  # the pause is over, but the slot of an `at` may lie in it
         state.cursors[job.uid] = replace(state.cursors[job.uid], paused_through_ms=status.pause.end_ms)
+
+
+def _set_status_by_hand(
+    state: ClusterState, job: Job, paused: bool | None, status: JobStatus | None, *, is_new: bool
+) -> None:
+    """Do `_set_status` for a single job. An edit that only repeats the pause of a file leaves it to that file."""
+    _set_status(state, job, paused, status, is_new=is_new)
+    if state.jobs[job.uid] is not job:
+        _note_pause_source(state, job.uid, PauseSource.HAND)
+
+
+def _set_status_by_file(
+    state: ClusterState, job: Job, paused: bool | None, status: JobStatus | None, *, is_new: bool
+) -> None:
+    if is_new:
+        _set_status(state, job, paused, status, is_new=True)
+    elif is_paused_by_hand(job, state.now_ms):
+        return
+    elif (pause := pause_after_file(job, paused, status, state.now_ms)) is None:
+        _set_paused(state, job, paused=False)
+    elif pause != present_pause(job):
+        _pause(state, job, pause.end_ms, note=pause.note, by=state.actor if pause.end_ms or pause.note else "")
+    if paused:
+        _note_pause_source(state, job.uid, PauseSource.FILE)
+
+
+def _note_pause_source(state: ClusterState, uid: str, source: PauseSource) -> None:
+    job = state.jobs[uid]
+    noted = None if job.paused_by == PAUSED_BY else source
+    if job.paused and job.pause_source is not noted and state.level in rules.FILE_OWNERS:
+        state.jobs[uid] = replace(job, pause_source=noted)
 
 
 @applies(ResumeJob)
@@ -390,13 +439,28 @@ def _put(
 def _create(state: ClusterState, definition: Definition, uid: str, *, is_applied: bool) -> Job:
     job = Job(uid, definition, revision=state.index, created_ms=state.now_ms, updated_ms=state.now_ms)
     job = revisions.as_first_revision(state, job, is_applied=is_applied)
-    key = definition.key
+    state.cursors[uid] = Cursor(first_cursor_ms(definition, state.now_ms))
+    return _add(state, job)
+
+
+def _returned(state: ClusterState, definition: Definition, *, is_applied: bool) -> Job | None:
+    """Bring back the deleted job of this name and owner as it was, if any. Call `restore_job_order` afterwards."""
+    deleted = returning_job(state, definition, is_applied=is_applied)
+    if deleted is None:
+        return None
+    job = _add(state, bring_back(state, deleted))
+    if job.paused:
+        state.record_event("job", "paused", job.key)
+    return job
+
+
+def _add(state: ClusterState, job: Job) -> Job:
+    uid, key = job.uid, job.key
     state.jobs[uid] = job
     state.job_uids[key] = uid
     if state.job_order is not None:
         state.job_order.append(uid)
     follow_upstreams(state, job, None)
-    state.cursors[uid] = Cursor(first_cursor_ms(definition, state.now_ms))
     arrange(state, job)
     index_triggers(state, job, None)
     note_change(state, job)
@@ -458,6 +522,7 @@ def _flaw_of_change(present: Job | None, definition: Definition) -> str:
 def _delete(state: ClusterState, job: Job) -> None:
     """Delete the job and cancel its live runs. The job's entries in the ledger are kept for a while."""
     key = job.key
+    keep_for_return(state, job)
     del state.jobs[job.uid], state.job_uids[key], state.cursors[job.uid]
     state.job_order = None
     state.deleted_jobs[job.uid] = key
@@ -492,7 +557,14 @@ def _set_paused(state: ClusterState, job: Job, paused: bool) -> None:
         return
     set_ms = job.pause_set_ms if 0 < job.pause_end_ms <= state.now_ms else 0
     state.jobs[job.uid] = replace(
-        job, paused=paused, updated_ms=state.now_ms, pause_end_ms=0, pause_set_ms=set_ms, pause_note="", paused_by=""
+        job,
+        paused=paused,
+        updated_ms=state.now_ms,
+        pause_end_ms=0,
+        pause_set_ms=set_ms,
+        pause_note="",
+        paused_by="",
+        pause_source=job.pause_source if set_ms else None,
     )
     if not paused:
         # Store the end of the pause, so that slots from the pause that have no outcome yet are skipped too. The pause
@@ -518,10 +590,10 @@ class _Changes(NamedTuple):
 def _requested_changes(state: ClusterState, command: ApplyJobs, candidates: Iterable[Job]) -> _Changes:
     """Return the changes. Only jobs among the candidates are pruned."""
     wanted = {definition.key: definition for definition in command.definitions}
-    moves = due_moves(state, command.moves, wanted)
+    moves = due_moves(state, own_moves(state, command, wanted), wanted)
     if command.prune_owner is None:
         return _Changes(wanted, [], moves)
-    owners = {command.prune_owner, *command.more_prune_owners}
+    owners = pruned_owners(command)
     owned = [job for job in candidates if job.definition.owner in owners]
     return _Changes(wanted, [job for job in owned if job.key not in wanted and job.key not in moves], moves)
 
@@ -560,6 +632,8 @@ def _checks(state: ClusterState, command: ApplyJobs, changes: _Changes, *, check
             yield refuse(state.index, Refusal.INVALID, "invalid_job", key, problem)
     for key, problem in flaws_of_moves(wanted, command.moves):
         yield refuse(state.index, Refusal.INVALID, "invalid_job", key, problem)
+    for problem in owner_conflicts(state, command):
+        yield Refused(state.index, Refusal.CONFLICT, problem) if problem else None
     pruned = dict.fromkeys([job.key for job in leaving])  # an ordered set
     for problem in obstacles_to_moves(state, moves, wanted, pruned):
         yield Refused(state.index, Refusal.INVALID, problem) if problem else None

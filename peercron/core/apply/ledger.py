@@ -157,12 +157,13 @@ def entries_kept(state: ClusterState) -> int:
 def drop_oldest_deleted_jobs(state: ClusterState) -> None:
     """If more than DELETED_JOBS_KEPT deleted jobs still have a history, drop the histories of the oldest ones.
 
-    The history of a deleted job is kept as long as the job still has live runs.
+    The history of a deleted job is kept as long as the job still has live runs, or can return.
     """
-    excess = len(state.deleted_jobs) - DELETED_JOBS_KEPT
+    excess = len(state.deleted_jobs) - len(state.returnable_jobs) - DELETED_JOBS_KEPT
     if excess <= 0:
         return
-    for uid in tuple(islice((uid for uid in state.deleted_jobs if uid not in state.live_runs), excess)):
+    unneeded = (uid for uid in state.deleted_jobs if uid not in state.returnable_jobs and uid not in state.live_runs)
+    for uid in tuple(islice(unneeded, excess)):
         del state.deleted_jobs[uid]
         state.ledger.pop(uid, None)
         drop_payloads(state, uid, state.ended_runs.pop(uid, ()))

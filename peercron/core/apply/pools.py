@@ -10,6 +10,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.limits import POOLS_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.resources import DeclaredPool, resource_key
 from peercron.core.model.runs import Run
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
@@ -49,6 +50,7 @@ def delete_pool(state: ClusterState, command: DeletePool) -> Verdict:
     if user is not None:
         return refuse(state.index, Refusal.CONFLICT, "pool_in_use", user, command.name)
     del state.pools[command.name]
+    state.resource_owners.pop(resource_key(DeclaredPool, command.name), None)
     state.record_event("pool", "deleted", command.name)
     return Done(state.index, command.name)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from peercron.core.apply.alerts.channels import store_channel
 from peercron.core.apply.calendars import store_calendars
@@ -18,6 +18,8 @@ from peercron.core.validation.resources import flaw_of_resource
 
 def refusal_of_resource(state: ClusterState, resource: Resource) -> Refused | None:
     """Return why the resource is invalid, or None."""
+    if len(resource.owner) > NAME_LENGTH_MAX:
+        return refuse(state.index, Refusal.INVALID, "chars_max", "owner", NAME_LENGTH_MAX)
     if not (problem := flaw_of_resource(resource, state.level)):
         return None
     label = f"{NOUNS[type(resource)]} {resource.name[:NAME_LENGTH_MAX]}"
@@ -53,3 +55,12 @@ def store_resources(state: ClusterState, resources: Sequence[Resource], *, only_
         else:
             store_channel(state, resource)
     store_calendars(state, calendars)
+
+
+def store_owners(state: ClusterState, owners: Mapping[str, str]) -> None:
+    """Store the result of `queries.owners.new_resource_owners`."""
+    for key, owner in owners.items():
+        if owner:
+            state.resource_owners[key] = owner
+        else:
+            del state.resource_owners[key]

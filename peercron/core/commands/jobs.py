@@ -23,6 +23,8 @@ class PutJob(Command):
     paused: bool | None = None
     #: If it has a pause, that replaces `paused`.
     status: JobStatus | None = since(5, default=None)
+    #: True: a definition without an owner keeps that of the job, and one with another owner may change nothing else.
+    minds_owner: bool = since(6, default=False)
 
 
 @command("roll_back_job", since=4)
@@ -72,6 +74,10 @@ class ApplyJobs(Command):
     more_prune_owners: tuple[str, ...] = since(5, default=())
     #: Pairs of (former key, key in `definitions`). A job that has the former key is moved, as by MoveJob.
     moves: tuple[tuple[str, str], ...] = since(5, default=())
+    #: True: the jobs are from files, and not from an import. `queries.owners` and `queries.file_pauses` then apply.
+    is_file: bool = since(6, default=False)
+    #: True: the files may replace the jobs and resources of other owners.
+    take_over: bool = since(6, default=False)
 
 
 @command("stage_jobs", since=3, is_data=True)
@@ -94,6 +100,8 @@ class AdoptJobs(Command):
     parts: int
     prune_owner: str | None = None
     more_prune_owners: tuple[str, ...] = since(5, default=())
+    is_file: bool = since(6, default=False)
+    take_over: bool = since(6, default=False)
 
 
 @command("delete_job", since=1)

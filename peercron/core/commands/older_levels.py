@@ -5,8 +5,9 @@ from __future__ import annotations
 from peercron.core import rules
 from peercron.core.commands import Command
 from peercron.core.commands.application_jobs import DeclareJob
-from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, StageJobs
+from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, MoveJob, PutJob, StageJobs
 from peercron.core.model.jobs import Definition
+from peercron.core.model.resources import Resource
 from peercron.core.model.script_names import without_script_name
 from peercron.core.model.triggers import AtTrigger, EveryTrigger
 from peercron.core.row_copies import replace
@@ -23,7 +24,9 @@ def definition_for_level(definition: Definition, level: int) -> Definition:
 
 
 def command_for_level(command: Command, level: int) -> Command:
-    """Return the command with `definition_for_level` applied to its definitions."""
+    """Return the command with `definition_for_level` applied to its definitions, and without newer checks."""
+    if level not in rules.FILE_OWNERS:
+        command = _without_checks(command)
     if level in rules.SCRIPT_NAMES:
         return command
     if isinstance(command, PutJob | DeclareJob | MoveJob) and command.definition is not None:
@@ -33,6 +36,27 @@ def command_for_level(command: Command, level: int) -> Command:
     if isinstance(command, StageJobs):
         return replace(command, part=replace(command.part, definitions=_for_level(command.part.definitions, level)))
     return command
+
+
+def without_owners(command: ApplyJobs) -> ApplyJobs:
+    """Return the command of a job file as it is below `rules.FILE_OWNERS`."""
+    return replace(command, is_file=False, take_over=False, resources=_unowned(command.resources))
+
+
+def _without_checks(command: Command) -> Command:
+    if isinstance(command, PutJob) and command.minds_owner:
+        return replace(command, minds_owner=False)
+    if isinstance(command, ApplyJobs) and command.is_file:
+        return without_owners(command)
+    if isinstance(command, AdoptJobs):
+        return replace(command, is_file=False, take_over=False)
+    if isinstance(command, StageJobs) and command.part.resources:
+        return replace(command, part=replace(command.part, resources=_unowned(command.part.resources)))
+    return command
+
+
+def _unowned(resources: tuple[Resource, ...]) -> tuple[Resource, ...]:
+    return tuple([replace(each, owner="") for each in resources])
 
 
 def _for_level(definitions: tuple[Definition, ...], level: int) -> tuple[Definition, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import StrEnum
 
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.health_checks import Check
@@ -188,12 +189,17 @@ class Backlog:
     through_ms: int
 
 
+class PauseSource(StrEnum):
+    FILE = "file"
+    HAND = "hand"
+
+
 @as_struct
 class Job:
     """A job in the cluster.
 
     `key` is "namespace/name". After the job is deleted, a new job can have the same key, but never the same `uid`.
-    No two existing jobs share a key.
+    Only the job itself can return; see `model.deleted_jobs`. No two existing jobs share a key.
     """
 
     uid: str
@@ -220,6 +226,10 @@ class Job:
     former_targets: tuple[str, ...] = since(5, default=())
     #: When `pause_end_ms` was set; see `model.rewinds`. It outlasts a pause that ends by itself, but not a `resume`.
     pause_set_ms: int = since(6, default=0)
+    #: It lasts as `pause_set_ms` does. None: an import, an application or an earlier release has paused the job.
+    pause_source: PauseSource | None = since(6, default=None)
+    #: When the job last returned after a deletion. Undecided slots up to then get no run. 0: never.
+    returned_ms: int = since(6, default=0)
 
     @property
     def key(self) -> str:

@@ -6,7 +6,7 @@ from typing import Final
 
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.task_kinds import Reference
-from peercron.core.stored_format import tagged
+from peercron.core.stored_format import since, tagged
 from peercron.core.struct_rows import as_struct
 
 
@@ -15,6 +15,7 @@ from peercron.core.struct_rows import as_struct
 class DeclaredCalendar:
     name: str
     rules: tuple[str, ...]
+    owner: str = since(6, default="")
 
 
 @tagged("declared_pool", since=5)
@@ -22,6 +23,7 @@ class DeclaredCalendar:
 class DeclaredPool:
     name: str
     size: int
+    owner: str = since(6, default="")
 
 
 @tagged("declared_channel", since=5)
@@ -39,8 +41,14 @@ class DeclaredChannel:
     token: Reference | None = None
     #: Whether the channel gets the notices about the cluster itself. None: that stays as it is.
     cluster: bool | None = None
+    owner: str = since(6, default="")
 
 
 Resource = DeclaredCalendar | DeclaredPool | DeclaredChannel
 #: Type of a resource -> its name in messages.
 NOUNS: Final[dict[type, str]] = {DeclaredCalendar: "calendar", DeclaredPool: "pool", DeclaredChannel: "channel"}
+
+
+def resource_key(kind: type, name: str) -> str:
+    """Return the key of a resource among those of all kinds, such as "pool db"."""
+    return f"{NOUNS[kind]} {name}"

@@ -45,3 +45,15 @@ def last_key(key: str) -> str:
     'ops/load'
     """
     return key.partition(_DELETED)[0]
+
+
+def creation_of(uid: str) -> tuple[int, int]:
+    """Return the index of the command that created the job, and the job's number within that command.
+
+    The number is -1 if the command was of a kind that creates only one job.
+
+    >>> creation_of("ff"), creation_of("ff-12")
+    ((255, -1), (255, 12))
+    """
+    index, _, number = uid.partition("-")
+    return int(index, 16), int(number or -1)

@@ -3,29 +3,36 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
+from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
 from peercron.core.row_copies import replace
 
 
 def all_resources(state: ClusterState) -> list[Resource]:
     """Return the calendars, then the pools, then the channels, each in order of name."""
-    return [
+    found: list[Resource] = [
         *(DeclaredCalendar(name, state.calendars[name]) for name in sorted(state.calendars)),
         *(DeclaredPool(name, state.pools[name]) for name in sorted(state.pools)),
         *(_channel(state, name) for name in sorted(state.channels)),
     ]
+    return [replace(each, owner=owner_of(state, each)) for each in found]
+
+
+def owner_of(state: ClusterState, resource: Resource) -> str:
+    """Return the owner of the cluster's resource of this kind and name, or "" if it has none."""
+    return state.resource_owners.get(resource_key(type(resource), resource.name), "")
 
 
 def present_resource(state: ClusterState, wanted: Resource) -> Resource | None:
-    """Return the resource that `wanted` would replace, or None. It equals `wanted` if nothing would change."""
-    name = wanted.name
+    """Return the resource that `wanted` would replace, or None. It equals `wanted` if only the owners differ."""
+    name, owner = wanted.name, wanted.owner
     if isinstance(wanted, DeclaredCalendar):
-        return DeclaredCalendar(name, state.calendars[name]) if name in state.calendars else None
+        return DeclaredCalendar(name, state.calendars[name], owner) if name in state.calendars else None
     if isinstance(wanted, DeclaredPool):
-        return DeclaredPool(name, state.pools[name]) if name in state.pools else None
+        return DeclaredPool(name, state.pools[name], owner) if name in state.pools else None
     if name not in state.channels:
         return None
-    return replace(_channel(state, name), cluster=None if wanted.cluster is None else name in state.cluster_alerts)
+    cluster = None if wanted.cluster is None else name in state.cluster_alerts
+    return replace(_channel(state, name), cluster=cluster, owner=owner)
 
 
 def _channel(state: ClusterState, name: str) -> DeclaredChannel:

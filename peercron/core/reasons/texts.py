@@ -431,6 +431,8 @@ TEXTS: Final[dict[str, str]] = {
     "run_not_ended": "run {0} is {1}; it can be repeated when it has ended",
     "no_such_run_of_job": "job {0} has no run {1}, or the history of this run has been dropped",
     "slices_without_way_back": "mode, on_absent: cannot be changed, because later runs would get smaller fencing tokens, and services that check tokens would reject them; delete the job and create it under a new name",
+    "job_absent": "the slot was due while the job was deleted",
+    "other_owner": "{0} {1} belongs to the owner {2}; choose another name, or replace it with --take-over (take_over)",
     "job_deleted": "job {0} was deleted",
     "not_empty": "the cluster has jobs already, so the jobs of the `seed` file are not applied",
     "apply_max": "jobs: one command can have at most {0} jobs",

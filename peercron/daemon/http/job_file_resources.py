@@ -12,11 +12,13 @@ from aiohttp import web
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.calendars import SetCalendar
+from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.alerts import Channel
 from peercron.core.model.jobs import Job
-from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
+from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.resources import present_resource
+from peercron.core.queries.owners import new_resource_owners
+from peercron.core.queries.resources import owner_of, present_resource
 from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import authorize, scopes_of
 from peercron.daemon.http.interfaces import CLOCK
@@ -80,10 +82,11 @@ async def authorize_resources(request: web.Request, resources: Sequence[Resource
 
 
 async def resource_changes(
-    request: web.Request, state: ClusterState, resources: Sequence[Resource]
+    request: web.Request, state: ClusterState, resources: Sequence[Resource], command: ApplyJobs
 ) -> list[ResourceChange]:
     """Return how a file changes each of its resources."""
     changes = await list_cooperatively(_difference(present_resource(state, each), each) for each in resources)
+    new_owners = new_resource_owners(state, command)
     scopes, previews = scopes_of(request) if resources else [], 0
     async for resource, change in iterate_cooperatively(zip(resources, changes, strict=True)):
         notes: list[str] = []
@@ -95,6 +98,11 @@ async def resource_changes(
         scope = _SCOPES[type(resource)]
         if change["action"] != "unchanged" and Scope.JOBS in scopes and scope not in scopes:
             notes.append(f"only a token with scope {scope} can apply this")
+        if (owner := owner_of(state, resource)) and resource_key(type(resource), resource.name) in new_owners:
+            change["action"] = "update"
+            change["fields"] = change.get("fields", {}) | {"owner": (owner, resource.owner or None)}
+        elif owner and resource.owner not in ("", owner):
+            notes.append(f"it stays with the owner {owner}, whose files can change it")
         if notes:
             change["notes"] = notes
     return changes

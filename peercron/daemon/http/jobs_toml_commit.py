@@ -30,4 +30,12 @@ async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
     file_id = hashlib.blake2b(key.encode(), digest_size=16).hexdigest() if key else secrets.token_hex(16)
     for part in parts:
         await commit(request, StageJobs(file_id, part))
-    return await commit(request, AdoptJobs(file_id, len(parts), command.prune_owner, command.more_prune_owners))
+    adopt = AdoptJobs(
+        file_id,
+        len(parts),
+        command.prune_owner,
+        command.more_prune_owners,
+        is_file=command.is_file,
+        take_over=command.take_over,
+    )
+    return await commit(request, adopt)

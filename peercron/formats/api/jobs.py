@@ -432,6 +432,15 @@ class JobsQuery(JobFilters):
     after: After | None = None
 
 
+class PutJobQuery(Query):
+    """How a job is replaced.
+
+    take_over: give the job the `owner` of the body, or none, even if it has another
+    """
+
+    take_over: bool = False
+
+
 class NextSlotsQuery(Query):
     """Which future slots are listed.
 
@@ -484,7 +493,7 @@ CREATE: Final = Endpoint[NoQuery, JobView](
 GET: Final = Endpoint[NoQuery, JobView](
     "getJob", "GET", JOB, Scope.READ, reads=Reads.BLOCKING, responses={200: _WITH_ETAG}, path_parameters=_NAME
 )
-PUT: Final = Endpoint[NoQuery, JobView](
+PUT: Final = Endpoint[PutJobQuery, JobView](
     "putJob",
     "PUT",
     JOB,

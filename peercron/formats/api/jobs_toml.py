@@ -100,6 +100,8 @@ class Change(Preview, Draft):
     notes: probable mistakes in the job's definition, and how the runs of upstream jobs in different flows are paired
     moved_from: in an update, the key that the job has had until now; missing: the job is not moved
     waiting_runs: number of runs that wait for a further attempt, and keep their old task and hosts; missing: none
+    returns: in a creation, true if a deleted job comes back with its history; missing: the job is new
+    live_runs: in a deletion, the ids of the runs that it cancels; missing: none
     definition: the job as JSON, without default values; only a plan with ?draft=1 has this and the following fields
     toml: the job as a jobs.toml
     summary: the change in a few words
@@ -115,6 +117,8 @@ class Change(Preview, Draft):
     fields: NotRequired[dict[str, tuple[Any, Any]]]
     moved_from: NotRequired[Key]
     waiting_runs: NotRequired[Count]
+    returns: NotRequired[bool]
+    live_runs: NotRequired[list[str]]
 
 
 class ResourceChange(TypedDict):
@@ -158,9 +162,11 @@ class PruneQuery(Query):
     """How a file is applied.
 
     prune: also delete jobs that have the file's `owner`, but are not in the file
+    take_over: also replace jobs, calendars, pools and channels that have another owner
     """
 
     prune: bool = False
+    take_over: bool = False
 
 
 def _zone(given: str) -> str:
@@ -173,6 +179,7 @@ class PlanQuery(PruneQuery):
     """How a file is planned.
 
     prune: also delete jobs that have the file's `owner`, but are not in the file
+    take_over: also replace jobs, calendars, pools and channels that have another owner
     draft: the file is the draft of one job in an editor, which needs more details
     replaces: with `draft`: the job that is being edited; default: the draft is a new job
     timezone: with `draft`: the time zone of `day`; default: that of the schedule

@@ -26,7 +26,7 @@ RESOURCE_WEIGHT = 8
 PATTERN_WEIGHT = 64
 
 
-def apply_command(document: JobsDocument, prune: bool) -> ApplyJobs:
+def apply_command(document: JobsDocument, prune: bool, *, take_over: bool = False) -> ApplyJobs:
     return ApplyJobs(
         document.definitions,
         document.owner if prune else None,
@@ -35,6 +35,8 @@ def apply_command(document: JobsDocument, prune: bool) -> ApplyJobs:
         resources=document.resources,
         more_prune_owners=document.more_owners if prune else (),
         moves=document.moves,
+        is_file=True,
+        take_over=take_over,
     )
 
 

@@ -10,6 +10,7 @@ from peercron.core import limits
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.reasons import words
+from peercron.core.row_copies import replace
 from peercron.core.schedule.zones import similar_zone, zone_named
 from peercron.core.validation.resources import flaw_of_resource
 from peercron.errors import ConfigError, Problem
@@ -28,6 +29,7 @@ TARGET_KINDS: Final = frozenset({ChannelKind.MAIL, ChannelKind.WEBHOOK, ChannelK
 _PASSWORD: Final = re.compile(r"https?://[^/@]*:[^/@]*@", re.IGNORECASE)
 _URL: Final = re.compile(r"https?://[^/\s]+\S*$", re.IGNORECASE)
 _CHANNEL_TEXTS: Final = ("target", "file", "digest", "quiet", "timezone")
+_Owner = Annotated[str | None, Key("who manages it; default: the `owner` of the file")]
 _IfMissing = Annotated[bool, Key("only create it: if the cluster has one of this name, that stays as it is")]
 
 
@@ -43,6 +45,7 @@ class CalendarEntry(Table):
         ),
     ]
     if_missing: _IfMissing = False
+    owner: _Owner = None
 
 
 class PoolEntry(Table):
@@ -54,6 +57,7 @@ class PoolEntry(Table):
         Key("how many attempts may run at a time; 0: none", limits={"minimum": 0, "maximum": limits.POOL_SIZE_MAX}),
     ]
     if_missing: _IfMissing = False
+    owner: _Owner = None
 
 
 class ChannelEntry(Table):
@@ -73,6 +77,7 @@ class ChannelEntry(Table):
         bool | None, Key("whether the channel hears of nodes, disks, clocks and certificates; missing: no change")
     ] = None
     if_missing: _IfMissing = False
+    owner: _Owner = None
 
 
 #: Key of a document -> the type of its entries.
@@ -92,12 +97,13 @@ def resource_steps(
     Reports all their problems. Yields before each resource.
     """
     if_missing = set[tuple[type, str]]()
+    owner = document.get("owner")
     found: dict[tuple[str, str], Resource] = {}
     for section, kind in RESOURCE_TABLES.items():
         for path, table in _entries(section, document.get(section, []), add_problem):
             yield
             try:
-                resource = _read_resource(table, kind, path)
+                resource = _read_resource(table, kind, path, owner if isinstance(owner, str) else "")
             except ConfigError as error:
                 for problem in error.problems:
                     add_problem(problem.path, problem.message)
@@ -125,7 +131,7 @@ def _entries(section: str, given: object, add_problem: AddProblem) -> list[tuple
     return []
 
 
-def _read_resource(table: object, kind: type[Table], path: str) -> Resource:
+def _read_resource(table: object, kind: type[Table], path: str, owner: str) -> Resource:
     if not isinstance(table, dict):
         raise ConfigError([Problem(path, "must be a table")])
     entry, problems = convert(table, kind, path)
@@ -140,12 +146,14 @@ def _read_resource(table: object, kind: type[Table], path: str) -> Resource:
         resource = DeclaredPool(entry.name, entry.size)
     elif isinstance(entry, ChannelEntry):
         resource = read_channel(entry, add_problem)
+    if isinstance(own := table.get("owner"), str) and len(owner := own) > limits.NAME_LENGTH_MAX:
+        add_problem("owner", f"must be text of at most {limits.NAME_LENGTH_MAX} characters")
     if not problems and (problem := words(flaw_of_resource(resource))):
         key, _, message = problem.partition(": ")
         add_problem(key, message)
     if problems:
         raise ConfigError(problems)
-    return resource
+    return replace(resource, owner=owner)
 
 
 def read_channel(entry: ChannelEntry, add_problem: AddProblem) -> DeclaredChannel:
@@ -194,8 +202,12 @@ def _flaw_of_target(kind: ChannelKind, target: str) -> str:
     return ""
 
 
-def render_resource(resource: Resource) -> dict[str, Any]:
-    """Return a resource as a table. Keys with their default value are left out."""
+def render_resource(resource: Resource, owner: str = "") -> dict[str, Any]:
+    """Return a resource as a table. Keys with their default value are left out. `owner` is that of the document."""
+    return _render_settings(resource) | ({} if resource.owner in ("", owner) else {"owner": resource.owner})
+
+
+def _render_settings(resource: Resource) -> dict[str, Any]:
     if isinstance(resource, DeclaredCalendar):
         return {"name": resource.name, "days": list(resource.rules)}
     if isinstance(resource, DeclaredPool):

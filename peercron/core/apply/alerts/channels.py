@@ -23,7 +23,7 @@ from peercron.core.commands.alerts import (
 )
 from peercron.core.limits import CHANNELS_MAX, NOTICE_AGE_MS_MAX, REASON_LENGTH_MAX
 from peercron.core.model.alerts import Channel
-from peercron.core.model.resources import DeclaredChannel
+from peercron.core.model.resources import DeclaredChannel, resource_key
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
 from peercron.core.reasons import coded, free_text
@@ -88,6 +88,7 @@ def delete_channel(state: ClusterState, command: DeleteChannel) -> Verdict:
     if user or name in state.cluster_alerts:
         return refuse(state.index, Refusal.CONFLICT, "channel_in_use", user or "the cluster", name)
     del state.channels[name]
+    state.resource_owners.pop(resource_key(DeclaredChannel, name), None)
     state.notices.pop(name, None)
     return Done(state.index, name)
 

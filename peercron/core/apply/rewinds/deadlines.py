@@ -63,4 +63,6 @@ def _restore_pauses(state: ClusterState, rewind: Rewind) -> None:
     for uid, job in state.jobs.items():
         if not job.paused and 0 < job.pause_set_ms <= rewind.to_ms < (end_ms := state.cursors[uid].paused_through_ms):
             pause_job(state, PauseJob(job.key))
-            state.jobs[uid] = replace(state.jobs[uid], pause_end_ms=end_ms, pause_set_ms=job.pause_set_ms)
+            state.jobs[uid] = replace(
+                state.jobs[uid], pause_end_ms=end_ms, pause_set_ms=job.pause_set_ms, pause_source=job.pause_source
+            )

@@ -6,7 +6,7 @@ from peercron.core.apply.alerts.problems import close_problem
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.modes.slice_mode import arrange
 from peercron.core.apply.rewinds.deadlines import rewind_deadlines
-from peercron.core.apply.rewinds.slots import rewind_slots
+from peercron.core.apply.rewinds.slots import rewind_deleted_jobs, rewind_slots
 from peercron.core.apply.rewinds.timestamps import rewind_timestamps
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
@@ -32,6 +32,7 @@ def rewind_time(state: ClusterState, command: RewindTime) -> Verdict:
     rewind_deadlines(state, rewind)
     for job in state.jobs.values():
         rewind_slots(state, job, rewind)
+    rewind_deleted_jobs(state, rewind)
     _close_false_problems(state)
     rewind_timestamps(state, rewind.to_ms)
     for uid in [uid for uid in state.slices if uid in state.jobs]:

@@ -48,6 +48,16 @@ def rewind_slots(state: ClusterState, job: Job, rewind: Rewind) -> None:
     state.touch(job.uid)
 
 
+def rewind_deleted_jobs(state: ClusterState, rewind: Rewind) -> None:
+    """Take back the slots and pauses of the jobs that were deleted in the false future, because they may return."""
+    for uid, deleted in state.returnable_jobs.items():
+        if deleted.deleted_ms > rewind.to_ms:
+            job, state.cursors[uid] = deleted.job, deleted.cursor
+            rewind_slots(state, replace(job, definition=replace(job.definition, after=())), rewind)
+            job = replace(job, pause_end_ms=rewind.deadline_ms(job.pause_end_ms, set_ms=job.pause_set_ms))
+            state.returnable_jobs[uid] = replace(deleted, job=job, cursor=state.cursors.pop(uid))
+
+
 def _with_displaced(state: ClusterState, job: Job, entries: list[bytes]) -> list[bytes]:
     """Return the entries, with those that missed slots have pushed out of the ledger although their runs are kept."""
     known = {id_of_packed(job.uid, each) for each in entries}

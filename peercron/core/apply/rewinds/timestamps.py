@@ -8,6 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import Channel, Notice, OpenAlert, Silence, Streak
 from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.call_results import CallResult, Tries
+from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.health_results import Opinion
 from peercron.core.model.incoming_payloads import PayloadUpload
@@ -68,6 +69,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
         "streaks",
         "took_over_ms",
         "last_recoveries",
+        "returnable_jobs",
     ),
     Attempt: ("assigned_ms", "started_ms", "finished_ms"),
     BackfillRow: ("created_ms", "ended_ms"),
@@ -76,6 +78,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
     Channel: ("sent_ms", "failing_since_ms", "digest_ms", "dropped_ms"),
     Cursor: ("after_ms", "paused_through_ms", "backlogs"),
     Declaration: ("seen_ms",),
+    DeletedJob: ("job", "cursor", "deleted_ms", "revisions", "join_slots", "upstream_ends"),
     Delivery: ("received_ms",),
     Flow: ("created_ms", "ended_ms"),
     FormerCalendars: ("edited_ms", "cursor_ms", "last_slot_ms", "first_slot_ms", "backfilled_from_ms"),
@@ -84,7 +87,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
     Interruptions: ("since_ms", "last_ms"),
     Invitation: ("invited_ms",),
     Item: ("put_ms", "delay_set_ms", "tries"),
-    Job: ("created_ms", "updated_ms", "changed_ms", "pause_set_ms", "former_calendars"),
+    Job: ("created_ms", "updated_ms", "changed_ms", "pause_set_ms", "former_calendars", "returned_ms"),
     Member: ("opened_ms", "expired_ms"),
     JoinSlot: ("ends",),
     Notice: ("at_ms", "problem"),
@@ -121,7 +124,14 @@ def rewind_timestamps(state: ClusterState, to_ms: int) -> None:
             state.ended_runs[uid] = tuple([_capped_run(uid, each, to_ms) for each in runs])
     for uid, flows in state.ended_flows.items():
         if unpack_flow(flows[-1]).flow.ended_ms > to_ms:
-            state.ended_flows[uid] = tuple([pack_flow(*_capped(tuple(unpack_flow(each)), to_ms)) for each in flows])
+            state.ended_flows[uid] = _capped_flows(flows, to_ms)
+    for uid, deleted in state.returnable_jobs.items():
+        if deleted.deleted_ms == to_ms:
+            state.returnable_jobs[uid] = replace(deleted, ended_flows=_capped_flows(deleted.ended_flows, to_ms))
+
+
+def _capped_flows(flows: tuple[bytes, ...], to_ms: int) -> tuple[bytes, ...]:
+    return tuple([pack_flow(*_capped(tuple(unpack_flow(each)), to_ms)) for each in flows])
 
 
 def _capped_run(uid: str, packed: bytes, to_ms: int) -> bytes:

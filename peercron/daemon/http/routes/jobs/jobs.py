@@ -21,6 +21,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import timezone_of
 from peercron.core.preconditions import ANY_REVISION
+from peercron.core.queries.deleted_jobs import returning_job
 from peercron.core.queries.job_nodes import owner
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
@@ -46,6 +47,7 @@ from peercron.daemon.http.routes.monitoring.status import end_of_pause
 from peercron.daemon.overview.job_preview import notes_on_edit, preview
 from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.next_slots import next_slot_of
+from peercron.daemon.overview.revert_preview import note_on_return, notes_on_dropped_keys
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.formats.api import jobs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -167,8 +169,12 @@ async def create_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
 
 
 @serves(api.PUT)
-async def replace_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
-    """Create or replace a job. The body may repeat the name from the path. In TOML, it is a jobs.toml with one job."""
+async def replace_job(request: web.Request, query: api.PutJobQuery) -> Reply[api.JobView]:
+    """Create or replace a job. The body may repeat the name from the path. In TOML, it is a jobs.toml with one job.
+
+    A body without `owner` keeps that of the job. One with another owner may change nothing else. Neither rule holds
+    with ?take_over=1, or with a revision in If-Match.
+    """
     body = await json_or_toml(request)
     spec = _named_in_path(request, only_job(body)) if request.content_type == api.TOML else _read_spec(request, body)
 
@@ -176,8 +182,16 @@ async def replace_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
         return state.jobs[state.job_uids[spec.key]].revision if spec.key in state.job_uids else 0
 
     revision = await revision_to_replace(request, present)
-    exists = spec.key in node_of(request).state.job_uids
-    return await _put_job(request, spec, revision=revision, status=200 if exists or revision else 201)
+    state = node_of(request).state
+    before = state.jobs.get(state.job_uids.get(spec.key, ""))
+    is_unseen = request.headers.get("If-Match", "*").strip() == "*"
+    minds_owner = is_unseen and not query.take_over and state.level in rules.FILE_OWNERS
+    status = 200 if before is not None or revision else 201
+    reply = await _put_job(request, spec, revision=revision, status=status, minds_owner=minds_owner)
+    after = find_job(node_of(request).state, spec.key)
+    if before is not None and is_unseen and (notes := notes_on_dropped_keys(before.definition, after.definition)):
+        reply.body["notes"] = [*reply.body.get("notes", ()), *notes]
+    return reply
 
 
 @serves(api.PATCH)
@@ -245,13 +259,15 @@ def _merge(target: Any, patch: Any) -> Any:
 
 
 async def _put_job(
-    request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200
+    request: web.Request, spec: JobSpec, *, revision: int | None, status: int = 200, minds_owner: bool = False
 ) -> Reply[api.JobView]:
     state, now_ms = node_of(request).state, request.app[CLOCK].wall_ms()
     uid = state.job_uids.get(spec.key, "")
     notes = notes_on_edit(state, uid, spec.definition, now_ms)
+    if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False)) is not None:
+        uid, notes = deleted.job.uid, [note_on_return(deleted)]
     spec = status_for_level(state, spec, spec.key, now_ms)
-    await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status))
+    await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
     reply = _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
     if notes:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]

@@ -14,7 +14,7 @@ from peercron.core.apply.job_moves import due_moves
 from peercron.core.apply.jobs import checks_of_file, find, refusal_of_put
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs, PutJob
-from peercron.core.commands.older_levels import definition_for_level
+from peercron.core.commands.older_levels import definition_for_level, without_owners
 from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.limits import NAME_LENGTH_MAX, PRUNED_OWNERS_MAX
 from peercron.core.model.job_statuses import JobStatus
@@ -24,7 +24,10 @@ from peercron.core.model.resources import Resource
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.deleted_jobs import returning_job
+from peercron.core.queries.file_pauses import pause_after_file
 from peercron.core.queries.job_statuses import is_done, pause_after, pause_of
+from peercron.core.queries.owners import own_moves
 from peercron.core.queries.resources import all_resources
 from peercron.core.queries.revisions import waiting_on_own_revision
 from peercron.core.reasons import words
@@ -50,6 +53,7 @@ from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_detai
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
 from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.rename_preview import probable_renames
+from peercron.daemon.overview.revert_preview import deletion, notes_on_file_job
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.api.jobs_toml import TOML
@@ -79,7 +83,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     document, prune = await _read_document(request, query.prune), query.prune
     state = await fresh_state(request)
     document, kept = without_kept_resources(request, state, document)
-    document, command = await _for_cluster(request, state, document, prune)
+    document, command = await _for_cluster(request, state, document, query)
     owned = await _owned_jobs(state, document, prune)
     await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
@@ -92,9 +96,9 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     if detail := objection(state, command):
         raise Refused("unsupported", with_missing_members(state, words(detail)))
     await asyncio.sleep(0)
-    answer: api.Plan = {"changes": await _changes(request, state, document, owned, prune)}
+    answer: api.Plan = {"changes": await _changes(request, state, document, owned, command)}
     if document.resources or kept:
-        answer["resource_changes"] = await resource_changes(request, state, document.resources) + kept
+        answer["resource_changes"] = await resource_changes(request, state, document.resources, command) + kept
     return answer
 
 
@@ -124,16 +128,16 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     """Create or update the jobs of a file atomically. ?prune=1 also deletes the other jobs of the file's owner.
 
     The calendars, pools and channels of the file change in the same step, and are never deleted. A new or changed
-    channel needs the scope admin.
+    channel needs the scope admin. Fails with `conflict` if the file changes what another owner has.
     """
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, prune = await _read_document(request, query.prune), query.prune
     state = await fresh_state(request)
     document, kept = without_kept_resources(request, state, document)
-    document, command = await _for_cluster(request, state, document, prune)
+    document, command = await _for_cluster(request, state, document, query)
     await authorize_resources(request, command.resources)
-    changes = await _changes(request, state, document, await _owned_jobs(state, document, prune), prune)
-    of_resources = await resource_changes(request, state, document.resources) + kept
+    changes = await _changes(request, state, document, await _owned_jobs(state, document, prune), command)
+    of_resources = await resource_changes(request, state, document.resources, command) + kept
     done = await commit_job_file(request, command)
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
     return answer | {"resource_changes": of_resources} if of_resources else answer
@@ -160,7 +164,8 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     if is_subset and len(await chosen_jobs(state, None, head["owner"], None)) > len(jobs):
         del head["owner"]  # with it, --prune would delete the owner's other jobs
     sections = {
-        key: (render_resource(each) | mark for each in entries) for key, entries in by_section(resources).items()
+        key: (render_resource(each, head.get("owner", "")) | mark for each in entries)
+        for key, entries in by_section(resources).items()
     }
     tables = (_exported(state, job, head.get("owner", "")) for job in jobs)
     if query.format == "toml" or ("format" not in request.query and TOML in request.headers.get("Accept", "")):
@@ -201,14 +206,15 @@ def _read_owners(owners: object) -> tuple[str, ...]:
 
 
 async def _for_cluster(
-    request: web.Request, state: ClusterState, document: JobsDocument, prune: bool
+    request: web.Request, state: ClusterState, document: JobsDocument, query: api.PruneQuery
 ) -> tuple[JobsDocument, ApplyJobs]:
     """Return the document as far as it applies to the present jobs, and its command."""
     now_ms = request.app[CLOCK].wall_ms()
     specs = (status_for_level(state, _with_own_task(state, spec), spec.key, now_ms) for spec in document.specs)
     document = replace(document, specs=tuple(await list_cooperatively(specs)))
     needed = needed_resources(request, state, document.resources)
-    return document, apply_command(replace(document, resources=needed), prune)
+    command = apply_command(replace(document, resources=needed), query.prune, take_over=query.take_over)
+    return document, command if state.level in rules.FILE_OWNERS else without_owners(command)
 
 
 def _with_own_task(state: ClusterState, spec: JobSpec) -> JobSpec:
@@ -266,18 +272,20 @@ async def _notes_on_renames(
 
 
 async def _changes(
-    request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job], prune: bool
+    request: web.Request, state: ClusterState, document: JobsDocument, owned: list[Job], command: ApplyJobs
 ) -> list[api.Change]:
     """Return how the file changes each job. The first PREVIEWS_MAX new or changed jobs also get a schedule preview."""
     specs, now_ms = {spec.key: spec for spec in document.specs}, request.app[CLOCK].wall_ms()
-    former_keys = {new: old for old, new in due_moves(state, document.moves, specs).items()}
-    changes = await list_cooperatively(_differences(state, specs, former_keys, owned, now_ms))
-    renames = await _notes_on_renames(state, document, changes, prune)
-    changed = [change for change in changes if change["action"] in ("create", "update")]
     planned = {key: spec.definition for key, spec in specs.items()}
+    former_keys = {new: old for old, new in due_moves(state, own_moves(state, command, planned), specs).items()}
+    changes = await list_cooperatively(_differences(state, specs, former_keys, owned, now_ms, is_file=command.is_file))
+    renames = await _notes_on_renames(state, document, changes, command.prune_owner is not None)
+    changed = [change for change in changes if change["action"] in ("create", "update")]
     resources = PlannedResources(document.resources)
     async for change in iterate_cooperatively(changed[:PREVIEWS_MAX]):
         uid = state.job_uids.get(change.get("moved_from", change["job"]), "")
+        if not uid and (deleted := returning_job(state, planned[change["job"]], now_ms)) is not None:
+            uid = deleted.job.uid
         previewed: api.Preview = change
         new = not uid and _may_run_late(specs[change["job"]])
         previewed.update(
@@ -291,6 +299,8 @@ async def _changes(
     async for change in iterate_cooperatively(changes):
         if (spec := specs.get(change["job"])) is not None and spec.notes:
             change["notes"] = [*change.get("notes", ()), *spec.notes]
+        if spec is not None and command.is_file and (notes := list(notes_on_file_job(state, spec, change, now_ms))):
+            change["notes"] = [*notes, *change.get("notes", ())]
         if change["job"] in renames:
             change["notes"] = [*change.get("notes", ()), renames[change["job"]]]
     return changes
@@ -313,22 +323,32 @@ def _note_waiting_runs(state: ClusterState, job: Job | None, spec: JobSpec, chan
 
 
 def _differences(
-    state: ClusterState, specs: dict[str, JobSpec], former_keys: dict[str, str], owned: list[Job], now_ms: int
+    state: ClusterState,
+    specs: dict[str, JobSpec],
+    former_keys: dict[str, str],
+    owned: list[Job],
+    now_ms: int,
+    *,
+    is_file: bool,
 ) -> Iterator[api.Change]:
     """Yield the change of each job in `specs`, and delete the other jobs in `owned`. `former_keys` is by new key."""
     for key, spec in specs.items():
         job = find(state, former_keys.get(key, key))
-        change: api.Change = _difference(job, spec, now_ms) if job is not None else {"job": key, "action": "create"}
-        if job is not None and job.key != key:
+        if job is None:
+            returns = returning_job(state, spec.definition, now_ms) is not None
+            yield {"job": key, "action": "create", "returns": True} if returns else {"job": key, "action": "create"}
+            continue
+        change = _difference(job, spec, now_ms, is_file=is_file)
+        if job.key != key:
             change["moved_from"] = job.key
         yield change
     moved = set(former_keys.values())
     for job in owned:
         if job.key not in specs and job.key not in moved:
-            yield {"job": job.key, "action": "delete"}
+            yield deletion(state, job)
 
 
-def _difference(job: Job, spec: JobSpec, now_ms: int) -> api.Change:
+def _difference(job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) -> api.Change:
     """Return how `spec` changes an existing job: the action, and the old and new value of each changed key.
 
     A value is None if the key is missing.
@@ -336,6 +356,9 @@ def _difference(job: Job, spec: JobSpec, now_ms: int) -> api.Change:
     given = spec.status.pause if spec.status is not None else None
     pause = pause_after(job, given, now_ms) if given is not None else None
     paused = job.paused if spec.paused is None or (given is not None and pause is None) else spec.paused
+    if is_file:
+        pause = pause_after_file(job, spec.paused, spec.status, now_ms)
+        paused = pause is not None
     before, after = render_job(job.definition, paused=job.paused), render_job(spec.definition, paused=paused)
     if pause is not None:
         before, after = before | render_status(JobStatus(pause_of(job))), after | render_status(JobStatus(pause))

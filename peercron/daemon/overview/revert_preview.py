@@ -1,0 +1,80 @@
+"""Says what a change does besides storing definitions: returns, cancelled runs, kept pauses and ignored moves."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.deleted_jobs import DeletedJob
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.triggers import CronTrigger, EveryTrigger
+from peercron.core.names import short_name
+from peercron.core.queries.deleted_jobs import returning_job
+from peercron.core.queries.file_pauses import is_paused_by_hand, present_pause
+from peercron.core.queries.runs import live_runs
+from peercron.formats.api.jobs_toml import Change
+from peercron.formats.jobspec.parse import JobSpec
+from peercron.formats.jobspec.render import render_job
+from peercron.units import counted, format_instant
+
+#: A note names at most this many runs.
+RUNS_NAMED: Final = 10
+
+
+def deletion(state: ClusterState, job: Job) -> Change:
+    """Return the change that deletes a job, with the runs that it cancels."""
+    change = Change(job=job.key, action="delete")
+    if ids := [run.id for run in live_runs(state, job.uid)]:
+        more = f" and {len(ids) - RUNS_NAMED} more" if len(ids) > RUNS_NAMED else ""
+        change["live_runs"] = ids
+        change["notes"] = [f"cancels {counted(len(ids), 'live run')}: {', '.join(ids[:RUNS_NAMED])}{more}"]
+    return change
+
+
+def notes_on_file_job(state: ClusterState, spec: JobSpec, change: Change, now_ms: int) -> Iterator[str]:
+    """Yield the notes about a job of a file: that it returns, stays paused, or is not moved."""
+    job = state.jobs.get(state.job_uids.get(change.get("moved_from", spec.key), ""))
+    if job is None and (deleted := returning_job(state, spec.definition, now_ms)) is not None:
+        job = deleted.job
+        yield note_on_return(deleted)
+    if job is not None and is_paused_by_hand(job, now_ms) and not _repeats_pause(job, spec):
+        details = "; ".join(filter(None, (job.paused_by, job.pause_note)))
+        cure = f"`peercron job resume {short_name(spec.key)}` ends it"
+        yield f"its pause by hand{f' ({details})' if details else ''} stays as it is; {cure}"
+    for key in spec.moved_from:
+        if key in state.job_uids and key != change.get("moved_from"):
+            owner = state.jobs[state.job_uids[key]].definition.owner
+            whose = f"belongs to the owner {owner}" if owner else "has no owner"
+            cure = "remove the key" if job is not None else "to move it, first change only its owner"
+            yield f"moved_from: job {short_name(key)} {whose}, and is not moved; {cure}"
+
+
+def _repeats_pause(job: Job, spec: JobSpec) -> bool:
+    if spec.status is not None and spec.status.pause is not None:
+        return spec.status.pause == present_pause(job)
+    return bool(spec.paused) and not job.pause_end_ms
+
+
+def note_on_return(deleted: DeletedJob) -> str:
+    since, definition = format_instant(deleted.deleted_ms // 1_000 * 1_000), deleted.job.definition
+    note = f"the job was deleted at {since}, and returns with its history"
+    if definition.after or isinstance(definition.trigger, CronTrigger | EveryTrigger):
+        return f"{note}; slots since then run only with `peercron job backfill`"
+    return note
+
+
+def notes_on_dropped_keys(before: Definition, after: Definition) -> list[str]:
+    """Return a note that names the keys which a replaced job has lost, if there are any."""
+    dropped = _dropped_keys(render_job(before), render_job(after))
+    return [f"the job no longer has: {', '.join(dropped)}"] if dropped else []
+
+
+def _dropped_keys(before: dict[str, object], after: dict[str, object]) -> list[str]:
+    dropped = []
+    for key, old in before.items():
+        if key not in after:
+            dropped.append(key)
+        elif isinstance(old, dict) and isinstance(new := after[key], dict):
+            dropped += [f"{key}.{inner}" for inner in _dropped_keys(old, new)]
+    return dropped
