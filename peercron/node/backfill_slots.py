@@ -20,6 +20,7 @@ from peercron.core.queries.slot_outcomes import (
     jobs_of_slot,
     ledger_lacks_through_ms,
     live_slots,
+    slots_before_joins,
 )
 from peercron.core.schedule.calendars import day_of
 from peercron.core.schedule.job_slots import slots_of
@@ -49,6 +50,8 @@ class SameDay(NamedTuple):
 async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> Unsuccessful:
     """Return the slots that have neither succeeded nor a live run, in the job or in a later step of its flows.
 
+    A slot has not succeeded if a step has no outcome for it, because the step was added later.
+
     Raises:
         Refused: the outcome of a slot is unknown, because runs are missing from both the ledger and the history.
     """
@@ -70,12 +73,13 @@ async def unsuccessful_slots(node: NodePort, job: Job, slots: Sequence[int]) -> 
             known.note_lacks(each, recorded.lacks, lacks_ms)
     later = jobs[1:] if node.state.level in rules.BACKFILLS_FOLLOW_EDITS else ()
     steps = {each.uid for each in later if each.definition.require is not Require.ANY_FAILED}
+    unjoined = slots_before_joins(node.state, jobs, slots)
     left, unknown = list[_Evidence](), list[_Evidence]()
     async for known in iterate_cooperatively(evidence.values()):
         is_success = known.is_success(job)
         if known.doubts and not is_success:
             unknown.append(known)
-        elif not is_success or steps - known.seen_jobs():  # a step without any outcome is newer than the slot's flow
+        elif not is_success or steps - known.seen_jobs() or known.slot_ms in unjoined:
             left.append(known)
     if unknown:
         raise Refused("conflict", _refusal(job, unknown))

@@ -6,14 +6,18 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_JOBS_KEPT, JOBS_MAX, LEDGER_KEPT, LEDGER_KEPT_PER_JOB
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.jobs import Job
+from peercron.core.model.policies import Require
 from peercron.core.model.runs import RunState
 from peercron.core.queries.admission import done_by
 from peercron.core.queries.jobs_of_flow import steps_behind
+from peercron.core.queries.joins import is_join, outcomes_by_slot, scheduled_jobs
 from peercron.core.queries.packed_runs import decided_ms_of
+from peercron.core.schedule.pairing import rarest
 
 #: Matches the id of a run that a request (m) or an event (e) has created, with the index of that command.
 _CREATED: Final = re.compile(r"[^/]*/([me])([0-9]+)")
@@ -35,6 +39,26 @@ def jobs_of_slot(state: ClusterState, job: Job) -> list[Job]:
 def live_slots(state: ClusterState, jobs: Iterable[Job]) -> set[int]:
     """Return the slots for which one of these jobs has a live run."""
     return {state.runs[run_id].slot_ms for job in jobs for run_id in state.live_runs.get(job.uid, ())}
+
+
+def slots_before_joins(state: ClusterState, jobs: Sequence[Job], slots: Sequence[int]) -> set[int]:
+    """Return the slots that are older than a join after these jobs, and for which that join has certainly not run.
+
+    `jobs`: the result of `jobs_of_slot`. Only a join that gets its slots from the first of them counts.
+    """
+    found = set[int]()
+    followers = {uid for job in jobs for uid in state.followers.get(job.key, ())}
+    for join in [state.jobs[uid] for uid in followers] if state.level in rules.BACKFILLS_FOLLOW_EDITS else ():
+        require = join.definition.require
+        if not is_join(state, join) or require is Require.ANY_FAILED or ledger_lacks_through_ms(state, join.uid) >= 0:
+            continue
+        leading = rarest(scheduled_jobs(state, join.key), state.calendars)
+        if require is Require.ANY_SUCCEEDED or (leading is not None and leading.uid == jobs[0].uid):
+            ended = outcomes_by_slot(state, join.key)
+            found |= {each for each in slots if each < join.created_ms and each not in ended} - live_slots(
+                state, [join]
+            )
+    return found
 
 
 def has_succeeded(job_uid: str, outcomes: Sequence[Outcome]) -> bool:

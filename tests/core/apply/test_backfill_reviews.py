@@ -10,6 +10,7 @@ from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Require
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
+from peercron.core.queries.slot_outcomes import slots_before_joins
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
 from peercron.core.schedule.slots import ScheduleError
@@ -124,3 +125,13 @@ def test_level_5_runs_all_slots():
     cluster = backfilling(level=5)
     cluster.must(CLOSE_TUESDAY)
     assert ran(cluster) == [MON, TUE, WED]
+
+
+def test_a_new_join_is_backfilled_without_the_jobs_before_it():
+    cluster = NightlyCluster(None, scheduled("a", "0 1 * * *"), scheduled("b", "30 0 * * *"), step("c", "a"))
+    cluster.run_until(WED + HOUR)
+    cluster.must(PutJob(step("join", "a b")))
+    assert slots_before_joins(cluster.state, [job(cluster.state, "a")], SLOTS) == set(SLOTS)
+    cluster.must(Backfill("default/a", SLOTS, judged_index=cluster.state.index))
+    assert [ran(cluster, name) for name in ("a", "c", "join")] == [list(SLOTS)] * 3
+    assert not slots_before_joins(cluster.state, [job(cluster.state, "a")], SLOTS)

@@ -180,6 +180,7 @@ async def test_a_success_stays_one_after_a_failed_forced_run_until_a_step_is_add
     await end_runs(site)
     await fill(site, force=True)
     await end_runs(site, failing="load")
+    assert await due(site) == []
     await site.put_job("publish", every=None, after=["load"])
     assert await due(site) == SLOTS
 
