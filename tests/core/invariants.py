@@ -375,6 +375,11 @@ def _jobs(state: ClusterState) -> Iterator[str]:
         yield "`cursors` and `jobs` have different jobs"
     if state.jobs.keys() & state.deleted_jobs.keys():
         yield "a job exists and is among the deleted jobs"
+    returnable = state.returnable_jobs
+    if list(state.returnable_uids.values()) != list(returnable) or not returnable.keys() <= state.deleted_jobs.keys():
+        yield "a job that can return is not indexed, or not among the deleted jobs"
+    if state.returnable_weight != sum(each.weight for each in returnable.values()):
+        yield "`returnable_weight` is not the weight of the jobs that can return"
     known = state.jobs.keys() | state.deleted_jobs.keys()
     for table in (state.live_runs, state.ended_runs, state.ledger):
         if not table.keys() <= known:
@@ -613,8 +618,8 @@ def _limits(state: ClusterState) -> Iterator[str]:
         # One run more than the limit is right, because a running run returns to the queue when its node is lost.
         if job.definition.overlap is Overlap.QUEUE_ALL and queued[uid] > QUEUED_SLOTS_MAX + 1:
             yield f"{queued[uid]} runs of {uid} are queued, which is too many"
-    removable = [uid for uid in state.deleted_jobs if uid not in state.live_runs]
-    if len(state.deleted_jobs) > DELETED_JOBS_KEPT and removable:
+    removable = [uid for uid in state.deleted_jobs if uid not in state.live_runs and uid not in state.returnable_jobs]
+    if len(state.deleted_jobs) - len(state.returnable_jobs) > DELETED_JOBS_KEPT and removable:
         yield "too many deleted jobs are kept"
 
 

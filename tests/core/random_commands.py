@@ -283,6 +283,8 @@ def _apply(dice: Random, state: ClusterState) -> Command:
     definitions = tuple(some_definition(dice) for _ in range(dice.randrange(4)))
     paused = tuple((f"default/{name}", dice.random() < 0.2) for name in JOBS if dice.random() < 0.3)
     command = ApplyJobs(definitions, dice.choice((None, "file")), dice.choice((False, False, True)), paused)
+    if state.level >= 6:
+        command = replace(command, is_file=state.index % 4 > 0, take_over=state.index % 4 == 1)
     if (own := _dice_of_level_5(state)) is None:
         return command
     return replace(command, **_file_fields(own, state, definitions, paused), **_more_owners(own))

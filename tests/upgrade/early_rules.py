@@ -41,6 +41,8 @@ TESTS: Final = {
         "daemon/background/test_stuck_calls.py::test_no_stuck_call_is_reported_at_level_5",
         "daemon/http/routes/jobs/test_calls.py::test_a_cluster_at_level_5_takes_a_call_without_its_headers",
         "daemon/http/routes/jobs/test_merged_runs.py::test_at_level_5_a_join_takes_no_second_end_of_a_run",
+        "core/apply/test_owners.py::test_level_5_gets_the_commands_without_the_checks_of_owners",
+        "daemon/http/routes/jobs/test_reverts.py::test_level_5_knows_no_owners_and_no_returns",
         "daemon/test_recovery.py::test_the_lost_members_leave_at_the_time_of_the_recovery",
         "node/membership/test_event_times.py::test_a_change_has_no_time_at_level_5",
         "node/test_state_comparison.py::test_members_compare_nothing_at_level_5",

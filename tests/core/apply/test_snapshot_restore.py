@@ -126,6 +126,10 @@ def test_every_table_is_either_restored_or_kept() -> None:
     assert set(taken()) | KEPT == replicated
     assert set(taken()) == {
         "merged_successes",
+        "returnable_jobs",
+        "returnable_uids",
+        "returnable_weight",
+        "resource_owners",
         "worker_queues",
         "awaited_workers",
         "shard_counts",

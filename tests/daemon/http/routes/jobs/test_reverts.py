@@ -1,0 +1,133 @@
+"""Applying an earlier file gives the earlier behaviour, and no owner overwrites another in silence."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from tests.core.builders import finished, job
+from tests.daemon.http.conftest import Answer, Site
+
+BILL = {"name": "bill", "schedule": "0 2 * * *", "shell": "bill"}
+DAYS = {"from": "2027-01-12T00:00:00Z", "to": "2027-01-14T23:00:00Z"}
+RESOURCES = {
+    "calendars": ({"days": ["sun"]}, {"days": ["mon"]}),
+    "pools": ({"size": 1}, {"size": 2}),
+    "channels": ({"kind": "command", "target": "true"}, {"kind": "command", "target": "false"}),
+}
+
+
+async def send(site: Site, action: str, *jobs: Any, owner: str = "shop", **more: Any) -> Answer:
+    return await site.ask("POST", f"/v1/{action}", {"owner": owner, "jobs": list(jobs)} | more)
+
+
+async def change(site: Site, action: str, *jobs: Any, **more: Any) -> Any:
+    answer = await send(site, action, *jobs, **more)
+    assert answer.status == 200, answer.text
+    return answer.json.get("resource_changes", answer.json["changes"])[0]
+
+
+async def test_a_backfill_after_a_mistaken_prune_bills_no_day_twice(site: Site) -> None:
+    await change(site, "apply", BILL)
+    for run_id in (await site.ask("POST", "/v1/jobs/bill:backfill", DAYS)).json["runs"]:
+        await site.node.do(finished(site.node.state.runs[run_id]))
+    await change(site, "apply?prune=1")
+    planned = await change(site, "plan", BILL)
+    await change(site, "apply", BILL)
+    again = (await site.ask("POST", "/v1/jobs/bill:backfill", DAYS)).json
+    assert (len(again["runs"]), len(again["left_out"])) == (0, 3)
+    assert (planned["action"], planned["returns"]) == ("create", True)
+    assert "returns with its history" in planned["notes"][0]
+
+
+async def test_a_job_returns_with_its_revisions_and_its_pause(site: Site) -> None:
+    await change(site, "apply", BILL | {"timeout": "1h"})
+    await change(site, "apply", BILL)
+    await site.ask("POST", "/v1/jobs/bill:pause", {"why": "wrong prices"})
+    await site.ask("DELETE", "/v1/jobs/bill")
+    applied = await change(site, "apply", BILL)
+    assert job(site.node.state, "bill").pause_note == "wrong prices"
+    assert "wrong prices" in applied["notes"][1]
+    assert len((await site.get("/v1/jobs/bill/revisions")).json["revisions"]) == 2
+
+
+async def test_plan_names_the_runs_that_a_prune_cancels(site: Site) -> None:
+    await change(site, "apply", BILL)
+    run_id = (await site.run_job("bill"))["id"]
+    planned = await change(site, "plan?prune=1")
+    assert (planned.get("live_runs"), planned.get("notes")) == ([run_id], [f"cancels 1 live run: {run_id}"])
+
+
+async def test_a_pause_from_a_file_ends_with_its_key(site: Site) -> None:
+    await change(site, "apply", BILL | {"paused": True})
+    assert (await change(site, "plan", BILL)).get("fields") == {"paused": [True, None]}
+    await change(site, "apply", BILL)
+    assert not job(site.node.state, "bill").paused
+
+
+@pytest.mark.parametrize("keys", [{"paused": False}, {}, {"paused": True, "pause": {"until": "2027-01-16T00:00:00Z"}}])
+async def test_a_pause_by_hand_stays_and_plan_notes_it(site: Site, keys: dict[str, Any]) -> None:
+    await change(site, "apply", BILL)
+    await site.ask("POST", "/v1/jobs/bill:pause", {})
+    before, planned = job(site.node.state, "bill"), await change(site, "plan", BILL | keys)
+    await change(site, "apply", BILL | keys)
+    assert (job(site.node.state, "bill"), planned["action"]) == (before, "unchanged")
+    assert "peercron job resume bill" in planned["notes"][0]
+
+
+@pytest.mark.parametrize("others", [0, 300])
+async def test_the_job_of_another_owner_needs_take_over(site: Site, others: int) -> None:
+    await change(site, "apply", BILL)
+    jobs = [BILL | {"shell": "other"}, *[BILL | {"name": f"j{n}"} for n in range(others)]]
+    for action in ("plan", "apply"):
+        answer = await send(site, action, *jobs, owner="crm")
+        assert (answer.status, len(site.node.state.jobs)) == (409, 1)
+        assert "belongs to the owner shop" in answer.text
+    await change(site, "apply?take_over=1", *jobs, owner="crm")
+    assert (await change(site, "apply", jobs[0], owner="new"))["fields"] == {"owner": ["crm", "new"]}
+
+
+@pytest.mark.parametrize("section", RESOURCES)
+async def test_the_resource_of_another_owner_needs_take_over(site: Site, section: str) -> None:
+    first, second = ({section: [{"name": "closed"} | keys]} for keys in RESOURCES[section])
+    await change(site, "apply", **first)
+    assert (await change(site, "apply", owner="crm", **first))["action"] == "unchanged"
+    for action in ("plan", "apply"):
+        assert (await send(site, action, owner="crm", **second)).status == 409
+    assert (await change(site, "apply?take_over=1", owner="crm", **second))["fields"]["owner"] == ["shop", "crm"]
+    assert (await site.get("/v1/export")).json[section][0]["owner"] == "crm"
+    await site.ask("DELETE", f"/v1/{section}/closed")
+    assert site.node.state.resource_owners == {}
+
+
+async def test_a_leftover_moved_from_leaves_the_job_of_another_owner_alone(site: Site) -> None:
+    await change(site, "apply", BILL, owner="crm")
+    theirs = job(site.node.state, "bill")
+    for action in ("create", "unchanged"):
+        applied = await change(site, "apply?take_over=1", BILL | {"name": "invoices", "moved_from": "bill"})
+        assert (applied["action"], site.node.state.jobs[theirs.uid]) == (action, theirs)
+        assert "belongs to the owner crm" in applied["notes"][0]
+
+
+async def test_a_put_takes_a_job_from_its_owner_only_on_request(site: Site) -> None:
+    await change(site, "apply", BILL)
+    theirs = BILL | {"owner": "crm", "shell": "other"}
+    assert (await site.ask("PUT", "/v1/jobs/bill", theirs)).status == 409
+    taken = await site.ask("PUT", "/v1/jobs/bill?take_over=1", theirs)
+    assert taken.json["owner"] == "crm"
+    seen = await site.ask("PUT", "/v1/jobs/bill", BILL, headers={"If-Match": taken.headers["ETag"]})
+    assert (seen.status, seen.json.get("owner")) == (200, None)
+
+
+async def test_level_5_knows_no_owners_and_no_returns(site: Site) -> None:
+    state = site.node.state
+    state.level = 5
+    await change(site, "apply", BILL | {"paused": True}, pools=[{"name": "db", "size": 1}])
+    await change(site, "apply", BILL | {"shell": "other"}, owner="crm", pools=[{"name": "db", "size": 2}])
+    first = job(state, "bill")
+    assert first.paused
+    await change(site, "apply?prune=1", owner="crm")
+    await change(site, "apply", BILL, owner="crm")
+    assert job(state, "bill").uid != first.uid
+    assert "owner" not in await site.put_job("bill")
