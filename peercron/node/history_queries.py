@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from operator import attrgetter
 
+from peercron.core.limits import DELETED_JOBS_KEPT
 from peercron.core.model.history_rows import HistoryRow
 from peercron.errors import Refused
 from peercron.formats.api.history import MissingTime
@@ -34,8 +35,8 @@ async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
 
 
 async def former_job_keys(node: NodePort) -> dict[str, str]:
-    """Return uid -> key of the jobs in the history, if a recovery or a restore may have taken some from the state."""
-    if node.state.generation > 1:
+    """Return uid -> key of the jobs in the history, if the state may lack some: after a recovery, or many deletions."""
+    if node.state.generation > 1 or len(node.state.deleted_jobs) >= DELETED_JOBS_KEPT:
         with suppress(Refused):
             return await node.history.ask(job_keys)
     return {}

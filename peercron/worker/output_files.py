@@ -14,6 +14,7 @@ from peercron.core.model.policies import KEEP_AS_NODE
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.interfaces import Executor
 from peercron.execution.outputs.checksums import check_end, checked
+from peercron.execution.outputs.removals import may_be_removed
 from peercron.execution.outputs.retention import prune, remove_expired
 from peercron.execution.outputs.short_form import end_of, read_any_piece, short_form
 from peercron.execution.process_attempts import file_stem
@@ -31,7 +32,7 @@ REMOVE_EVERY_S: Final = 600.0
 READS_MAX: Final = 4
 
 
-async def read_piece(executor: Executor, request: ReadOutput) -> OutputPiece:
+async def read_piece(executor: Executor, folder: Path, request: ReadOutput) -> OutputPiece:
     try:
         if (path := executor.log_path(request.run_id, request.token)) is not None:
             if request.true_offset is not None:
@@ -42,7 +43,9 @@ async def read_piece(executor: Executor, request: ReadOutput) -> OutputPiece:
             return OutputPiece(request.number, data, len(text))
     except OSError as error:
         log.info("output_not_read", extra={"run": request.run_id, "reason": str(error)})
-    return OutputPiece(request.number, b"", None)
+        return OutputPiece(request.number, b"", None, may_be_lost=True)
+    is_removed = await asyncio.to_thread(may_be_removed, folder, request.run_id, request.token)
+    return OutputPiece(request.number, b"", None, may_be_lost=is_removed)
 
 
 def _read(path: Path, request: ReadOutput, offset: int) -> OutputPiece:

@@ -243,7 +243,8 @@ class Worker:
 
     async def _answer_reads(self) -> None:
         while True:
-            self.session.send(await output_files.read_piece(self.supervisor, await self._reads.get()))
+            request = await self._reads.get()
+            self.session.send(await output_files.read_piece(self.supervisor, self._data_dir.path / "output", request))
 
     async def _remove_old_outputs(self) -> None:
         await output_files.keep_removing(self._data_dir.path / "output", self.settings, self.supervisor, self._clock)

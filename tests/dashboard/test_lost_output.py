@@ -3,7 +3,7 @@
 from urllib.parse import quote
 
 from tests.dashboard.browser import browser
-from tests.dashboard.steps import IN_A_BROWSER, open_on
+from tests.dashboard.steps import IN_A_BROWSER, go, open_on
 from tests.e2e.processes import cluster_in, wait_for
 
 pytestmark = IN_A_BROWSER
@@ -26,4 +26,7 @@ async def test_an_unknown_end_is_not_called_the_end_of_the_output(tmp_path):
             await open_on(page, node, f"#/run/{quote(run_id, safe='')}")
             await page.says(".log", "Later lines may be missing")
             assert "begun" in await page.text(".log")
+            await go(page, "#/logs?q=ended", "Runs")
+            await page.says("main", "was not found, but not all was searched")
+            await page.says("main", "its end is unknown")
             assert page.wrong == []

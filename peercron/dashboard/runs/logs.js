@@ -68,8 +68,15 @@ function search() {
 /** Return a line without its escape sequences. @param {string} line */
 const shown = (line) => textOf(new OutputParser().write(`${line}\n`).flat());
 
+/** @param {Api.SearchGap} gap */
+function gapLine({ job, run, node, outputs, why }) {
+  const logs = outputs === 1 ? "a log" : outputs ? `${outputs} logs` : "logs";
+  const owner = (job || run) && [" of ", nameLink(job || run, run ? href("run", run) : href("job", job))];
+  return h("div", {}, `Not searched: ${logs}`, owner, node && ` on ${node}`, `: ${why}.`);
+}
+
 /** @param {string} text @param {Api.FoundLines} found */
-function results(text, { lines, more, unsearched }) {
+function results(text, { lines, more, unsearched, gaps = [] }) {
   /** @type {import("../parts/table.js").Column<Api.FoundLine>[]} */
   const columns = [
     ["Job", ({ job, run }) => nameLink(job || run, href("run", run, { q: text }))],
@@ -88,10 +95,15 @@ function results(text, { lines, more, unsearched }) {
     ["Slot", ({ scheduled_for }) => time(scheduled_for || null), "num"],
   ];
   const list = table({ label: "Lines", columns, rows: lines, key: (line) => `${lines.indexOf(line)}`, class: "flush" });
+  const title = unsearched.length
+    ? `“${text}” was not found, but not all was searched`
+    : `No log of this period has “${text}”`;
   return [
-    unsearched.length > 0 && notice("warn", `The logs on ${unsearched.join(", ")} could not be searched.`),
+    gaps.length > 0
+      ? notice("warn", gaps.map(gapLine))
+      : unsearched.length > 0 && notice("warn", `The logs on ${unsearched.join(", ")} could not be searched.`),
     more && notice("idle", `Only ${lines.length} of the lines are shown. Choose a longer text or a shorter period.`),
-    lines.length ? list : empty({ title: `No log of this period has “${text}”` }),
+    lines.length ? list : empty({ title }),
   ];
 }
 

@@ -10,7 +10,7 @@ from peercron.core.error_lines import KEPT_MARK, SEARCHED_BYTES_MAX, find_error_
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.execution.constants import OUTPUT_CHUNK_BYTES
 from peercron.execution.outputs.pieces import read_pieces, size_of
-from peercron.execution.outputs.segments import SegmentWriter
+from peercron.execution.outputs.segments import REST_IS_LOST, SegmentWriter
 from peercron.formats.outputs.short_form import END_BYTES_MAX
 from peercron.system.redaction.masking import Mask, MaskedStream
 
@@ -70,7 +70,7 @@ class Output:
             self._keep(self._stream.feed(b"", is_last=True))
             self._stream = None
         if self.error:
-            self._writer.overwrite_end(f"\n... the rest of the output is lost: {self.error} ...\n".encode())
+            self._writer.overwrite_end(f"{REST_IS_LOST}{self.error} ...\n".encode())
         self._writer.close()
 
     def tail(self, *, has_failed: bool = False) -> str:

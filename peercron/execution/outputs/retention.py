@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peercron.core.model.policies import Keep
+from peercron.execution.outputs.removals import Removal, record_removals
 from peercron.execution.outputs.segments import TIMES_SUFFIX, parse_name
 
 #: The last segment may have only one byte, so the end of an output is this many segments.
@@ -84,7 +85,7 @@ def prune(folder: Path, *, keep: Collection[str], files_max: int, bytes_max: int
     job_of = {output.ends.paths[0]: job for job in jobs for output in job.ended}
     counts = [(len(job.ended), iter([output.ends for output in job.ended])) for job in jobs]
     removed = [job_of[ends.paths[0]].ended.popleft().whole() for ends in _excess(counts, files_max, lambda _: 1)]
-    return _remove(removed + _excess([(job.size(), job.least_needed()) for job in jobs], bytes_max, _size))
+    return _remove(folder, removed + _excess([(job.size(), job.least_needed()) for job in jobs], bytes_max, _size))
 
 
 def remove_expired(
@@ -104,7 +105,7 @@ def remove_expired(
                 removed.append(job.ended.popleft().whole())
         if limits.output_bytes_max:
             removed += _excess([(job.size(), job.least_needed(spares_newest=True))], limits.output_bytes_max, _size)
-    return _remove(removed)
+    return _remove(folder, removed)
 
 
 def _list(folder: Path) -> dict[str, _Files]:
@@ -153,11 +154,17 @@ def _share(files: list[_Files]) -> _Share:
     return sum(map(_size, files)), iter(files)
 
 
-def _remove(removed: Collection[_Files]) -> int:
+def _remove(folder: Path, removed: Collection[_Files]) -> int:
+    outputs = []
     for files in removed:
         for path in files.paths:
             with suppress(FileNotFoundError):
                 os.unlink(path)
+        name = os.path.basename(files.paths[0])
+        if name.endswith((".log", ".log.gz")) and (token := name.partition("-")[0]).isdecimal():
+            outputs.append((_job_of(name), Removal(files.written_ns // 1_000_000, int(token))))
+    if outputs:
+        record_removals(folder, outputs)
     return len(removed)
 
 

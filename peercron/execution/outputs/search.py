@@ -11,11 +11,13 @@ from urllib.parse import unquote
 
 from peercron.execution.outputs.copies import SUFFIX, read_checked
 from peercron.execution.outputs.line_blocks import Block, LineBlocks, folded
-from peercron.execution.outputs.segments import parse_name
+from peercron.execution.outputs.segments import REST_IS_LOST, parse_name
 from peercron.formats.outputs.losses import Incomplete, Loss
+from peercron.formats.outputs.pieces import Piece
 
 #: Maximum length of a line in the results. A longer line is cut down to the part around the match.
 LINE_CHARS_MAX = 500
+DROPPED = "lines in the middle were dropped for a limit of size"
 
 
 class Match(NamedTuple):
@@ -24,6 +26,16 @@ class Match(NamedTuple):
     run_id: str
     token: int
     line: str
+
+
+class Searched(NamedTuple):
+    """An output or a copy that was searched up to the offset `end`."""
+
+    run_id: str
+    token: int
+    end: int
+    #: Why that was not the whole output. Empty: it was.
+    gap: str
 
 
 def attempt_of(name: str) -> tuple[int, str]:
@@ -43,11 +55,13 @@ def find_text(
     since_s: float,
     wanted: Callable[[str, int], bool],
     damaged: Callable[[str], None] = lambda _: None,
+    searched: Callable[[Searched], None] = lambda _: None,
 ) -> Iterator[Match]:
     """Yield the lines that contain the text in any case, from the newest output to the oldest.
 
     Outputs that were last written before `since_s` are skipped. `wanted` gets run id and token of an attempt, and tells
-    whether to search its output. `damaged` gets the name of each output whose rest cannot be searched.
+    whether to search its output. `damaged` gets the name of each output whose rest cannot be searched. `searched` gets
+    each output after its last line.
     """
     written_s: dict[str, float] = {}
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
@@ -58,36 +72,63 @@ def find_text(
                     written_s[name] = max(written_s.get(name, 0.0), entry.stat().st_mtime)
     for _, name in sorted(((at_s, name) for name, at_s in written_s.items() if at_s >= since_s), reverse=True):
         token, run_id = attempt_of(name)
-        if wanted(run_id, token):
-            for line in _lines(_blocks(folder / name, damaged), folded(text)):
-                yield Match(run_id, token, line)
+        if not wanted(run_id, token):
+            continue
+        finder, gap = LineFinder(text), ""
+        try:
+            for piece in read_checked(folder / name):
+                yield from (Match(run_id, token, line) for line in finder.feed(piece))
+        except Incomplete as error:
+            gap = str(error)
+            if error.loss is Loss.CERTAIN:
+                damaged(name.removesuffix(SUFFIX))
+        except OSError as error:
+            gap = f"its file cannot be read: {error.strerror or error}"
+        yield from (Match(run_id, token, line) for line in finder.finish())
+        searched(Searched(run_id, token, finder.end, gap or finder.gap))
 
 
-def _blocks(path: Path, damaged: Callable[[str], None]) -> Iterator[Block]:
-    blocks = LineBlocks(0)
-    try:
-        for piece in read_checked(path):
-            if piece.offset != blocks.end:
-                yield from blocks.finish()
-                blocks = LineBlocks(piece.offset)
-            yield from blocks.feed(piece.data)
-    except OSError as error:  # or the file was just removed
-        if isinstance(error, Incomplete) and error.loss is Loss.CERTAIN:
-            damaged(path.name.removesuffix(SUFFIX))
-    yield from blocks.finish()
+class LineFinder:
+    """Yields each line of one output that contains a text, once. A long line is cut down to the part around it."""
 
+    def __init__(self, text: str) -> None:
+        self._sought, self._blocks = folded(text), LineBlocks(0)
+        #: Both are about the line that the last block has left open.
+        self._before, self._is_found = "", False
+        self._has_skipped, self._last_bytes = False, b""
 
-def _lines(blocks: Iterator[Block], sought: str) -> Iterator[str]:
-    """Yield each line that contains `sought`, once. A long line is cut down to the part around the match."""
-    before, is_found = "", False  # both are about the line that the last block has left open
-    for block in blocks:
-        written = before + block.data.decode(errors="replace")
-        text = folded(written) + "\n"
-        at = text.find(sought, text.find("\n") if is_found else 0)
-        is_found = block.is_open and (is_found or at >= 0)
-        while at >= 0:
-            start, end = text.rfind("\n", 0, at) + 1, text.find("\n", at)
-            cut = max(start, at + len(sought) - LINE_CHARS_MAX)
-            yield written[cut : min(end, cut + LINE_CHARS_MAX)]
-            at = text.find(sought, end)
-        before = written[-LINE_CHARS_MAX:] if block.is_open else ""
+    @property
+    def end(self) -> int:
+        return self._blocks.end
+
+    @property
+    def gap(self) -> str:
+        """Why the pieces so far are not all that the attempt has written. Empty: they show no gap."""
+        if REST_IS_LOST.encode() in self._last_bytes:
+            return "the host could not write the rest of the output"
+        return DROPPED if self._has_skipped else ""
+
+    def feed(self, piece: Piece) -> Iterator[str]:
+        if piece.offset != self.end:
+            yield from self.finish()
+            self._blocks, self._has_skipped = LineBlocks(piece.offset), True
+        self._last_bytes = (self._last_bytes + piece.data[-LINE_CHARS_MAX:])[-LINE_CHARS_MAX:]
+        yield from self._lines(self._blocks.feed(piece.data))
+
+    def finish(self) -> Iterator[str]:
+        """Search the last line, if it has no line feed."""
+        return self._lines(self._blocks.finish())
+
+    def _lines(self, blocks: Iterator[Block]) -> Iterator[str]:
+        sought = self._sought
+        for block in blocks:
+            written = self._before + block.data.decode(errors="replace")
+            text = folded(written) + "\n"
+            at = text.find(sought, text.find("\n") if self._is_found else 0)
+            self._is_found = block.is_open and (self._is_found or at >= 0)
+            while at >= 0:
+                start, end = text.rfind("\n", 0, at) + 1, text.find("\n", at)
+                cut = max(start, at + len(sought) - LINE_CHARS_MAX)
+                yield written[cut : min(end, cut + LINE_CHARS_MAX)]
+                at = text.find(sought, end)
+            self._before = written[-LINE_CHARS_MAX:] if block.is_open else ""

@@ -20,6 +20,8 @@ from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD, TIMES_BYTES_MAX
 
 TIMES_SUFFIX: Final = ".times"
+#: An output whose file could not be written ends with these words and the cause.
+REST_IS_LOST: Final = "\n... the rest of the output is lost: "
 #: The times of an ended output end with a checksum; see `checksums`. Each of its records has these bits.
 CHECKSUM_MARK: Final = 0xFFFFFF << 40
 CHECKSUM_BYTES: Final = 3 * TIME_RECORD.size

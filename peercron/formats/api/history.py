@@ -344,16 +344,35 @@ class FoundLine(TypedDict):
     token: NotRequired[int]
 
 
+class SearchGap(TypedDict):
+    """Outputs that were not searched, or only in part.
+
+    job: empty: unknown, or several
+    run: one of the runs; empty: unknown
+    node: the member or worker that has or had the outputs; empty: unknown, or several
+    outputs: how many; 0: unknown
+    why: a sentence for people
+    """
+
+    job: str
+    run: str
+    node: str
+    outputs: int
+    why: str
+
+
 class FoundLines(TypedDict):
     """The lines that contain a text, from the outputs on all nodes.
 
-    unsearched: nodes whose outputs could not be searched
+    unsearched: nodes whose outputs could not be searched; without `lines`, it is empty only if all was searched
+    gaps: the outputs that were left out; with `more`, there may be others
     more: true if there are more lines than `limit`
     """
 
     lines: list[FoundLine]
     unsearched: list[str]
     more: bool
+    gaps: NotRequired[list[SearchGap]]
 
 
 def _since(given: str) -> str:

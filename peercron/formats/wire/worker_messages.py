@@ -128,6 +128,8 @@ class OutputPiece:
     #: The true offset of `data`, and its times; see `Piece`. None: `data` and `size` are those of the short form.
     offset: int | None = None
     times: bytes = b""
+    #: Without a size: the worker cannot read the file, or has removed an output of this job that was at least as new.
+    may_be_lost: bool = False
 
 
 @_message("upload")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from peercron.core.model.history_rows import HistoryRow, Incident, Repeats
@@ -73,6 +73,18 @@ def oldest_runs(connection: sqlite3.Connection, window: Window, limit: int, afte
         condition += f" AND ({_PLACE}) > (?, ?, ?, ?, ?)"
         values += after
     return _page(connection, condition, values, _PLACE, limit)
+
+
+def runs_beyond(
+    connection: sqlite3.Connection, since_ms: int, nodes: Collection[str], attempts_max: int
+) -> Iterator[tuple[str, int, str]]:
+    """Yield id, `attempts` and `nodes` of each run that has more attempts, or was not on just one of these nodes."""
+    for uid, name, slot_ms, attempts, names in connection.execute(
+        "SELECT jobs.uid, runs.name, slot_ms, attempts, nodes FROM runs CROSS JOIN jobs ON jobs.id = job"  # noqa: S608
+        f" WHERE ended_ms >= ? AND attempts > 0 AND (attempts > ? OR nodes NOT IN ({', '.join('?' * len(nodes))}))",
+        (since_ms, attempts_max, *nodes),
+    ):
+        yield f"{uid}/{name or slot_ms}", attempts, names
 
 
 def _page(connection: sqlite3.Connection, condition: str, values: Sequence[Any], order: str, limit: int) -> Page:

@@ -19,10 +19,12 @@ from peercron.daemon.background import output_keepers, output_sender
 from peercron.daemon.background.output_keepers import CannotCheck, KeeperRequests
 from peercron.daemon.background.output_replicator import BATCHED_BYTES_MAX, CHECK_EVERY_S, RECENT_S
 from peercron.daemon.http.interfaces import BACKGROUND
+from peercron.daemon.http.outputs.search import remainder
 from peercron.daemon.http.outputs.stored import FORWARDED
 from peercron.daemon.http.routes.monitoring import log_search
 from peercron.execution.outputs.checksums import add_checksums
 from peercron.execution.outputs.output import Output
+from peercron.execution.outputs.retention import prune
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.api.runs import BATCH_COPIES_MAX, KEEP_OUTPUTS, OutputToKeep
 from tests.core.builders import info
@@ -242,6 +244,55 @@ async def test_a_line_in_two_copies_is_found_once(members):
     await members.settle()
     found = (await members["n2"].get("/v1/logs?text=line+999&since=2020-01-01T00:00:00Z")).json
     assert [line["line"] for line in found["lines"]] == ["line 999"]
+
+
+async def forget_runs_of_n1(members):
+    for _ in range(RUNS_KEPT_PER_JOB):
+        await members["n1"].node.finish_attempt((await members["n1"].run_job("on-n1"))["id"])
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize("fate", ["kept", "copied", "offline", "removed", "interrupted", "middle", "full"])
+async def test_a_search_names_each_output_that_it_has_left_out(members, fate, is_old):
+    await members["n2"].get("/v1/history")
+    data = {"middle": LONG, "full": TEXT + b"\n... the rest of the output is lost: No space ...\n"}.get(fate, TEXT)
+    _, path = await members.run("n1", data, is_reported=fate != "interrupted")
+    if is_old:
+        await forget_runs_of_n1(members)
+    if fate == "copied":
+        await members.settle()
+    if fate in ("copied", "offline"):
+        await members.do(ExpireSession("id-n1", 1))
+        path.unlink()  # the site still answers
+    elif fate == "removed":
+        prune(path.parent, keep=(), files_max=0, bytes_max=0)
+    elif fate == "middle":
+        path.with_suffix(".log.1").unlink()
+    found, is_whole = (await members["n2"].get(SEARCH)).json, fate in ("kept", "copied")
+    assert found["unsearched"] == ([] if is_whole else ["n1"])
+    assert {gap["job"] for gap in found["gaps"]} == (set() if is_whole else {"default/on-n1"})
+    assert (await members["n2"].get(f"{SEARCH}&job=other")).json["gaps"] == []
+
+
+@pytest.mark.parametrize("is_copied", [False, True])
+async def test_a_search_takes_the_copy_or_the_replicated_tail_of_a_missing_file(members, is_copied):
+    _, path = await members.run("n1", b"disk full\n" + TEXT * is_copied)
+    if is_copied:
+        await members.settle()
+    path.unlink()
+    found = (await members["n2"].get(SEARCH)).json
+    assert ([line["line"] for line in found["lines"]], found["gaps"]) == (["disk full"], [])
+
+
+@pytest.mark.parametrize("limit", ["REMAINDER_S", "UNREAD_MAX"])
+async def test_a_search_says_that_it_has_reached_a_limit(members, monkeypatch, limit):
+    _, path = await members.run("n1")
+    await members.settle()
+    path.unlink()
+    monkeypatch.setattr(remainder, limit, 0)
+    found = (await members["n2"].get(SEARCH)).json
+    assert found["unsearched"]
+    assert "out of time" in found["gaps"][0]["why"]
 
 
 def keep_copies(members, holders):

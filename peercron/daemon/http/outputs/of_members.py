@@ -17,7 +17,7 @@ from peercron.core.model.members import Member
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.interfaces import CERTIFICATES, PEERS, node_of
-from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, ORIGINAL, Absent
+from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, MAY_BE_LOST, ORIGINAL, Absent
 from peercron.formats.outputs.frames import MEDIA_TYPE, FrameReader, Note
 from peercron.formats.outputs.losses import Incomplete, Loss
 from peercron.formats.outputs.pieces import Piece
@@ -48,6 +48,8 @@ class Answer(NamedTuple):
     is_framed: bool = False
     #: Without pieces: whether the member had a part of the output, and has lost it.
     loss: Loss = Loss.NONE
+    #: As in `OutputPiece`.
+    may_be_lost: bool = False
 
 
 class Members:
@@ -57,9 +59,17 @@ class Members:
     """
 
     def __init__(
-        self, request: web.Request, attempt: int, offset: int, responses: AsyncExitStack, *, is_repeated: bool = False
+        self,
+        request: web.Request,
+        run_id: str,
+        attempt: int,
+        offset: int,
+        responses: AsyncExitStack,
+        *,
+        is_repeated: bool = False,
     ) -> None:
         self._request, self._offset, self._responses = request, offset, responses
+        self._run_id = run_id
         consistency = "stale" if is_repeated else request.query.get("consistency", "linearizable")
         #: The members that `ask_all` has found to have lost the output.
         self.losses: list[Answer] = []
@@ -69,7 +79,8 @@ class Members:
         """Ask one member. Raises NoAnswer."""
         response = await self._get(member, self._offset, takes_copy=takes_copy)
         if (source := response.headers.get(LOG_SOURCE)) in (Absent.SOURCE.value, Absent.FILE.value):
-            return Answer(member, Absent(source), loss=await self._loss_in(response))
+            loss = await self._loss_in(response)
+            return Answer(member, Absent(source), loss=loss, may_be_lost=MAY_BE_LOST in response.headers)
         if response.content_type == MEDIA_TYPE:
             return Answer(member, self._framed(response), is_framed=True)
         return Answer(member, self._of_short_form(member, response))
@@ -94,7 +105,7 @@ class Members:
 
     async def _get(self, member: Member, offset: int, *, takes_copy: bool = True) -> aiohttp.ClientResponse:
         request, node = self._request, node_of(self._request)
-        url = url_of(node, member, f"/v1/runs/{quote(request.match_info['id'], safe='')}/log")
+        url = url_of(node, member, f"/v1/runs/{quote(self._run_id, safe='')}/log")
         headers = {FORWARDED: node.name, "Accept": MEDIA_TYPE, **forwarded_credentials(request)}
         headers |= {} if takes_copy else {LOG_SOURCE: ORIGINAL}
         certificates = request.app[CERTIFICATES]

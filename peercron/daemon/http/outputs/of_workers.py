@@ -34,11 +34,14 @@ class WorkerOutput:
 
     def __init__(self, node: NodePort, worker_id: str, run_id: str, token: int) -> None:
         self._node, self._key = node, (worker_id, run_id, token)
+        #: After `open`: as in `OutputPiece`.
+        self.may_be_lost = False
 
     async def open(self, offset: int) -> AsyncIterator[Piece] | Absent:
         """Return the pieces from `offset` to the present end. They raise OSError if the worker fails on the way."""
         first = await self._node.read_worker_output(*self._key, ShortFormReader(offset).position, offset)
         if first is None or first.size is None:
+            self.may_be_lost = first is not None and first.may_be_lost
             return Absent.SOURCE if first is None else Absent.FILE
         return self._checked(offset, first)
 

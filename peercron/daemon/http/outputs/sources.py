@@ -190,6 +190,11 @@ class Opened:
         """The end of the last piece that came from a file."""
         return self._offset
 
+    @property
+    def may_be_lost(self) -> bool:
+        """True: no source has a file, but the worker of the attempt may have had one."""
+        return self.missing is not None and self._search.may_be_lost
+
     async def _pieces(self) -> AsyncGenerator[Piece, None]:
         async for part in self.parts:
             if isinstance(part, Note) and part.loss:
@@ -328,7 +333,7 @@ class _Search:
         self._name = f"{file_stem(wanted.run.id, wanted.token)}.log"
         #: The member that has answered last for the node or worker that ran the attempt.
         self._source: Member | None = None
-        self.worker_lacks_file = False
+        self.worker_lacks_file = self.may_be_lost = False
 
     async def find(self, offset: int) -> AsyncIterator[Piece] | Missing:
         """Return the pieces from `offset` to the present end of the output, or why there are none.
@@ -408,7 +413,9 @@ class _Search:
         ):
             reading.note(Loss.CERTAIN, f"on node {node.name}")
             self._report_damage()
-        members = Members(self._request, wanted.number, offset, self._responses, is_repeated=self._source is not None)
+        members = Members(
+            self._request, wanted.run.id, wanted.number, offset, self._responses, is_repeated=self._source is not None
+        )
         if not self._worker_id:
             return await self._at_its_node(members, reading)
         reading.where = f"on worker {name_of(node.state, self._worker_id)}"
@@ -427,7 +434,7 @@ class _Search:
             return Missing("the node that ran the attempt is no longer a member", elsewhere=True)
         who, self._source = f"node {member.info.name}, which ran the attempt,", None
         try:
-            _, pieces, _, loss = await members.ask(member)
+            _, pieces, _, loss, _ = await members.ask(member)
         except NoAnswer as error:
             return Missing(f"{who} {error}", elsewhere=True)
         self._source, reading.where = member, f"on node {member.info.name}"
@@ -438,13 +445,16 @@ class _Search:
     async def _at_worker(self, members: Members, offset: int) -> AsyncIterator[Piece] | Missing:
         state, worker_id = self._node.state, self._worker_id
         is_online = worker_id in state.workers and state.workers[worker_id].open
-        found = await WorkerOutput(self._node, worker_id, self._wanted.run.id, self._wanted.token).open(offset)
+        output = WorkerOutput(self._node, worker_id, self._wanted.run.id, self._wanted.token)
+        found = await output.open(offset)
+        self.may_be_lost = output.may_be_lost
         if found is Absent.SOURCE and is_online and not self._is_forwarded:
             answer = await members.ask_all([self._source] if self._source else self._others(), takes_copy=False)
             if answer is None and self._source is not None:  # the worker has moved to another voter
                 self._source = None
                 return await self._at_worker(members, offset)
             self._source, found = (answer.member, answer.pieces) if answer else (None, found)
+            self.may_be_lost = answer is not None and answer.may_be_lost
         self.worker_lacks_file = found is Absent.FILE
         if not isinstance(found, Absent):
             return found
@@ -469,7 +479,7 @@ class _Search:
         is_silent = attempt is not None and not attempt.output_tail and attempt.state is not AttemptState.LOST
         if is_silent and not (self._worker_id or reading.loss or is_one_of_many(run)):
             return None
-        members = Members(self._request, self._wanted.number, offset, self._responses)
+        members = Members(self._request, self._wanted.run.id, self._wanted.number, offset, self._responses)
         asked = [each for each in self._others() if each.info.id not in reading.used]
         answer = await members.ask_all(asked, takes_copy=True)
         for each in members.losses:

@@ -30,6 +30,8 @@ FORWARDED = "Peercron-Forwarded"
 LOG_SOURCE = "Peercron-Log"
 #: With this value of LOG_SOURCE in its request, a node asks another for the worker's own output, and not for a copy.
 ORIGINAL = "original"
+#: Response header that passes on `OutputPiece.may_be_lost` to another member.
+MAY_BE_LOST = "Peercron-May-Be-Lost"
 
 
 class Absent(Enum):

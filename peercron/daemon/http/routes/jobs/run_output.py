@@ -10,7 +10,7 @@ from aiohttp import web
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.outputs.for_old_nodes import open_short_form
 from peercron.daemon.http.outputs.sources import Opened, find_attempt, open_output
-from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE
+from peercron.daemon.http.outputs.stored import FORWARDED, LOG_SOURCE, MAY_BE_LOST
 from peercron.formats.api.runs import READ_LOG, LogQuery
 from peercron.formats.outputs.frames import END_FRAME, MEDIA_TYPE, Note, frame_of
 from peercron.formats.outputs.pieces import gap_note
@@ -32,7 +32,7 @@ async def run_log(request: web.Request, query: LogQuery) -> web.StreamResponse:
         return await _send(request, _TEXT, *await open_short_form(request, wanted, query.offset, follow=query.follow))
     async with open_output(request, wanted, query.offset, follow=query.follow) as opened:
         if is_framed:
-            return await _send(request, MEDIA_TYPE, opened.source, _frames(opened))
+            return await _send(request, MEDIA_TYPE, opened.source, _frames(opened), may_be_lost=opened.may_be_lost)
         return await _send(request, _TEXT, opened.source, _text(opened, query.offset))
 
 
@@ -52,8 +52,12 @@ async def _text(opened: Opened, offset: int) -> AsyncIterator[bytes]:
             offset = part.end
 
 
-async def _send(request: web.Request, kind: str, source: str, chunks: AsyncIterator[bytes]) -> web.StreamResponse:
+async def _send(
+    request: web.Request, kind: str, source: str, chunks: AsyncIterator[bytes], *, may_be_lost: bool = False
+) -> web.StreamResponse:
     response = web.StreamResponse(headers={"Content-Type": kind, LOG_SOURCE: source})
+    if may_be_lost and FORWARDED in request.headers:
+        response.headers[MAY_BE_LOST] = "1"
     await response.prepare(request)
     if request.method == "HEAD":  # no body, because the client would read it as the start of the next response
         return response

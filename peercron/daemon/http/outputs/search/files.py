@@ -1,0 +1,108 @@
+"""Searches the files of this node, and lists what they cover."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from itertools import chain, islice
+from typing import TypedDict
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.runs import Run
+from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.run_finder import RunFinder
+from peercron.core.queries.runs import find_entry
+from peercron.execution.outputs.removals import ANY_JOB, read_removals
+from peercron.execution.outputs.search import Match, find_text
+from peercron.formats.api.history import FoundLine
+from peercron.node.port import NodePort
+from peercron.views.json_rows import instant
+
+
+@dataclass(frozen=True, slots=True)
+class Sought:
+    """The question of one search."""
+
+    text: str
+    since_ms: int
+    #: The pattern of the jobs.
+    jobs: str
+    #: The search stops at this many lines.
+    lines_max: int
+    state: ClusterState
+    #: Uid -> key of the jobs that only the history knows.
+    former_keys: Mapping[str, str]
+
+    def job_of(self, run_id: str) -> str:
+        """Return the key of a job, given its uid or the id of one of its runs. Empty: it is unknown."""
+        uid = run_id.partition("/")[0]
+        job = self.state.jobs.get(uid)
+        return job.key if job is not None else self.state.deleted_jobs.get(uid) or self.former_keys.get(uid, "")
+
+    def selects(self, run_id: str) -> bool:
+        key = self.job_of(run_id)
+        return fnmatchcase(key, self.jobs) or fnmatchcase(key.partition("/")[2], self.jobs)
+
+
+class Coverage(TypedDict):
+    """The files that a member has searched. It sends them to the node that has asked."""
+
+    #: The fields of each `Searched`.
+    outputs: list[tuple[str, int, int, str]]
+    #: Uid of a job -> time of its newest removed output, if that lies in the period.
+    removed_ms: dict[str, int]
+
+
+def search_files(node: NodePort, sought: Sought, damaged: Callable[[str], None]) -> tuple[list[FoundLine], Coverage]:
+    """Search the outputs of this node's attempts, and the copies that it keeps. Call this in a thread.
+
+    A copy is searched only if the node that ran the attempt is offline, unknown or a worker. `damaged` gets the name of
+    each output that is.
+    """
+    state, runs, coverage = node.state, RunFinder(), Coverage(outputs=[], removed_ms={})
+    own, copies = node.settings.data_dir / "output", node.settings.data_dir / "output-copies"
+
+    def is_wanted(run_id: str, _: int) -> bool:
+        return sought.selects(run_id)
+
+    def is_lost(run_id: str, token: int) -> bool:
+        if not sought.selects(run_id):
+            return False
+        member = state.members.get(_member_of(state, runs.find(state, run_id), run_id, token))
+        return member is None or not member.open
+
+    text, since_s, searched = sought.text, sought.since_ms / 1_000, coverage["outputs"].append
+    found = chain(
+        ((match, node.name) for match in find_text(own, text, since_s, is_wanted, damaged, searched)),
+        ((match, "") for match in find_text(copies, text, since_s, is_lost, damaged, searched)),
+    )
+    lines = []
+    for match, ran_on in islice(found, sought.lines_max):
+        member = _member_of(state, run := runs.find(state, match.run_id), match.run_id, match.token)
+        lines.append(line_view(sought, run, match, name_of(state, member) if member else ran_on))
+    for uid, removal in sorted([*read_removals(own).items(), *read_removals(copies).items()]):
+        if removal.written_ms >= sought.since_ms and (uid == ANY_JOB or sought.selects(uid)):
+            coverage["removed_ms"][uid] = removal.written_ms
+    return lines, coverage
+
+
+def line_view(sought: Sought, run: Run | None, match: Match, node: str) -> FoundLine:
+    slot = match.run_id.rpartition("/")[2].partition("#")[0]
+    slot_ms = run.slot_ms if run is not None else int(slot) if slot.isdecimal() else None
+    return {
+        "job": sought.job_of(match.run_id),
+        "run": match.run_id,
+        "scheduled_for": instant(slot_ms) or "",
+        "node": node,
+        "line": match.line,
+        "token": match.token,
+    }
+
+
+def _member_of(state: ClusterState, run: Run | None, run_id: str, token: int) -> str:
+    """Return the id of the member that ran an attempt, or "" if the state no longer records it."""
+    if run is not None:
+        return next((attempt.member for attempt in run.tries if attempt.token == token), "")
+    entry = find_entry(state, run_id)
+    return entry.member if entry is not None and entry.token == token else ""
