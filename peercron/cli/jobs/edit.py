@@ -92,6 +92,8 @@ def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[Ch
 
     Returns the document and its planned changes. Both are empty if the user closes the editor without saving.
     """
+    from peercron.formats.jobspec.param_spellings import respelled_params
+
     while True:
         text = click.edit(texts[-1], extension=".toml")
         if text is None:  # the user has closed the editor without saving
@@ -99,6 +101,8 @@ def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[Ch
         texts.append(text)
         try:
             document = tomllib.loads(text)
+            for note in respelled_params(text):
+                print_line(f"note: {note}", err=True)
             return document, plan_changes(options, document, prune=False)
         except (tomllib.TOMLDecodeError, ConfigError) as error:
             print_line(f"not valid: {error}", err=True)

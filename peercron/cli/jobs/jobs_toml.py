@@ -51,6 +51,8 @@ def open_files(paths: Sequence[str], options: Options) -> FileSet:
     files = open_file_set(paths)
     for message in files.skipped if options.for_people else ():
         print_line(f"skipped {message}", err=True)
+    for note in files.spelling_notes() if options.for_people else ():
+        print_line(f"note: {note}", err=True)
     return files
 
 
