@@ -216,6 +216,8 @@ KEPT_CANCELLATIONS: Final = from_level(6)
 LATE_FOUNDER_HEALTH: Final = from_level(6)
 #: A join takes the success of a run that it knows with another end, which a merged history has corrected.
 MERGED_JOIN_ENDS: Final = from_level(6)
+#: A one-off job whose run has failed stays for a retry, and has no problem meanwhile.
+ONE_OFF_RETRIES: Final = from_level(6)
 #: A young attempt has a `lost_after` too, and the lease of a member can grow.
 PATIENCE: Final = from_level(6)
 #: A forced recovery records where it has left the old cluster, and the drains of the members that it drops.
