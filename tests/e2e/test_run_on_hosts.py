@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from peercron.cli.jobs import host_output
+from peercron.cli.options import Options
 from peercron.cli.root import cli
 from peercron.errors import Unreachable
 from tests.e2e.processes import wait_for
@@ -23,7 +24,9 @@ ON_WEB = ("exec", "--workers", "web")
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
     with fleet_in(tmp_path_factory.mktemp("fleet")) as fleet:
-        for worker in [fleet.spawn(name) for name in ("w1", "w2", "w3")]:
+        for worker in [
+            fleet.spawn(name, "--tag", f"role={'db' if name == 'w3' else 'app'}") for name in ("w1", "w2", "w3")
+        ]:
             wait_connected(worker)
         fleet.tokens = {
             scope: fleet.request("POST", "/v1/tokens", {"name": scope, "scopes": [scope]})["token"]
@@ -33,9 +36,12 @@ def fleet(tmp_path_factory):
 
 
 @pytest.fixture(autouse=True)
-def no_job_stays(fleet):
+def only_a_job_with_a_failed_host_stays(fleet):
     yield
-    assert fleet.request("GET", "/v1/jobs")["jobs"] == []
+    for job in fleet.request("GET", "/v1/jobs")["jobs"]:
+        first = fleet.request("GET", (path := f"/v1/jobs/exec%2F{job['name']}") + "/runs")["runs"][-1]
+        assert fleet.run(first["id"])["shard_summary"]["states"].keys() & {"failed", "timed_out"}
+        fleet.request("DELETE", path)
 
 
 def environment(fleet, scope="jobs"):
@@ -100,6 +106,50 @@ def test_the_failure_budget_stops_the_run_and_the_exit_code_tells_the_outcome(fl
 def test_a_command_that_cannot_succeed_says_why(fleet, words, code, message):
     result = peercron(fleet, "exec", *words)
     assert (result.exit_code, message in result.stderr) == (code, True), result.stderr
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "hosts", "message"),
+    [
+        ("--workers web --workers dbb echo", 5, "w1 w2 w3", "group dbb: left out: it has no worker"),
+        ('--workers web --where tag.rol!="db" echo', 2, "", "no host has tag.rol (did you mean tag.role?)"),
+        ('--where not(tag.rol=="db") echo', 2, "", "no host has tag.rol"),
+        ('--where tag.rol=="db" echo', 3, "", "no host has tag.rol"),
+        ('--where tag.rol=="" echo', 0, "n1", "no host has tag.rol"),
+        ('--workers web --where tag.role!="bd" echo', 0, "w1 w2 w3", 'no host has tag.role == "bd"'),
+        ('--workers web --where tag.role!="db" echo', 0, "w1 w2", ""),
+        ("echo --workers web", 2, "", "--workers stands after the command"),
+        ("--workers web echo --window=1", 2, "", "--window stands after the command"),
+        ("-- echo --workers web", 2, "", "names a group"),
+        ("-- echo --workers 4", 0, "n1", "note: --workers stands after the command"),
+        ("echo --user nobody", 0, "n1", "note: --user stands after the command"),
+        ("--workers web -- echo --workers 4", 0, "w1 w2 w3", ""),
+    ],
+)
+def test_a_likely_slip_gets_a_word(fleet, line, code, hosts, message):
+    result = peercron(fleet, "exec", *line.split())
+    assert (result.exit_code, sorted(each[:2] for each in result.stdout.splitlines())) == (code, hosts.split())
+    assert message in result.stderr if message else "note" not in result.stderr
+
+
+@pytest.mark.parametrize("budget", [(), ("--max-failures", "1")])
+def test_the_failed_hosts_can_be_retried_and_are_no_problem_of_the_cluster(fleet, tmp_path, budget):
+    line = f"echo $PEERCRON_NODE; [ $PEERCRON_NODE != w2 ] || [ -e {tmp_path}/mended ]"
+    result = peercron(fleet, *ON_WEB, *budget, "--shell", line)
+    run_id = result.stderr.partition("\nrun ")[2].split()[0]
+    assert [peercron(fleet, *words.split()).exit_code for words in ("report", "alert list")] == [0, 0]
+    assert "exec/" not in peercron(fleet, "doctor").stdout
+    (tmp_path / "mended").touch()
+    again = peercron(fleet, *(words := f"run retry {run_id} --failed --follow").split())
+    assert (again.exit_code, again.stdout) == (0, "w2\n"), again.stderr
+    assert result.stderr.endswith(f"peercron {words}\n")
+
+
+def test_the_job_does_not_stay_at_level_5(fleet, monkeypatch):
+    get = Options.get
+    monkeypatch.setattr(Options, "get", lambda *given, **params: get(*given, **params) | {"level": 5})
+    assert "retry" not in peercron(fleet, "exec", "false").stderr
+    assert fleet.request("GET", "/v1/jobs")["jobs"] == []
 
 
 def test_it_needs_the_scope_jobs(fleet):

@@ -10,7 +10,7 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
-from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes, print_changes
+from peercron.cli.jobs.jobs_toml import apply_changes, note_misplaced_keys, plan_changes, print_changes
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_line, print_message, short_name
 from peercron.cli.route_paths import job_path
@@ -101,6 +101,7 @@ def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[Ch
         texts.append(text)
         try:
             document = tomllib.loads(text)
+            note_misplaced_keys([("edited text", text)])
             for note in respelled_params(text):
                 print_line(f"note: {note}", err=True)
             return document, plan_changes(options, document, prune=False)

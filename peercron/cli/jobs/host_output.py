@@ -61,6 +61,9 @@ class HostOutput:
         """Return whether every host has succeeded, and its output was printed."""
         return set(self._states.values()) == {"succeeded"} and not run.get("absent") and not self._lacks_output
 
+    def has_failed_host(self) -> bool:
+        return any(state != "succeeded" for state in self._states.values())
+
     def print_outcome(self, run: RunView) -> None:
         """Print the hosts that were left out and the counts. In the formats for programs, print all hosts."""
         for each in run.get("absent", ()):

@@ -1,4 +1,4 @@
-"""peercron exec: runs one command on all hosts, as the only run of a one-off job."""
+"""peercron exec: runs one command on all hosts, as the run of a one-off job."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import click
 
 from peercron.cli.administration.completion import complete_group
 from peercron.cli.errors import DEGRADED, FAILED, INTERRUPTED, OK
+from peercron.cli.jobs.host_choice import CommandWithOwnWords, check_filter, check_late_options, report_empty_groups
 from peercron.cli.jobs.host_output import HostOutput
 from peercron.cli.jobs.older_nodes import send_to_any_release, upgrade_advice
 from peercron.cli.jobs.scripts import print_script_notes, script_option
@@ -34,6 +35,7 @@ _TASKS: Final = ("command", "shell", "script")
 
 @click.command(
     "exec",
+    cls=CommandWithOwnWords,
     context_settings={"allow_interspersed_args": False},
     epilog="""\b
 Examples:
@@ -46,7 +48,7 @@ Exit codes:
   0  it has succeeded on every host
   1  it has failed on more hosts than --max-failures allows
   3  no host can run it
-  5  it has succeeded, but a host was left out, or failed within --max-failures""",
+  5  it has succeeded, but a host or a group was left out, or failed within --max-failures""",
 )
 @click.argument("command", nargs=-1, type=click.UNPROCESSED, metavar="[-- CMD…]")
 @click.option("--shell", metavar="TEXT", help="Run this line with /bin/sh, instead of CMD.")
@@ -74,9 +76,13 @@ def run_on_hosts(**given: Any) -> int:
 
     The output of a host is printed when the host is done, with its name before each line. Ctrl-C cancels the run. If
     the connection is lost, the run goes on. It stays in the history, as a run of a job in the namespace exec.
+    For an hour, `peercron run retry RUN --failed` repeats it on the hosts where it has not succeeded.
     """
     options, job = options_of(), _job(given)
     key, output = f"{job['namespace']}/{job['name']}", HostOutput(options)
+    check_late_options(options, given["command"])
+    if "where" in job:
+        check_filter(options, job["where"])
     run_id, may_run = "", False
     with _terminated_as_interrupted():
         try:
@@ -84,6 +90,7 @@ def run_on_hosts(**given: Any) -> int:
                 saved = send_to_any_release(lambda body: options.post("/v1/jobs", body), job)
             print_script_notes(saved.get("notes", ()) if options.for_people else ())
             _check_hosts(options, key)
+            lacks_group = report_empty_groups(options, job.get("workers", ()))
             may_run = True
             run_id = options.post(job_path(key, ":run"), {"params": {"command": _command_text(job)}})["id"]
             run = output.print_until_ended(run_id)
@@ -99,11 +106,15 @@ def run_on_hosts(**given: Any) -> int:
             elif may_run:
                 print_line(_what_goes_on(key, run_id), err=True)
             raise
-    _delete(options, key)
+    is_kept = output.has_failed_host() and run["state"] != "cancelled" and _allows_retries(options)
+    if not is_kept:
+        _delete(options, key)
     output.print_outcome(run)
+    if is_kept and not options.quiet:
+        print_line(f"Retry the failed hosts within an hour: peercron run retry {run_id} --failed --follow", err=True)
     if run["state"] == "failed" and len(given["command"]) == 1 and " " in given["command"][0] and options.for_people:
         print_line("note: CMD is one word with blanks, and no shell has split it; use --shell for a line", err=True)
-    return FAILED if run["state"] != "succeeded" else OK if output.is_complete(run) else DEGRADED
+    return FAILED if run["state"] != "succeeded" else OK if output.is_complete(run) and not lacks_group else DEGRADED
 
 
 def _job(given: dict[str, Any]) -> dict[str, Any]:
@@ -155,6 +166,16 @@ def _check_hosts(options: Options, key: str) -> None:
         _delete(options, key)
         lines = [f"{names}: {why}" for names, why in reasons] or ["the group has no worker; see `peercron worker list`"]
         raise Refused("not_found", "\n".join(["no host can run the command", *lines]))
+
+
+def _allows_retries(options: Options) -> bool:
+    """Return whether the job may stay. In a cluster that is not upgraded, it would raise an alert."""
+    from peercron.core import rules
+
+    try:
+        return options.get("/v1/status").get("level", 0) in rules.ONE_OFF_RETRIES
+    except PeercronError:
+        return False
 
 
 def _has_ended(options: Options, run_id: str) -> bool:

@@ -40,6 +40,26 @@ class _Token(NamedTuple):
     column: int
 
 
+class Comparison(NamedTuple):
+    word: str
+    texts: frozenset[str]
+    #: True: it counts against a node to have one of the texts.
+    excludes: bool
+
+
+def comparisons_of(expression: str) -> list[Comparison]:
+    """Return the comparisons of an expression. An invalid one has none.
+
+    >>> [(each.word, each.excludes) for each in comparisons_of('not (dc == "a" or tag.b != "c") and name in ("d")')]
+    [('dc', True), ('tag.b', False), ('name', False)]
+    """
+    if filter_problem(expression):
+        return []
+    parser = _Parser(_tokens(expression), len(expression))
+    parser.parse()
+    return parser.comparisons
+
+
 def filter_problem(expression: str) -> str:
     """Return the first problem of the expression as a reason code, or "" if the expression is valid.
 
@@ -90,6 +110,8 @@ class _Parser:
     def __init__(self, tokens: list[_Token], length: int) -> None:
         self._tokens, self._at, self._depth = tokens, 0, 0
         self._end = _Token("end", "", length + 1)
+        self._is_negated = False
+        self.comparisons: list[Comparison] = []
 
     def parse(self) -> Test:
         test = self._or()
@@ -135,7 +157,9 @@ class _Parser:
         return test
 
     def _negated(self) -> Test:
+        self._is_negated = not self._is_negated
         test = self._not()
+        self._is_negated = not self._is_negated
         return lambda info: not test(info)
 
     def _group(self) -> Test:
@@ -147,17 +171,15 @@ class _Parser:
         return test
 
     def _comparison(self) -> Test:
-        read = self._word()
-        if self._take("=="):
-            text = self._text()
-            return lambda info: read(info) == text
-        if self._take("!="):
-            text = self._text()
-            return lambda info: read(info) != text
-        negated = self._take("not")
-        if not self._take("in"):
-            raise self._expected("in" if negated else "==, != or in")
-        texts = self._texts()
+        word, read = self._next.text, self._word()
+        if (negated := self._take("!=")) or self._take("=="):
+            texts = frozenset([self._text()])
+        else:
+            negated = self._take("not")
+            if not self._take("in"):
+                raise self._expected("in" if negated else "==, != or in")
+            texts = self._texts()
+        self.comparisons.append(Comparison(word, texts, negated is not self._is_negated))
         return lambda info: (read(info) in texts) is not negated
 
     def _word(self) -> Callable[[MemberInfo], str]:

@@ -1,4 +1,4 @@
-"""One-off jobs: `peercron exec` creates one for each command, and deletes it when its only run has ended."""
+"""One-off jobs: `peercron exec` creates one for each command, and deletes it unless a host has failed."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from peercron.core.model.triggers import ManualTrigger
 
 NAMESPACE: Final = "exec"
 OWNER: Final = "peercron exec"
+#: After a run in which a host has failed, the job stays this long for a retry.
+RETRY_MS_MAX: Final = 3_600_000
 
 
 def is_one_off(definition: Definition) -> bool:

@@ -1,14 +1,15 @@
-"""The leader deletes the one-off jobs that `peercron exec` has left behind, because it was killed or cut off."""
+"""The leader deletes the one-off jobs that `peercron exec` has left behind: for a retry, or because it was cut off."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import DeleteJob
-from peercron.core.model.one_off_jobs import is_one_off
+from peercron.core.model.one_off_jobs import RETRY_MS_MAX, is_one_off
 from peercron.core.model.runs import RunState
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.runs import last_ended_run, live_runs
 from peercron.core.timer_queue import TimerQueue
 
 #: A one-off job has this long to begin its run. A command must not surprise a host that comes back days later.
@@ -42,10 +43,21 @@ class OneOffPlanner:
             if (uid := self._checks.pop(now_ms)) is None:
                 break
             self._checks.put(uid, now_ms + CHECK_MS)
-            if all(run.state is RunState.QUEUED for run in live_runs(self._state, uid)):
+            if not self._is_needed(uid, now_ms):
                 job = self._state.jobs[uid]
                 plans.append(DeleteJob(job.key, job.revision))
         return plans
+
+    def _is_needed(self, uid: str, now_ms: int) -> bool:
+        live = live_runs(self._state, uid)
+        if any(run.state is not RunState.QUEUED for run in live):
+            return True
+        if self._state.level not in rules.ONE_OFF_RETRIES or (last := last_ended_run(self._state, uid)) is None:
+            return False
+        if live:
+            return any(now_ms < run.created_ms + START_MS_MAX for run in live)
+        is_done = last.state is RunState.SUCCEEDED and all(each.state is RunState.SUCCEEDED for each in last.ended)
+        return not is_done and now_ms < (last.finished_ms or 0) + RETRY_MS_MAX
 
     def next_ms(self) -> int | None:
         return self._checks.next_ms()

@@ -17,9 +17,10 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.jobs import TOML
 from peercron.formats.jobspec.jobs_toml import parse_jobs
+from peercron.formats.jobspec.misplaced_keys import misplaced_keys
 from peercron.formats.jobspec.parse import JobSpec, read_document
 from peercron.formats.jobspec.resources import RESOURCE_TABLES
-from peercron.system.text.decoding import TextError, decode_text
+from peercron.system.text.decoding import TextError, decode_text, with_newlines
 
 
 async def json_or_toml(request: web.Request) -> Any:
@@ -32,6 +33,16 @@ async def json_or_toml(request: web.Request) -> Any:
         raise BadRequest("body", str(error)) from None
     except (ValueError, RecursionError) as error:
         raise BadRequest("body", f"is not TOML: {error}") from None
+
+
+async def notes_on_text(request: web.Request) -> dict[int, list[str]]:
+    """Return the notes on a valid body in TOML, by the position of their job."""
+    notes: dict[int, list[str]] = {}
+    if request.content_type == TOML:
+        body = await request.read()
+        for each in await asyncio.to_thread(lambda: misplaced_keys(with_newlines(decode_text(body)))):
+            notes.setdefault(each.job, []).append(f"line {each.line}: {each.note}")
+    return notes
 
 
 def status_for_level(state: ClusterState, spec: JobSpec, key: str, now_ms: int) -> JobSpec:

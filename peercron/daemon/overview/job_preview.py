@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import chain
 
 from peercron.core.apply.calendars import after_edit
 from peercron.core.cluster_state import ClusterState
+from peercron.core.expressions.node_filter import comparisons_of
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
@@ -151,6 +153,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         for note in notes_on_script(task.script, name=task.script_name, has_cwd=bool(task.cwd)):
             yield f"script: {note}"
     yield from notes_on_secrets(task)
+    yield from _notes_on_tags(state, definition)
     yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
     if definition.pool and definition.pool not in state.pools:
         pool = definition.pool
@@ -234,6 +237,15 @@ def _notes_on_clock_changes(trigger: Trigger, now_ms: int) -> Iterator[str]:
     if wall is not None:
         when = f"{datetime.fromtimestamp(wall, UTC):%Y-%m-%d %H:%M}"
         yield f"schedule: {when} does not exist in {trigger.timezone}: the clocks go forward; see the key `dst`"
+
+
+def _notes_on_tags(state: ClusterState, definition: Definition) -> Iterator[str]:
+    """Yield a note if `where` excludes hosts by a tag that no host has."""
+    words = {each.word for each in comparisons_of(definition.where) if each.excludes and "" not in each.texts}
+    if state.members and (words := words - {"name", "dc"}):
+        tags = {tag for host in chain(state.members.values(), state.workers.values()) for tag, _ in host.info.tags}
+        for word in sorted(words - {f"tag.{tag}" for tag in tags}):
+            yield f"where: no host has {word}, so it excludes none"
 
 
 def _notes_on_nodes(state: ClusterState, definition: Definition) -> Iterator[str]:

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import COUNTED, OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow, Incident
+from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.runs import Run
 from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.joins import has_schedule
@@ -155,7 +156,7 @@ def _problem_of_slots(state: ClusterState, trouble: Trouble, failed_in_flows: Co
     )
     problem = ListedProblem(kind.value, row.job_key, trouble.first_slot_ms, row.ended_ms, _reason(row.reason))
     problem = problem._replace(times=trouble.slots, run_id=row.run_id, notes=notes, row=row)
-    if job is None:
+    if job is None or is_one_off(job.definition):
         return problem._replace(standing=Standing.OVER)
     if (alert := problem_of(state, kind, job.key)) is not None:
         of_alert = problem_of_alert(state, alert, {})

@@ -5,14 +5,15 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.commands.jobs import DeleteJob, PutJob
-from peercron.core.commands.members import SetProcesses
+from peercron.core.commands.members import ExpireSession, SetProcesses
 from peercron.core.commands.runs import RunJob
-from peercron.core.model.one_off_jobs import NAMESPACE, OWNER
+from peercron.core.model.one_off_jobs import NAMESPACE, OWNER, RETRY_MS_MAX
 from peercron.core.model.policies import Mode
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.planner.one_off_jobs import CHECK_MS, START_MS_MAX
 from peercron.core.planner.planner import Planner
-from tests.core.builders import NOW, cluster, definition, done
+from tests.core.builders import NOW, cluster, definition, done, finished
 
 KEY, DUE = f"{NAMESPACE}/job", NOW + START_MS_MAX
 ONE_OFF = {"namespace": NAMESPACE, "owner": OWNER, "trigger": ManualTrigger(), "mode": Mode.PARALLEL}
@@ -60,3 +61,33 @@ def test_the_node_of_an_application_runs_the_command_once():
     done(state, SetProcesses("id-a", 1, 3), NOW)
     run_id = done(state, RunJob(KEY), NOW).value
     assert state.runs[run_id].shards == 1
+
+
+def after_run(outcome, level=6):
+    state = with_job()
+    state.level = level
+    run_id = done(state, RunJob(KEY), NOW).value
+    done(state, finished(state.runs[f"{run_id}#0"], outcome), NOW)
+    return state, run_id
+
+
+def test_only_a_job_that_has_failed_stays_for_a_retry():
+    state, _ = after_run(AttemptState.FAILED)
+    assert not state.problems
+    assert not deletions(Planner(state), NOW + RETRY_MS_MAX - 1)
+    assert deletions(Planner(state), NOW + RETRY_MS_MAX + CHECK_MS)
+    assert deletions(Planner(after_run(AttemptState.SUCCEEDED)[0]), DUE)
+
+
+def test_a_retry_has_as_long_to_begin_as_the_first_run():
+    state, run_id = after_run(AttemptState.FAILED)
+    done(state, ExpireSession("id-a", 1), DUE)
+    done(state, RunJob(KEY, again=run_id), DUE)
+    assert not deletions(Planner(state), DUE + START_MS_MAX - 1)
+    assert deletions(Planner(state), DUE + START_MS_MAX)
+
+
+def test_at_level_5_a_failed_job_has_a_problem_and_does_not_stay():
+    state, _ = after_run(AttemptState.FAILED, level=5)
+    assert state.problems
+    assert deletions(Planner(state), DUE)

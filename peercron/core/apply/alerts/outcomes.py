@@ -12,6 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import FAILURE, SUCCESS, TOO_SLOW, OpenAlert, ProblemKind, Streak
 from peercron.core.model.flows import ALONE, End, Flow, Step
 from peercron.core.model.jobs import Job
+from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.expectations import duration_of_flow, expected_start_ms, late_flow, late_runs, long_runs
@@ -79,6 +80,8 @@ def note_run(state: ClusterState, run: Run, entry: LedgerEntry) -> None:
     if run.state is RunState.SKIPPED and not run.done_by and state.level in rules.BACKFILLS_FOLLOW_EDITS:
         close_problems(state, _limits_kept_again(state, job), coded("over_cancelled", run.id), is_well=False)
         return  # an edit has taken the slot from its backfill
+    if is_one_off(job.definition) and state.level in rules.ONE_OFF_RETRIES:  # `exec` has told its user
+        return
     note_end(state, job, run.id, has_succeeded=run.state is RunState.SUCCEEDED, has_failed=run.state in FAILURES)
     if state.level in rules.ALERT_OUTCOMES:
         _note_run(state, job, run, entry)

@@ -35,7 +35,7 @@ from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.job_bodies import json_or_toml, only_job, status_for_level
+from peercron.daemon.http.job_bodies import json_or_toml, notes_on_text, only_job, status_for_level
 from peercron.daemon.http.preconditions import expected_revision, revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,
@@ -269,7 +269,7 @@ async def _put_job(
     spec = status_for_level(state, spec, spec.key, now_ms)
     await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
     reply = _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
-    if notes:
+    if notes := [*(await notes_on_text(request)).get(0, ()), *notes]:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]
     return reply
 

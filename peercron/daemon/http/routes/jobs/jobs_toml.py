@@ -33,7 +33,7 @@ from peercron.core.queries.revisions import waiting_on_own_revision
 from peercron.core.reasons import words
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.job_bodies import json_or_toml, only_job, status_for_level
+from peercron.daemon.http.job_bodies import json_or_toml, notes_on_text, only_job, status_for_level
 from peercron.daemon.http.job_file_resources import (
     PlannedResources,
     authorize_resources,
@@ -124,6 +124,8 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     detailed: api.Draft = change
     detailed.update(await draft_details(state, spec, job, now_ms, query.timezone))
     _note_waiting_runs(state, job, spec, change)
+    if notes := (await notes_on_text(request)).get(0):
+        change["notes"] = [*notes, *change.get("notes", ())]
     await _note_spellings(request, [spec], [change])
     return change
 
@@ -205,6 +207,12 @@ async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
     body = await json_or_toml(request)
     more_owners = _read_owners(body.get("more_owners", [])) if isinstance(body, dict) else ()
     document = replace(await _read_cooperatively(body), more_owners=more_owners)
+    if notes := await notes_on_text(request):
+        noted = [
+            replace(spec, notes=(*spec.notes, *notes[n])) if n in notes else spec
+            for n, spec in enumerate(document.specs)
+        ]
+        document = replace(document, specs=tuple(noted))
     if prune and not document.owner:
         # Without an owner, pruning would delete jobs that other people created by hand.
         raise ConfigError(

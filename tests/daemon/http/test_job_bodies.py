@@ -1,0 +1,12 @@
+"""A body in TOML gets the notes that only its text allows."""
+
+import pytest
+
+TEXT = b'[[jobs]]\r\nname = "a"\r\nshell = "id"\r\n[jobs.params]\r\nuser = "nobody"\r\n'
+
+
+@pytest.mark.parametrize("route", ["POST plan", "POST plan?draft=1", "POST apply", "POST jobs", "PUT jobs/a"])
+async def test_a_key_of_the_job_below_its_params_gets_a_note(site, route):
+    method, path = route.split()
+    answer = await site.ask(method, f"/v1/{path}", data=TEXT, headers={"Content-Type": "application/toml"})
+    assert answer.body.count(b"line 5: `user` stands below [jobs.params]") == 1
