@@ -189,7 +189,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
 @click.option("--description", metavar="TEXT", help="What the job is for.")
 @click.option("--tag", "tags", multiple=True, metavar="TAG", help="Tag by which jobs can be selected. Repeatable.")
 @click.option("--paused", is_flag=True, default=None, help="Add the job paused; `job resume` starts its schedule.")
-@click.option("--replace", is_flag=True, help="Replace the job if it exists.")
+@click.option("--replace", is_flag=True, help="Replace the job if it exists. It keeps its owner and its pause.")
 @common(without=("timeout",))
 def add(name: str, words: tuple[str, ...], replace: bool, **given: Any) -> None:
     """Add a job.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tomllib
 from tempfile import NamedTemporaryFile
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from peercron.formats.api.jobs_toml import Change
 
 _EDIT_AGAIN = "`peercron job revisions` shows the other change; edit the job again"
+#: The fields that the plan of a draft shares with that of a file.
+_SHOWN = ("job", "action", "fields", "in_words", "next", "notes", "waiting_runs")
 
 
 @click.command()
@@ -38,7 +40,7 @@ def edit(name: str, yes: bool) -> None:
     exported = options.connection().request("GET", "/v1/export", params={"format": "toml", "name": name})
     texts = [exported.body.decode()]
     try:
-        document, changes = _edited(options, texts)
+        document, changes = _edited(options, seen["key"], texts)
         print_changes(options, changes)
         if not any(change["action"] in ("create", "update") for change in changes):
             print_message(options, "no change")
@@ -87,7 +89,20 @@ def _keep(text: str) -> str:
     return file.name
 
 
-def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[Change]]:
+def _plan(options: Options, key: str, document: dict[str, Any]) -> list[Change]:
+    """Return the changes of an edit. That of a single job is one by hand, which may end any pause."""
+    changes = plan_changes(options, document, prune=False, take_over=True)
+    if len(changes) > 1:
+        return plan_changes(options, document, prune=False)
+    if not changes or changes[0]["job"] != key:
+        return changes
+    params = {"draft": 1, "replaces": key}
+    (draft,) = options.connection().request("POST", "/v1/plan", document, params=params, again=True).json["changes"]
+    shown = _SHOWN if draft["action"] != "unchanged" else ("job", "action")
+    return [cast("Change", {name: draft[name] for name in shown if name in draft})]
+
+
+def _edited(options: Options, key: str, texts: list[str]) -> tuple[dict[str, Any], list[Change]]:
     """Let the user edit the last text in `texts` until it is valid. Each saved text is appended to `texts`.
 
     Returns the document and its planned changes. Both are empty if the user closes the editor without saving.
@@ -104,7 +119,7 @@ def _edited(options: Options, texts: list[str]) -> tuple[dict[str, Any], list[Ch
             note_misplaced_keys([("edited text", text)])
             for note in respelled_params(text):
                 print_line(f"note: {note}", err=True)
-            return document, plan_changes(options, document, prune=False)
+            return document, _plan(options, key, document)
         except (tomllib.TOMLDecodeError, ConfigError) as error:
             print_line(f"not valid: {error}", err=True)
             if not _confirm(options, "Edit again?"):

@@ -43,6 +43,9 @@ _files = click.option(
 _prune = click.option(
     "--prune", is_flag=True, help="Also delete jobs that are in no file but have the `owner` of one of the files."
 )
+_take_over = click.option(
+    "--take-over", is_flag=True, help="Also replace jobs, calendars, pools and channels that have another `owner`."
+)
 
 
 def open_files(paths: Sequence[str], options: Options) -> FileSet:
@@ -90,27 +93,27 @@ def located_problems(files: FileSet, options: Options) -> Iterator[None]:
         raise files.located(ConfigError([problem])) from None
 
 
-def plan_changes(options: Options, document: dict[str, Any], *, prune: bool) -> list[Change]:
+def plan_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> list[Change]:
     """Return what applying a document would change."""
     try:
         # A plan changes nothing. So if a node does not answer, it is safe to retry on the next node (`again`).
-        answer: Plan = _send(options, "plan", document, prune=prune, again=True)
+        answer: Plan = _send(options, "plan", document, prune=prune, take_over=take_over, again=True)
     except OutcomeUnknown as error:
         raise Unreachable(f"{error.message.partition(';')[0]}; a plan changes nothing") from None
     return answer["changes"]
 
 
-def apply_changes(options: Options, document: dict[str, Any], *, prune: bool) -> Applied:
+def apply_changes(options: Options, document: dict[str, Any], *, prune: bool, take_over: bool = False) -> Applied:
     """Apply a document, and return the response. Its `changes` lists the changes; `changed` counts changed jobs."""
-    answer: Applied = _send(options, "apply", document, prune=prune, again=False)
+    answer: Applied = _send(options, "apply", document, prune=prune, take_over=take_over, again=False)
     return answer
 
 
-def _send(options: Options, action: str, document: dict[str, Any], *, prune: bool, again: bool) -> Any:
+def _send(options: Options, action: str, document: dict[str, Any], *, prune: bool, take_over: bool, again: bool) -> Any:
     """Send the file without importing the API, which would load the schema of jobs and slow every deployment."""
     jobs = document.get("jobs")
     count = len(jobs) if isinstance(jobs, list | dict) else 0
-    params = {"prune": 1} if prune else {}
+    params = ({"prune": 1} if prune else {}) | ({"take_over": 1} if take_over else {})
     with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
         sent = send_to_any_release(
@@ -128,18 +131,22 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
 @click.command()
 @_files
 @_prune
+@_take_over
 @click.option("--dry-run", is_flag=True, help="Only show what would change.")
 @common()
-def apply(paths: tuple[str, ...], prune: bool, dry_run: bool) -> None:
+def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -> None:
     """Create or update all jobs of some files, as one change. If one of them is invalid, nothing changes."""
     options = options_of()
     files = open_files(paths, options)
     document = files.document_to_prune() if prune else files.document
     with located_problems(files, options):
         if dry_run:
-            answer: Applied = {"changed": 0, "changes": plan_changes(options, document, prune=prune)}
+            answer: Applied = {
+                "changed": 0,
+                "changes": plan_changes(options, document, prune=prune, take_over=take_over),
+            }
         else:
-            answer = apply_changes(options, document, prune=prune)
+            answer = apply_changes(options, document, prune=prune, take_over=take_over)
     print_changes(options, answer["changes"])
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
     if not changed and (count := answer["changed"]):
@@ -152,18 +159,20 @@ def apply(paths: tuple[str, ...], prune: bool, dry_run: bool) -> None:
 @click.command()
 @_files
 @_prune
+@_take_over
 @click.option("--detailed-exitcode", is_flag=True, help="Exit with 10 if `apply` would change something.")
 @common()
-def plan(paths: tuple[str, ...], prune: bool, detailed_exitcode: bool) -> int:
+def plan(paths: tuple[str, ...], prune: bool, take_over: bool, detailed_exitcode: bool) -> int:
     """Show what `apply` would change. Changes nothing."""
     options = options_of()
     files = open_files(paths, options)
     document = files.document_to_prune() if prune else files.document
     with located_problems(files, options):
-        changes = plan_changes(options, document, prune=prune)
+        changes = plan_changes(options, document, prune=prune, take_over=take_over)
     print_changes(options, changes)
     counts = _counts(changes, "to {}")
     command = "peercron apply" + "".join(f" -f {shlex.quote(path)}" for path in paths) + " --prune" * prune
+    command += " --take-over" * take_over
     print_message(options, f"plan: {counts}.   Apply with: {command}" if counts else "no change")
     return CHANGES if counts and detailed_exitcode else OK
 

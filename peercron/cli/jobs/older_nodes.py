@@ -13,6 +13,7 @@ T = TypeVar("T")
 
 #: A node's message begins like this for a key, or for a form of a value, that it does not know.
 _UNKNOWN = ("unknown key", "must be text, a number, true or false")
+_RESOURCES = ("calendars", "pools", "channels")
 TOO_NEW = f"not known to the node, which runs an older release than {__version__}; upgrade the cluster"
 
 
@@ -29,15 +30,35 @@ def upgrade_advice(document: dict[str, Any]) -> Iterator[None]:
 
 
 def send_to_any_release(send: Callable[[dict[str, Any]], T], body: dict[str, Any]) -> T:
-    """Send a job or a job file. A node of release 0.5.0 refuses the names of scripts, and then gets it without them."""
+    """Send a job or a job file. A node of release 0.5.0 gets it again without names of scripts and resource owners."""
     try:
         return send(body)
     except ConfigError as error:
+        if (older := _without_resource_owners(body, error)) is not None and older != body:
+            return send_to_any_release(send, older)
         if not any(each.path.endswith("script_name") and each.message.startswith(_UNKNOWN) for each in error.problems):
             raise
     from peercron.formats.jobspec.scripts import without_script_names
 
     return send(without_script_names(body) if "jobs" in body else without_script_names({"jobs": [body]})["jobs"][0])
+
+
+def _without_resource_owners(document: dict[str, Any], error: ConfigError) -> dict[str, Any] | None:
+    """Return the document for a node whose calendars, pools and channels have no owner, if the error tells of one."""
+
+    def unowned(entry: Any) -> Any:
+        return {key: value for key, value in entry.items() if key != "owner"} if isinstance(entry, dict) else entry
+
+    unknown = [each.path for each in error.problems if each.message.startswith(_UNKNOWN)]
+    if not any(path.startswith(_RESOURCES) and path.endswith(".owner") for path in unknown):
+        return None
+    older = dict(document)
+    for section in _RESOURCES:
+        if isinstance(entries := document.get(section), dict):
+            older[section] = {name: unowned(entry) for name, entry in entries.items()}
+        elif isinstance(entries, list):
+            older[section] = [unowned(entry) for entry in entries]
+    return older
 
 
 def _is_valid(document: dict[str, Any]) -> bool:

@@ -198,13 +198,10 @@ class _Merger:
         if self._defaults_length > FILE_BYTES_MAX:
             limit = f"counted once for each job, the [defaults] of all files must have at most {FILE_BYTES_MAX} bytes"
             raise ConfigError([Problem(file.name, limit)])
-        if with_owner and (owner := file.document.get("owner")):
-            jobs = [
-                job | {"owner": owner} if isinstance(job, dict) and job.get("owner") is None else job for job in jobs
-            ]
+        owner = file.document.get("owner") if with_owner else None
         for section, entries in (file.document | {"jobs": jobs}).items():
             if section not in _HEAD_KEYS:
-                self._add_section(file, section, entries)
+                self._add_section(file, section, _with_owner(entries, owner) if owner else entries)
 
     def _add_section(self, file: JobsFile, section: str, entries: object) -> None:
         """Add a list of tables that have a `name`, or a table whose keys are the names."""
@@ -228,6 +225,17 @@ class _Merger:
             other = self._merged.locator(first.file).place(first.path)
             problem = Problem(origin.path, f"must be unique; {other} has {name} too")
             self._problems.append(self._merged.locator(origin.file).located(problem))
+
+
+def _with_owner(entries: object, owner: str) -> object:
+    """Return the entries of a section, with this owner on each that has none."""
+
+    def owned(entry: object) -> object:
+        return entry | {"owner": owner} if isinstance(entry, dict) and entry.get("owner") is None else entry
+
+    if isinstance(entries, dict):
+        return {name: owned(entry) for name, entry in entries.items()}
+    return [owned(entry) for entry in entries] if isinstance(entries, list) else entries
 
 
 def _name_of(entry: object) -> str | None:

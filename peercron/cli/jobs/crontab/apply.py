@@ -62,10 +62,10 @@ class Import:
             owner: [key for key in map(key_of, each.jobs) if key not in present] for owner, each in adoptions.items()
         }
         node = self.options.connection().request("GET", "/v1/status").json
-        document = self._document(adoptions, present, level=node.get("level", 1))
+        document = self._document(adoptions, existing, level=node.get("level", 1))
         jobs = document["jobs"]
-        changes = plan_changes(self.options, document, prune=True)
         taken_over = {key: owner for each in adoptions.values() for key, owner in each.taken_over.items()}
+        changes = plan_changes(self.options, document, prune=True, take_over=bool(taken_over))
         self._warn_of_users(jobs, node)
         self._print_changes(changes, jobs, taken_over)
         _warn_of_missing_hosts(changes)
@@ -77,7 +77,7 @@ class Import:
             deleted = f"delete {counted(gone, 'job')}" if gone else ""
             taken = f"take over {counted(len(taken_over), 'job')}" if taken_over else ""
             confirm(f"{' and '.join(filter(None, (deleted, taken)))}?", yes=yes)
-        answer = apply_changes(self.options, document, prune=True)
+        answer = apply_changes(self.options, document, prune=True, take_over=bool(taken_over))
         self._print_for_programs(answer["changes"])
         print_message(self.options, f"{counted(len(jobs), 'job')} of {self.title}, {answer['changed']} changed")
         self._say_who_runs_them(jobs, node)
@@ -100,15 +100,17 @@ class Import:
         # been emptied by mistake. In that case the jobs of earlier imports are deleted only with --prune.
         return {owner: each for owner, each in adoptions.items() if each.jobs or (prune and each.gone)}
 
-    def _document(self, adoptions: dict[str, Adoption], present: Collection[str], *, level: int) -> dict[str, Any]:
+    def _document(self, adoptions: dict[str, Adoption], existing: Sequence[JobView], *, level: int) -> dict[str, Any]:
         """Return the document to apply. With `prune`, it deletes the other jobs of these owners."""
         from peercron.cli.jobs.crontab.reimport import key_of
 
         first, *more = adoptions
+        # Without the key, the pause of an earlier import would end, although cron may still run the line.
+        paused = {row["key"]: row.get("paused", False) for row in existing}
         jobs = [
             job
             | ({"owner": owner} if more else {})
-            | ({"paused": True} if self.paused and key_of(job) not in present else {})
+            | ({"paused": True} if paused.get(key_of(job), self.paused) else {})
             for owner, adoption in adoptions.items()
             for job in adoption.jobs
         ]
