@@ -480,7 +480,7 @@ async def _apply_seed(api: NodeApi) -> None:
     """Apply the file of --seed if the cluster has no jobs. The check and the change are one atomic command."""
     if api.settings.seed is None:
         return
-    command, logged = seed_command(api.settings.seed), ""
+    command, logged = seed_command(api.settings.seed, lambda note: log.warning("seed_note", extra={"note": note})), ""
     while True:
         try:
             await api.propose(command, SEED_TIMEOUT_S)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from peercron.core.commands.jobs import ApplyJobs
@@ -12,6 +12,7 @@ from peercron.core.model.resources import Resource
 from peercron.core.row_copies import replace
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.jobs_toml import open_jobs_file
+from peercron.formats.jobspec.misplaced_keys import misplaced_keys
 from peercron.formats.jobspec.parse import JobsDocument, read_document
 from peercron.formats.jobspec.problem_locations import located
 
@@ -40,16 +41,18 @@ def apply_command(document: JobsDocument, prune: bool, *, take_over: bool = Fals
     )
 
 
-def seed_command(path: Path) -> ApplyJobs:
+def seed_command(path: Path, note: Callable[[str], None] = lambda _: None) -> ApplyJobs:
     """Return the command for --seed, which creates what a file declares if the cluster has no jobs.
 
-    Raises ConfigError if the file is invalid.
+    `note` gets each likely slip. Raises ConfigError if the file is invalid.
     """
     jobs = open_jobs_file(str(path))
     try:
         document = read_document(jobs.document)
     except ConfigError as error:
         raise located(error, jobs) from None
+    for each in misplaced_keys(jobs.text):
+        note(f"{jobs.name}:{each.line}: {each.note}")
     return replace(apply_command(document, prune=False), only_if_empty=True, moves=())
 
 

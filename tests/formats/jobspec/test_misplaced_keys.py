@@ -4,6 +4,7 @@ import tomllib
 
 import pytest
 
+from peercron.formats.jobspec.commands import seed_command
 from peercron.formats.jobspec.misplaced_keys import NOTES_MAX, misplaced_keys
 
 JOB = '[[jobs]]\nname = "a"\n'
@@ -47,3 +48,9 @@ def test_a_key_that_is_meant_gets_no_note(rest):
 def test_the_notes_know_their_jobs_and_are_limited():
     text = f'{JOB}user = "x"\n' + f'{JOB}[jobs.params]\nuser = "x"\n' * 2 * NOTES_MAX
     assert [each.job for each in misplaced_keys(text)] == list(range(1, NOTES_MAX + 1))
+
+
+def test_the_file_of_a_seed_gets_its_notes(tmp_path):
+    (path := tmp_path / "seed.toml").write_text(f'{JOB}shell = "id"\n[jobs.env]\nuser = "x"\n')
+    seed_command(path, (notes := []).append)
+    assert [note.partition(" stands")[0] for note in notes] == [f"{path}:5: `user`"]
