@@ -93,9 +93,12 @@ def put_job(state: ClusterState, command: PutJob) -> Verdict:
         return refused
     if command.minds_owner and present is not None and overwrites(present, command.definition):
         return refuse(state.index, Refusal.CONFLICT, "other_owner", "job", present.key, present.definition.owner)
-    if present is None and (present := _returned(state, command.definition, is_applied=False)) is not None:
+    is_absent = present is None
+    if is_absent and (present := _returned(state, command.definition, is_applied=False)) is not None:
         restore_job_order(state, len(state.jobs) - 1)
     job = _put(state, present, command.definition, uid=f"{state.index:x}")
+    if is_absent:
+        _skip_done_slot(state, job, command.status)
     _set_status_by_hand(state, job, command.paused, command.status, is_new=present is None)
     return Done(state.index, job.revision)
 
@@ -206,6 +209,8 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
         before = find(state, key)
         present = before or _returned(state, definition, is_applied=True)
         job = _put(state, present, definition, uid=f"{state.index:x}-{at}", is_applied=True, moves=moves)
+        if present is not before:
+            _skip_done_slot(state, job, statuses.get(key))
         set_status = _set_status_by_file if command.is_file else _set_status
         if command.is_file or present is before:  # an import pauses only new jobs
             set_status(state, job, paused.get(key), statuses.get(key), is_new=present is None)
@@ -271,10 +276,15 @@ def _flaw_of_status(state: ClusterState, status: JobStatus | None) -> str:
     return coded("chars_max", "pause.why", REASON_LENGTH_MAX) if len(status.pause.note) > REASON_LENGTH_MAX else ""
 
 
+def _skip_done_slot(state: ClusterState, job: Job, status: JobStatus | None) -> None:
+    if status is not None and status.is_done:
+        state.cursors[job.uid] = Cursor(state.now_ms)
+
+
 def _set_status(state: ClusterState, job: Job, paused: bool | None, status: JobStatus | None, *, is_new: bool) -> None:
     """Give a job the pause that came with its definition. A new job that is done gets no slot from the past."""
-    if status is not None and status.is_done and is_new:
-        state.cursors[job.uid] = Cursor(state.now_ms)
+    if is_new:
+        _skip_done_slot(state, job, status)
     if status is None or status.pause is None:
         if paused is not None:
             _set_paused(state, job, paused)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import RETURN_MS_MAX
 from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
@@ -32,12 +33,18 @@ def deletion(state: ClusterState, job: Job) -> Change:
     return change
 
 
-def notes_on_file_job(state: ClusterState, spec: JobSpec, change: Change, now_ms: int) -> Iterator[str]:
+def notes_on_file_job(
+    state: ClusterState, spec: JobSpec, change: Change, former_owners: Mapping[str, str], now_ms: int
+) -> Iterator[str]:
     """Yield the notes about a job of a file: that it returns, stays paused, or is not moved."""
     job = state.jobs.get(state.job_uids.get(change.get("moved_from", spec.key), ""))
     if job is None and (deleted := returning_job(state, spec.definition, now_ms)) is not None:
         job = deleted.job
         yield note_on_return(deleted)
+    if job is None:
+        yield from notes_on_namesake(spec.definition, former_owners)
+        for key in [key for key in spec.moved_from if former_owners.get(key) == spec.definition.owner]:
+            yield f"moved_from: job {short_name(key)} is deleted; to get its history, first apply it under that name"
     if job is not None and is_paused_by_hand(job, now_ms) and not _repeats_pause(job, spec):
         details = "; ".join(filter(None, (job.paused_by, job.pause_note)))
         cure = f"`peercron job resume {short_name(spec.key)}` ends it"
@@ -48,6 +55,21 @@ def notes_on_file_job(state: ClusterState, spec: JobSpec, change: Change, now_ms
             whose = f"belongs to the owner {owner}" if owner else "has no owner"
             cure = "remove the key" if job is not None else "to move it, first change only its owner"
             yield f"moved_from: job {short_name(key)} {whose}, and is not moved; {cure}"
+
+
+def owners_of_deleted_jobs(state: ClusterState, now_ms: int, only_key: str = "") -> dict[str, str]:
+    """Return the owner of each deleted job that can return, by the job's key."""
+    if only_key and only_key not in state.deleted_jobs.values():
+        return {}
+    jobs = [each.job for each in state.returnable_jobs.values() if now_ms - each.deleted_ms <= RETURN_MS_MAX]
+    return {job.key: job.definition.owner for job in jobs}
+
+
+def notes_on_namesake(definition: Definition, former_owners: Mapping[str, str]) -> list[str]:
+    """Return a note if a new job has the name of a deleted one, but not its owner."""
+    if (owner := former_owners.get(definition.key, "")) in ("", definition.owner):
+        return []
+    return [f"this is a new job, without the history of the deleted job of the owner {owner}"]
 
 
 def _repeats_pause(job: Job, spec: JobSpec) -> bool:

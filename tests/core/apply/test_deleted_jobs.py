@@ -11,6 +11,7 @@ from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PutJob
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import RunJob
 from peercron.core.limits import RETURN_MS_MAX
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Mode, Move
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
@@ -79,6 +80,15 @@ def test_a_single_slot_runs_late_and_only_once(state: ClusterState) -> None:
         assert len(state.runs) == runs
         for run in list(state.runs.values()):
             done(state, finished(run))
+
+
+def test_a_slot_that_the_file_calls_done_does_not_run(state: ClusterState) -> None:
+    once = replace(JOB, trigger=AtTrigger(NOW + SECOND))
+    commit(state, once)
+    commit(state)
+    done(state, ApplyJobs((once,), statuses=((JOB.key, JobStatus(is_done=True)),), is_file=True), NOW + 5 * SECOND)
+    catch_up(state, state.now_ms)
+    assert not state.runs
 
 
 def test_a_flow_returns_with_its_place_its_revisions_and_its_ended_flows(state: ClusterState) -> None:

@@ -47,7 +47,12 @@ from peercron.daemon.http.routes.monitoring.status import end_of_pause
 from peercron.daemon.overview.job_preview import notes_on_edit, preview
 from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.next_slots import next_slot_of
-from peercron.daemon.overview.revert_preview import note_on_return, notes_on_dropped_keys
+from peercron.daemon.overview.revert_preview import (
+    note_on_return,
+    notes_on_dropped_keys,
+    notes_on_namesake,
+    owners_of_deleted_jobs,
+)
 from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.formats.api import jobs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -266,6 +271,8 @@ async def _put_job(
     notes = notes_on_edit(state, uid, spec.definition, now_ms)
     if (deleted := returning_job(state, spec.definition, now_ms, is_applied=False)) is not None:
         uid, notes = deleted.job.uid, [note_on_return(deleted)]
+    elif not uid:
+        notes = notes_on_namesake(spec.definition, owners_of_deleted_jobs(state, now_ms, spec.key))
     spec = status_for_level(state, spec, spec.key, now_ms)
     await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
     reply = _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)

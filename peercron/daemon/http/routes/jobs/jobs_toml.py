@@ -53,7 +53,7 @@ from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_detai
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
 from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.rename_preview import probable_renames
-from peercron.daemon.overview.revert_preview import deletion, notes_on_file_job
+from peercron.daemon.overview.revert_preview import deletion, notes_on_file_job, owners_of_deleted_jobs
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.api.jobs_toml import TOML
@@ -323,10 +323,15 @@ async def _changes(
         if notes := list(notes_on_user(planned[change["job"]], node)):
             change["notes"] = [*change.get("notes", ()), *notes]
         _note_waiting_runs(state, find(state, change["job"]), specs[change["job"]], change)
+    former_owners = owners_of_deleted_jobs(state, now_ms)
     async for change in iterate_cooperatively(changes):
         if (spec := specs.get(change["job"])) is not None and spec.notes:
             change["notes"] = [*change.get("notes", ()), *spec.notes]
-        if spec is not None and command.is_file and (notes := list(notes_on_file_job(state, spec, change, now_ms))):
+        if (
+            spec is not None
+            and command.is_file
+            and (notes := list(notes_on_file_job(state, spec, change, former_owners, now_ms)))
+        ):
             change["notes"] = [*notes, *change.get("notes", ())]
         if change["job"] in renames:
             change["notes"] = [*change.get("notes", ()), renames[change["job"]]]

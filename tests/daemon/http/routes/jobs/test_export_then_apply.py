@@ -42,6 +42,8 @@ async def make_fresh(site: Site) -> None:
             name = f"{entry['namespace']}%2F{entry['name']}" if "namespace" in entry else entry["name"]
             assert (await site.ask("DELETE", f"/v1/{section}/{name}")).status == 200
     assert await export(site) == "version = 1\n"
+    state = site.node.state
+    state.returnable_jobs, state.returnable_uids, state.returnable_weight = {}, {}, 0  # a fresh cluster has none
 
 
 def pass_time(site: Site, duration_ms: int) -> None:
@@ -89,8 +91,11 @@ async def test_a_pause_that_is_over_leaves_a_later_pause_alone(site: Site) -> No
     assert (await apply(site, text))["changed"] == 0
 
 
-async def test_a_file_changes_the_parts_of_a_pause_that_it_gives(site: Site) -> None:
+async def test_a_file_changes_its_own_pause(site: Site) -> None:
     await paused_for_two_hours(site)
+    text = await export(site)
+    await make_fresh(site)
+    await apply(site, text)
     table = (await site.get("/v1/export")).json["jobs"][0]
     ops = with_token(await create_token(site))
 
@@ -99,7 +104,7 @@ async def test_a_file_changes_the_parts_of_a_pause_that_it_gives(site: Site) -> 
 
     until = format_instant(NOW_MS + 5 * HOUR_MS)
     (longer,) = (await change(pause={"until": until}))["changes"]
-    assert longer["fields"] == {"pause": [table["pause"], {"until": until, "why": "new disks"}]}
+    assert longer["fields"] == {"pause": [table["pause"], {"until": until}]}
     assert (job(site).pause_end_ms, job(site).paused_by) == (NOW_MS + 5 * HOUR_MS - 1, "token ops")
     assert "at most" in (await change(pause={"until": "2999-01-01T00:00:00Z"}))["detail"]
     assert (await change(pause={"until": "2027-02-01T00:00:00"}))["errors"][0]["path"] == "jobs[0].pause.until"

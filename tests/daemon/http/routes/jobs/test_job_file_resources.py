@@ -121,7 +121,12 @@ async def test_plan_shows_the_differences_and_the_slots_but_no_password(site: Si
     channel = {"name": "ops", "kind": "command", "target": "curl https://ann:SECRET@example.org/a"}
     await site.ask("POST", "/v1/apply", FILE | {"channels": [channel]})
     other = channel | {"target": "curl https://ann:SECRET@example.org/b", "cluster": True}
-    body = {"calendars": [CALENDAR | {"days": ["mon"]}], "pools": [POOL | {"size": 3}], "channels": [other]}
+    body = {
+        "owner": "ops",
+        "calendars": [CALENDAR | {"days": ["mon"]}],
+        "pools": [POOL | {"size": 3}],
+        "channels": [other],
+    }
     planned = await site.ask("POST", "/v1/plan", body)
     calendar, pool, changed = planned.json["resource_changes"]
     alone = await site.ask("PUT", "/v1/calendars/weekend", {"days": ["mon"], "dry_run": True})
@@ -144,7 +149,8 @@ async def test_a_channel_keeps_the_alerts_of_the_cluster_unless_the_file_says_ot
 async def test_prune_deletes_no_resource(site: Site) -> None:
     await site.ask("POST", "/v1/apply", FILE)
     await site.ask("POST", "/v1/apply?prune=1", {"owner": "ops", "calendars": [], "jobs": []})
-    assert await exported(site) == {key: FILE[key] for key in ("calendars", "pools", "channels")} | EMPTY
+    kept = {key: [each | {"owner": "ops"} for each in FILE[key]] for key in ("calendars", "pools", "channels")}
+    assert await exported(site) == kept | EMPTY
 
 
 async def test_only_a_token_that_may_set_channels_changes_them_through_a_file(site: Site) -> None:

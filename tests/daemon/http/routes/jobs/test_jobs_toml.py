@@ -137,15 +137,17 @@ async def test_a_file_in_several_parts_is_applied_as_a_whole(site: Site) -> None
     assert (await site.ask("POST", "/v1/apply", body, headers=again)).json["changed"] == 1_201
     refused = await site.ask("POST", "/v1/apply", {"jobs": [*jobs[:600], B | {"calendar": {"exclude": ["x"]}}]})
     assert (refused.status, "there is no calendar x" in refused.json["detail"]) == (422, True)
-    pruned = (await site.ask("POST", "/v1/apply?prune=1", {"owner": "ops", "jobs": [A]})).json
+    pruned = (await site.ask("POST", "/v1/apply?prune=1", {"owner": "ops", "jobs": [A | {"paused": True}]})).json
     assert (pruned["changed"], len(site.node.state.jobs)) == (1_200, 1)
 
 
-async def test_a_paused_job_stays_paused_unless_the_file_says_otherwise(site: Site) -> None:
+async def test_a_paused_job_stays_paused_until_its_file_or_its_operator_resumes_it(site: Site) -> None:
     await site.ask("POST", "/v1/apply", FILE)
     await site.ask("POST", "/v1/jobs/a:pause")
     await site.ask("POST", "/v1/apply", FILE)
     assert (await site.get("/v1/jobs/a")).json["paused"] is True
+    await site.ask("POST", "/v1/jobs/a:resume")
+    await site.ask("POST", "/v1/apply", {"owner": "ops", "jobs": [A | {"paused": True}, B]})
     resumed = (await site.ask("POST", "/v1/apply", {"owner": "ops", "jobs": [A | {"paused": False}, B]})).json
     assert resumed["changed"] == 1
     assert (await site.get("/v1/jobs/a")).json["paused"] is False

@@ -52,6 +52,15 @@ async def test_a_job_returns_with_its_revisions_and_its_pause(site: Site) -> Non
     assert len((await site.get("/v1/jobs/bill/revisions")).json["revisions"]) == 2
 
 
+async def test_a_job_that_only_resembles_a_deleted_one_gets_a_note(site: Site) -> None:
+    await change(site, "apply", BILL)
+    await change(site, "apply?prune=1")
+    renamed = await change(site, "plan", BILL | {"name": "invoices", "moved_from": "bill"})
+    assert "first apply it under that name" in renamed["notes"][0]
+    assert "deleted job of the owner shop" in (await change(site, "plan", BILL, owner="crm"))["notes"][0]
+    assert "deleted job of the owner shop" in (await site.put_job("bill"))["notes"][0]
+
+
 async def test_plan_names_the_runs_that_a_prune_cancels(site: Site) -> None:
     await change(site, "apply", BILL)
     run_id = (await site.run_job("bill"))["id"]
