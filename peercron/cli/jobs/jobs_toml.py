@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -116,12 +117,14 @@ def _send(options: Options, action: str, document: dict[str, Any], *, prune: boo
     params = ({"prune": 1} if prune else {}) | ({"take_over": 1} if take_over else {})
     with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
-        sent = send_to_any_release(
-            lambda body: connection.request(
-                "POST", f"/v1/{action}", body, params=params, answer_s=answer_s, again=again
-            ),
-            document,
-        )
+        send = partial(connection.request, "POST", f"/v1/{action}", params=params, answer_s=answer_s, again=again)
+        try:
+            sent = send_to_any_release(send, document)
+        except ConfigError as error:
+            if not take_over or all(each.path != "query.take_over" for each in error.problems):
+                raise
+            del params["take_over"]  # a node of release 0.5.0 always takes over
+            sent = send_to_any_release(send, document)
     answer = sent.json
     # Programs expect the key `job` in each row, and only jobs in the plan of an unchanged export.
     others = [{"job": ""} | each for each in answer.get("resource_changes", ()) if each["action"] != "unchanged"]

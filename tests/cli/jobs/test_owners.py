@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from peercron.cli.jobs import older_nodes
+from peercron.client.blocking_connection import Connection
 from peercron.errors import ConfigError, Problem
 from tests.cli.conftest import Shell
 from tests.cli.jobs.test_edit import editor
@@ -47,6 +48,18 @@ def test_an_older_node_gets_the_resources_without_their_owners() -> None:
 
     body = {"pools": {"db": {"owner": "crm"}}, "calendars": [{"owner": "shop"}]}
     assert older_nodes.send_to_any_release(send, body) == {"pools": {"db": {}}, "calendars": [{}]}
+
+
+def test_an_older_node_gets_the_request_without_take_over(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    request = Connection.request
+
+    def as_older_node(*args: Any, **more: Any) -> Any:
+        if "take_over" in more.get("params", ()):
+            raise ConfigError([Problem("query.take_over", "unknown parameter")])
+        return request(*args, **more)
+
+    monkeypatch.setattr(Connection, "request", as_older_node)
+    assert "1 created" in shell.ok("apply", "-f", "-", "--take-over", stdin=FILE)
 
 
 @pytest.mark.processes

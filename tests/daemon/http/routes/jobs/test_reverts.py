@@ -110,11 +110,12 @@ async def test_the_resource_of_another_owner_needs_take_over(site: Site, section
     assert site.node.state.resource_owners == {}
 
 
-async def test_a_leftover_moved_from_leaves_the_job_of_another_owner_alone(site: Site) -> None:
+@pytest.mark.parametrize("route", ["apply", "apply?take_over=1"])
+async def test_a_leftover_moved_from_leaves_the_job_of_another_owner_alone(site: Site, route: str) -> None:
     await change(site, "apply", BILL, owner="crm")
     theirs = job(site.node.state, "bill")
     for action in ("create", "unchanged"):
-        applied = await change(site, "apply?take_over=1", BILL | {"name": "invoices", "moved_from": "bill"})
+        applied = await change(site, route, BILL | {"name": "invoices", "moved_from": "bill"})
         assert (applied["action"], site.node.state.jobs[theirs.uid]) == (action, theirs)
         assert "belongs to the owner crm" in applied["notes"][0]
 
