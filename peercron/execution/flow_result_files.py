@@ -30,7 +30,7 @@ PARENT: Final = "/tmp"  # noqa: S108 - the folders in it have random names, and 
 
 
 def remove_left_files(records: str) -> None:
-    """Remove the result files and the certificates that attempts left behind because their shepherd was killed.
+    """Remove the result files and each `AttemptFile` that attempts left behind because their shepherd was killed.
 
     `records` is the folder of this guardian's attempt records. Guardians with other folders may still run attempts.
     """

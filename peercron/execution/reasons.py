@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.execution.constants import PROCESS_NAMES_MAX, REASON_CHARS_MAX
+from peercron.system.shell.scripts import KEPT_FILES
 
 APPLICATION_ENDED: Final = "its process of the application ended"
 APPLICATION_STOPPED: Final = "the application was stopped"
@@ -47,7 +48,7 @@ def kept_background(names: list[str]) -> str:
 
 
 def kept_files(folder: str) -> str:
-    return f"the files beside the script are kept for now in {folder}"
+    return KEPT_FILES + folder
 
 
 def _processes(names: list[str]) -> str:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
@@ -203,3 +205,16 @@ def test_a_host_that_is_left_out_is_named(fleet):
     result = peercron(fleet, *ON_WEB, "true")
     fleet.request("POST", "/v1/workers/w3:undrain", {})
     assert (result.exit_code, "w3: left out: " in result.stderr) == (5, True)
+
+
+def test_a_script_has_its_name_on_a_worker_and_its_files_are_named(fleet, tmp_path):
+    (script := tmp_path / "dump.sh").write_text('basename "$0" > "$(dirname "$0")/name"\n')
+    once = peercron(fleet, *ON_WEB, "--where", 'name == "w1"', "--script", str(script))
+    assert "note: script: line 1 looks for files beside" in once.stderr
+    peercron(fleet, "job", "add", "dump", "--script", str(script))
+    followed = peercron(fleet, "job", "run", "dump", "--follow")
+    peercron(fleet, "job", "delete", "dump", "--yes")
+    for result in (once, followed):
+        folder = result.stderr.split("kept for now in ")[1].split()[0]
+        assert Path(folder, "bin/name").read_text() == "dump.sh\n"
+        shutil.rmtree(folder)

@@ -23,7 +23,7 @@ from peercron.execution.shepherd.command_start import ChildPipes, as_child, exec
 from peercron.execution.shepherd.late_writers import LateWriters
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.resource_usage import Usage
-from peercron.execution.shepherd.script_file import script_variables, write_script
+from peercron.execution.shepherd.script_file import script_variables, write_ruby_preamble, write_script
 from peercron.execution.termination import Termination
 from peercron.system import linux
 
@@ -71,7 +71,8 @@ class Keeper:
         self._late_writers = LateWriters()
         with session.as_user():
             self._result_files = StepResult(launch, _FILES)
-            self._script, self._authorities = write_script(launch, _FILES), write_authorities(launch, _FILES)
+            self._script = write_script(launch, _FILES)
+            self._files = [write_ruby_preamble(launch, _FILES), write_authorities(launch, _FILES)]
 
     def start(self) -> None:
         go, start = os.pipe2(os.O_CLOEXEC)
@@ -197,8 +198,8 @@ class Keeper:
             cause = explain_exit(self._launch, status, self._session.environment)
             report.setdefault("failure", exit_failure(status, cause))
             report["result"], report["result_dropped"] = self._result_files.take()
-            if self._authorities:
-                self._authorities.remove()
+            for file in filter(None, self._files):
+                file.remove()
             if self._script:
                 is_in_use = report.get("is_released", False) and self._launch.get("background", False)
                 report["kept_folder"] = self._script.close(is_in_use=is_in_use)

@@ -12,6 +12,7 @@ import re
 from typing import Final
 
 from peercron.execution.guardian.protocol import Launch
+from peercron.execution.shepherd.attempt_file import AttemptFile
 from peercron.execution.shepherd.script_folders import SCRIPT_MODE, ScriptFolder
 from peercron.system import linux
 from peercron.system.shell.scripts import interpreter_of
@@ -34,6 +35,21 @@ def write_script(launch: Launch, records: str) -> ScriptFolder | None:
     return folder
 
 
+def write_ruby_preamble(launch: Launch, records: str) -> AttemptFile | None:
+    """Let a script that `write_script` has written print at once, if it is for Ruby, which has no option for that."""
+    argv = launch["argv"]
+    if "script" not in launch or not argv or _language(argv[0]) != "ruby":
+        return None
+    file = AttemptFile(records, name="sync.rb", text="$stdout.sync = true\n", mode=0o444)
+    if file.path:
+        argv.insert(1, f"-r{file.path}")
+    return file
+
+
+def _language(program: str) -> str:
+    return os.path.basename(program).rstrip("0123456789.")
+
+
 def script_variables(launch: Launch) -> dict[str, str]:
     """Return the variables that make Python print each line at once, as in a terminal. The job can override them."""
     return {"PYTHONUNBUFFERED": "1"} if "script" in launch else {}
@@ -42,7 +58,7 @@ def script_variables(launch: Launch) -> dict[str, str]:
 def _unbuffered_interpreter(script: str) -> list[str]:
     """Return the interpreter, with an option to print at once if no variable does that."""
     program, *arguments = interpreter_of(script)
-    name = os.path.basename(program).rstrip("0123456789.")
+    name = _language(program)
     if name == "perl":
         return [program, "-M5;$|=1", *arguments]  # Perl reads this as `use 5; $|=1;`
     ignores_variables = name == "python" and any(re.match(r"-[a-zA-Z]*[EI]", each) for each in arguments)

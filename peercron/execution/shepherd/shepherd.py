@@ -48,7 +48,7 @@ from peercron.execution.shepherd.launch_errors import NOT_STARTED
 from peercron.execution.shepherd.memory_limit import MemoryLimit
 from peercron.execution.shepherd.process_groups import ProcessGroups
 from peercron.execution.shepherd.resource_usage import Usage, cpu_ms_of
-from peercron.execution.shepherd.script_file import write_script
+from peercron.execution.shepherd.script_file import write_ruby_preamble, write_script
 from peercron.execution.shepherd.script_folders import ScriptFolder
 from peercron.execution.shepherd.spawn import CannotSpawn, can_spawn, spawn_command
 from peercron.execution.shepherd.users import explain_sandbox
@@ -129,7 +129,7 @@ class Shepherd:
         self._error_pipe = -1
         self._childless = False
         self._result_files: StepResult | None = None
-        self._authorities: AttemptFile | None = None
+        self._files: list[AttemptFile | None] = []
         self._script: ScriptFolder | None = None
         #: The folder with the files that the script has written beside itself. Empty: none.
         self._kept_folder = ""
@@ -201,8 +201,8 @@ class Shepherd:
             if self._done is not None:
                 self._end_without_exit(self._done)
         self._groups.release()
-        if self._authorities:
-            self._authorities.remove()
+        for file in filter(None, self._files):
+            file.remove()
         if self._script:
             self._kept_folder = self._script.close(is_in_use=self._released)
         self._report_result()
@@ -265,7 +265,7 @@ class Shepherd:
         self._result_files = StepResult(self._launch, self._context.records)
         self._launch["variables"] |= self._result_files.variables
         self._script = write_script(self._launch, self._context.records)
-        self._authorities = write_authorities(self._launch, self._context.records)
+        self._files = [write(self._launch, self._context.records) for write in (write_ruby_preamble, write_authorities)]
         if self._death_signal is None or not can_spawn(self._launch) or not self._spawn_command(self._death_signal):
             self._fork_command()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from typing import Final
 
@@ -19,11 +20,14 @@ _OWN_FOLDER: Final = re.compile(
     r"|__DIR__|__dirname|require_relative|import\.meta\.(?:url|dirname)|\$PSScriptRoot"
     r"|require\(['\"]\.\.?/|from ['\"]\.\.?/"
 )
-#: Matches a path that begins with a dot, and a file that a script includes without naming a folder.
+#: Matches a path that begins with a dot, and a file without a folder that a script includes, opens or writes.
 _RELATIVE_PATH: Final = re.compile(
-    r"[\s=\"'(]\.\.?/[\w.$]|\n(?:source|\.) +[\"']?[\w.]"
-    r"|(?:require|include)(?:_once)?[ (]{1,3}['\"][\w.-]+\.p(?:hp|l)\b"
+    r"[\s=\"'(]\.\.?/[\w.$]|= ?[\"']\.[\"']|\bfind \. |\$\(pwd\)|\$\{?PWD|getcwd\(|\.cwd\("
+    r"|\n(?:source|\.) +[\"']?[\w.]|(?:require|include)(?:_once)?[ (]{1,3}['\"][\w.-]+\.p(?:hp|l)\b"
+    r"|\b(?:open|Path|scandir|listdir)\([\"'][\w.-]+[/\"']|\btar -?[a-z]{1,6}f \w|\bmkdir (?:-p )?\w"
+    r"|\n(?!return|if|while|assert)[\w/][^\n\"'(=]* >>? ?[A-Za-z][\w./-]*(?=\n| 2>)"
 )
+_IMPORT: Final = re.compile(r"import ([\w., ]+)|from (\w+)[\w.]* import ")
 _OWN_LOCK: Final = re.compile(
     rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|\d< ?\"?{_OWN_PATH}|pidof [^\n]{{0,30}}-x|flock[ (]{{1,3}}DATA"
 )
@@ -57,7 +61,7 @@ _BASH: Final = re.compile(
 
 
 def notes_on_script(script: str, *, name: str, has_cwd: bool) -> Iterator[str]:
-    """Yield notes on a script, whose file has this name. They quote nothing, because a line may hold a secret."""
+    """Yield notes on a script, whose file has this name. They quote no line, because it may hold a secret."""
     lines = [line.strip()[:LINE_CHARS_MAX] for line in script.split("\n")]
     code = "".join(["\n" if line.startswith(("#", "//")) else f"\n{line}" for line in lines])
     if not script.startswith("#!") and (interpreter := _likely_interpreter(code, name)):
@@ -75,6 +79,8 @@ def notes_on_script(script: str, *, name: str, has_cwd: bool) -> Iterator[str]:
             f"line {number} has a relative path, but a run starts in its user's home directory, and the files beside "
             "the script do not travel; set `cwd`, or use absolute paths"
         )
+    if script.startswith("#!") and "python" in lines[0] and (module := _foreign_module(lines)):
+        yield f"it imports {module}, which must be installed on the hosts: the files beside the script do not travel"
     if number := _line_of(_OWN_LOCK, code):
         yield f"line {number} looks for other runs of its file, but each has its own copy; use `overlap` or `lock`"
 
@@ -83,6 +89,15 @@ def _line_of(pattern: re.Pattern[str], code: str) -> int:
     """Return the number of the first line that matches, or 0. Each line of `code` begins with a line end."""
     found = pattern.search(code)
     return code.count("\n", 0, found.end()) if found else 0
+
+
+def _foreign_module(lines: list[str]) -> str:
+    """Return the first module that a Python script imports and that does not come with Python, or ""."""
+    for found in filter(None, map(_IMPORT.match, lines)):
+        for module in re.findall(r"(?:^|,) *(\w+)", found[1] or found[2]):
+            if module not in sys.stdlib_module_names and module != "peercron":
+                return str(module)
+    return ""
 
 
 def _likely_interpreter(code: str, name: str) -> str:

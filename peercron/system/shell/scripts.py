@@ -8,6 +8,8 @@ from typing import Final
 from peercron.system.text.decoding import with_newlines
 
 DEFAULT_INTERPRETER: Final = "/bin/sh"
+#: In the reason of an attempt, a folder follows these words.
+KEPT_FILES: Final = "the files beside the script are kept for now in "
 _BLANKS: Final = re.compile(r"[ \t]+")
 #: Matches the options of env(1) that make it split the rest of the line itself, with quotes.
 _SPLITS_ITSELF: Final = re.compile(r"-[iv]*S|--split-string")
@@ -51,3 +53,8 @@ def script_summary(script: str) -> str:
     """
     count = script.count("\n")
     return f"script of {count} line{'s' * (count != 1)} for {' '.join(interpreter_of(script))}"
+
+
+def note_on_kept_files(reason: str) -> str:
+    """Return the part of an attempt's reason that says where its files are, or ""."""
+    return next((part for part in reason.split("; ") if part.startswith(KEPT_FILES)), "")

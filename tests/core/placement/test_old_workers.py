@@ -19,7 +19,6 @@ def test_a_run_of_a_script_names_the_workers_that_are_too_old():
 
 
 def test_the_name_of_a_script_keeps_no_worker_from_it():
-    state = with_workers("new")
-    done(state, opening("old", level=5))
+    state = with_workers("old", level=5)
     run_on_workers(state, task=CommandTask(script="date\n", script_name="a.sh"), mode=Mode.PARALLEL)
-    assert busy_names(state) == ["new", "old"]
+    assert busy_names(state) == ["old"]

@@ -19,7 +19,17 @@ LINES = {
         "require __DIR__ . '/a.php';",
         "const a = require('./a');",
     ],
-    "has a relative path": ["./other.sh", "source lib.sh", ". .env", 'open("../a")', "include 'config.php';"],
+    "has a relative path": [
+        "./other.sh",
+        "date > today",
+        'LOGS="."',
+        "tar -cf a.tar /etc",
+        'open("data/a")',
+        "source lib.sh",
+        ". .env",
+        'open("../a")',
+        "include 'config.php';",
+    ],
     "looks for other runs": ['exec 9<"$0"', 'flock -n "$0" true', "pidof -o %PPID -x a.sh"],
 }
 
@@ -39,6 +49,7 @@ def test_a_note_names_the_line(line, words):
     [
         'exec 9>"/run/$(basename "$0").lock"\nflock 9\n',
         "echo \"usage: $0 ${0##*/}\"; awk '{print $0}'\n",
+        "date > /var/a 2>&1\necho 'a > b'\ntar cf - /etc\n",
         "cd /srv\n./manage.py clean\n",
         ". /etc/default/a\npython3 - <<E\nimport os\nE\n",
         "#!/usr/bin/python3\nprint(Path(__file__).name)\n",
@@ -67,3 +78,9 @@ def test_a_relative_path_is_right_with_a_directory():
 def test_another_language_needs_its_first_line(script, name, interpreter):
     (note,) = notes(script, name)
     assert note.endswith(f"#!/usr/bin/env {interpreter}")
+
+
+@pytest.mark.parametrize("line", ["import os.path as p, helpers", "from helpers.db import dump"])
+def test_a_module_that_python_lacks_may_be_a_neighbour(line):
+    (note,) = notes(f"#!/usr/bin/env python3\nfrom pathlib import Path\n{line}\n")
+    assert note.startswith("it imports helpers,")
