@@ -54,7 +54,7 @@ def _state_of_slot(state: ClusterState, row: BackfillRow, nth: int) -> RunState:
 def _state(state: ClusterState, row: BackfillRow) -> BackfillState:
     if not row.ended_ms:
         return "paused" if holds_backfills(state, state.jobs[row.job_uid]) and not row.cancelled else "running"
-    is_undone = any(code_of(why) == "slot_left_schedule" for _, why in row.left_out)
+    is_undone = any(code_of(why) in ("slot_left_schedule", "calendar_cannot_move") for _, why in row.left_out)
     if not is_undone and all(outcome in (RunState.SUCCEEDED, RunState.SKIPPED) for outcome in row.outcomes):
         return "succeeded"
     return "cancelled" if row.cancelled else "failed"

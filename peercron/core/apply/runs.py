@@ -391,7 +391,7 @@ def _hold_back(state: ClusterState, job: Job, in_turn: list[str]) -> None:
             continue
         if run.id in state.unplaced:
             _leave_queues(state, run)
-        reason = WAITS_FOR_FLOWS if waits_for_flow(state, run) else behind
+        reason: str = WAITS_FOR_FLOWS if waits_for_flow(state, run) else behind
         reason = backfill_hold(state, job, run) or reason
         if run.reason != reason and not is_under_way(run):
             state.runs[run.id] = replace(run, reason=stored(state.level, reason))

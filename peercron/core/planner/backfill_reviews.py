@@ -6,24 +6,34 @@ from contextlib import suppress
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import ReviewBackfill
+from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.planner.constants import AT_ONCE, REST_MS
 from peercron.core.queries.admission import waiting_backfills
 from peercron.core.reasons import coded, stored
+from peercron.core.schedule.calendars import day_of
 from peercron.core.schedule.job_slots import slots_of
+from peercron.core.schedule.moved_slots import CANNOT_MOVE
 from peercron.core.schedule.slots import ScheduleError
 from peercron.core.timer_queue import TimerQueue
 
 
 def review_of(state: ClusterState, row: BackfillRow) -> ReviewBackfill:
     """Return the command that skips the live slots which a new backfill would not offer. Raises ScheduleError."""
-    job, cursor, left_out = state.jobs[row.job_uid], state.cursors[row.job_uid], []
+    job, left_out = state.jobs[row.job_uid], []
     for nth, slot_ms in enumerate(row.slots):
-        if f"{row.id}-{nth}" in state.runs:
-            slot = next(slots_of(job, cursor, state.calendars, slot_ms - 1), None)
-            if why := slot.left_out if slot is not None and slot.at_ms == slot_ms else coded("slot_left_schedule"):
-                left_out.append((nth, stored(state.level, why)))
+        if f"{row.id}-{nth}" in state.runs and (why := _why_left_out(state, job, slot_ms)):
+            left_out.append((nth, stored(state.level, why)))
     return ReviewBackfill(row.id, row.edited_index, tuple(left_out))
+
+
+def _why_left_out(state: ClusterState, job: Job, slot_ms: int) -> str:
+    slot = next(slots_of(job, state.cursors[job.uid], state.calendars, slot_ms - 1), None)
+    if slot is None or slot.at_ms != slot_ms:
+        return coded("slot_left_schedule")
+    if slot.left_out and job.definition.move is not None:  # its work is still wanted, but a slot with a run is pinned
+        return coded(CANNOT_MOVE, day_of(job.definition.trigger, slot_ms).isoformat())
+    return slot.left_out
 
 
 class BackfillPlanner:

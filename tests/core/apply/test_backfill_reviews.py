@@ -7,7 +7,7 @@ import pytest
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import MoveJob, PauseJob, PutJob
 from peercron.core.commands.runs import Backfill, CancelBackfill
-from peercron.core.model.policies import Concurrency, Mode, Overlap, Require
+from peercron.core.model.policies import Concurrency, Mode, Move, Overlap, Require
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.slot_outcomes import slots_before_joins
@@ -135,3 +135,12 @@ def test_a_new_join_is_backfilled_without_the_jobs_before_it():
     cluster.must(Backfill("default/a", SLOTS, judged_index=cluster.state.index))
     assert [ran(cluster, name) for name in ("a", "c", "join")] == [list(SLOTS)] * 3
     assert not slots_before_joins(cluster.state, [job(cluster.state, "a")], SLOTS)
+
+
+@pytest.mark.parametrize("move", Move)
+def test_a_backfill_does_not_succeed_without_a_slot_that_should_have_moved(move):
+    cluster = backfilling(step("b", "a"), move=move)
+    cluster.must(CLOSE_TUESDAY)
+    assert (ran(cluster), view(cluster)["state"]) == ([MON, WED], "failed")
+    cluster.type(f"peercron run retry {view(cluster)['slots'][1]['run']}")
+    assert ran(cluster, "b") == [MON, WED, TUE]

@@ -97,6 +97,7 @@ def test_the_run_of_an_item_has_the_parameters_of_its_job() -> None:
         params=(("who", "me"),),
         delivery=state.last_token,
         revision_number=1,
+        given_count=0,
     )
 
 

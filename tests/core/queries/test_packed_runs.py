@@ -52,7 +52,11 @@ def test_a_packed_run_is_unpacked_unchanged(name: tuple[str, int, bool], row: Ru
     newer = [row.params, row.not_before_ms, row.cause, row.delivery, row.parent, row.shard, row.member]
     newer += [row.shards, shards, row.barrier_by_ms, row.opened_ms, row.posted, row.payload_bytes, row.flow]
     newer += [row.absent, row.earlier, row.revision_number]
-    newer = _without_defaults([*newer, row.is_repair, row.is_forced, row.origin, row.done_by, row.failed_on])
+    newer += [row.is_repair, row.is_forced, row.origin, row.done_by, row.failed_on]
+    if row.inherited is not None:
+        newer += [row.given_count, row.inherited]
+    else:
+        newer = _without_defaults(newer) if row.given_count == -1 else [*newer, row.given_count]
     plain = json.dumps([*fields, int(row.cancel_requested), *newer], separators=(",", ":"), ensure_ascii=False)
     assert packed == plain.encode()
 
