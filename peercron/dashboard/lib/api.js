@@ -145,9 +145,9 @@ const stale = (path) =>
 const responses = new Map();
 
 /** Send a GET request and return its text. @param {string} path @param {AbortSignal} [signal] */
-export async function readText(path, signal) {
+export async function readText(path, signal, timeout = TIMEOUT_MS) {
   const known = responses.get(path);
-  const response = await send(stale(path), { signal, headers: known ? { "If-None-Match": known.etag } : {} });
+  const response = await send(stale(path), { signal, headers: known ? { "If-None-Match": known.etag } : {} }, timeout);
   const text = known && response.status === 304 ? known.text : await textOf(response, signal);
   const etag = response.headers.get("ETag");
   responses.delete(path);
@@ -160,9 +160,10 @@ export async function readText(path, signal) {
  * Send a GET request and return its JSON.
  * @param {string} path
  * @param {AbortSignal} [signal]
+ * @param {number} [timeout]
  * @returns {Promise<any>} the caller names its type from the namespace Api
  */
-export const read = async (path, signal) => withTimesOfPage(jsonOf(await readText(path, signal)));
+export const read = async (path, signal, timeout) => withTimesOfPage(jsonOf(await readText(path, signal, timeout)));
 
 /** Rewrite the times in each `reason` of a response, so that the page has one notation. @param {any} value */
 function withTimesOfPage(value) {

@@ -5,7 +5,7 @@ import { orProblem, part, query, read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
 import { quoted } from "../lib/text.js";
-import { HOUR } from "../lib/time.js";
+import { HOUR, inNotation } from "../lib/time.js";
 import { Log } from "../log/log.js";
 import { OutputParser, textOf } from "../log/parser.js";
 import { patternOf } from "../log/search.js";
@@ -19,6 +19,8 @@ import { filter, LOGS_MAX, PERIODS, runsHeader } from "./list.js";
 
 /** Each search reads the outputs on all nodes, so it waits for a pause in the typing. */
 const TYPING_MS = 400;
+/** A node may need this long to ask the other members, and to fetch outputs from workers. */
+const SEARCH_MS = 45000;
 
 /** @param {string} ids of runs, separated by commas; empty: the search */
 export const logsView = (ids) => (ids ? besideEachOther(ids.split(",").slice(0, LOGS_MAX)) : search());
@@ -39,10 +41,8 @@ function search() {
       if (isTyping) await new Promise((resolve) => setTimeout(resolve, TYPING_MS));
       signal.throwIfAborted();
       isTyping = false;
-      return {
-        text,
-        found: text ? await orProblem(read(`/v1/logs${query({ text, since: param("since") })}`, signal)) : null,
-      };
+      const path = `/v1/logs${query({ text, since: param("since") })}`;
+      return { text, found: text ? await orProblem(read(path, signal, SEARCH_MS)) : null };
     },
     draw({ text, found }) {
       const start = empty({
@@ -72,7 +72,7 @@ const shown = (line) => textOf(new OutputParser().write(`${line}\n`).flat());
 function gapLine({ job, run, node, outputs, why }) {
   const logs = outputs === 1 ? "a log" : outputs ? `${outputs} logs` : "logs";
   const owner = (job || run) && [" of ", nameLink(job || run, run ? href("run", run) : href("job", job))];
-  return h("div", {}, `Not searched: ${logs}`, owner, node && ` on ${node}`, `: ${why}.`);
+  return h("div", {}, `Not searched: ${logs}`, owner, node && ` on ${node}`, `: ${inNotation(why)}.`);
 }
 
 /** @param {string} text @param {Api.FoundLines} found */
