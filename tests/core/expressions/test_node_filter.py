@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from peercron.core.expressions.node_filter import WhereError, filter_problem, matches, parse_filter
+from peercron.core.expressions.node_filter import WhereError, comparisons_of, filter_problem, matches, parse_filter
 from peercron.core.limits import WHERE_DEPTH_MAX, WHERE_LENGTH_MAX
 from peercron.core.model.members import MemberInfo
 from peercron.core.reasons import words
@@ -127,3 +127,9 @@ def test_tests_side_by_side_do_not_count_towards_the_nesting() -> None:
     beside = "dc == 'x' and " * WHERE_DEPTH_MAX
     assert filter_problem(beside + "dc == 'x'") == ""
     assert "nested more than" in words(filter_problem(beside + "not " * WHERE_DEPTH_MAX + "dc == 'x'"))
+
+
+def test_each_negation_turns_whether_a_comparison_excludes() -> None:
+    found = comparisons_of('not (dc == "a" or tag.b != "c") and name not in ("d", "e")')
+    assert found == [("dc", {"a"}, True), ("tag.b", {"c"}, False), ("name", {"d", "e"}, True)]
+    assert comparisons_of('dc == "a" and') == []
