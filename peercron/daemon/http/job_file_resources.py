@@ -92,9 +92,9 @@ async def resource_changes(
         notes: list[str] = []
         if change["action"] == "update" and isinstance(resource, DeclaredCalendar):
             previews += 1
-            command, now_ms = SetCalendar(resource.name, resource.rules), request.app[CLOCK].wall_ms()
+            edit, now_ms = SetCalendar(resource.name, resource.rules), request.app[CLOCK].wall_ms()
             is_examined = previews <= CALENDAR_PREVIEWS_MAX
-            notes += await notes_on_calendar(state, command, now_ms) if is_examined else ["its slots were not examined"]
+            notes += await notes_on_calendar(state, edit, now_ms) if is_examined else ["its slots were not examined"]
         scope = _SCOPES[type(resource)]
         if change["action"] != "unchanged" and Scope.JOBS in scopes and scope not in scopes:
             notes.append(f"only a token with scope {scope} can apply this")

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from peercron.alerts.services.pagerduty import event_of
+from peercron.core.apply import deleted_jobs
 from peercron.core.commands.alerts import SilenceAlerts
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PutJob
 from peercron.core.commands.message_queues import PutItem
@@ -66,6 +67,12 @@ class Cluster(WatchedCluster):
         message = self.send()
         events = [event_of("key", message, entry) for entry in message.entries] if message else []
         return [(event["event_action"], event["dedup_key"]) for event in events]
+
+
+@pytest.fixture
+def _no_returns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a job with the name of a deleted one be a new job."""
+    monkeypatch.setattr(deleted_jobs, "RETURNABLE_JOBS_MAX", 0)
 
 
 def _job(name: str, after: str) -> Definition:
@@ -246,6 +253,19 @@ def test_a_new_job_does_not_inherit_the_success_of_a_deleted_step(c) -> None:
     assert c.must(RetryFlow(flow_id)) == 3
 
 
+def test_the_success_of_a_step_that_has_returned_is_not_repeated(c) -> None:
+    c.apply(extract="", clean="extract")
+    c.begin()
+    c.succeed("extract")
+    (old,) = c.running("clean")
+    upgrade(c)
+    c.apply(extract="")
+    c.apply(extract="", clean="extract", load="clean")
+    c.must(finished(old))
+    assert (c.running("clean"), len(c.running("load"))) == ([], 1)
+
+
+@pytest.mark.usefixtures("_no_returns")
 def test_the_end_of_a_deleted_step_is_not_that_of_the_new_job_with_its_name(c) -> None:
     c.apply(extract="", clean="extract")
     flow_id = c.begin()
@@ -276,6 +296,7 @@ def test_the_last_step_keeps_params_and_results_when_the_first_job_is_renamed(c,
     assert (c.state.flows, c.open(), c.running("fetch")) == ({}, [], [])
 
 
+@pytest.mark.usefixtures("_no_returns")
 def test_a_new_first_job_under_the_old_name_does_not_adopt_the_live_flow(c) -> None:
     c.apply(extract="", clean="extract", load="clean")
     flow_id = c.begin()
@@ -352,6 +373,7 @@ def test_a_slot_knows_a_moved_upstream_job(c) -> None:
     assert c.seen_by("join")[1] == ["a2", "b"]
 
 
+@pytest.mark.usefixtures("_no_returns")
 def test_a_slot_does_not_take_the_end_of_a_deleted_job_for_that_of_a_new_one(c) -> None:
     c.apply(a="timed", b="timed", join="a b")
     c.wait()
