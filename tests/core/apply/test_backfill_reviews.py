@@ -6,6 +6,7 @@ import pytest
 
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import MoveJob, PauseJob, PutJob
+from peercron.core.commands.message_queues import ReceiveItems
 from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.model.policies import Concurrency, Mode, Move, Overlap, Require
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
@@ -144,3 +145,11 @@ def test_a_backfill_does_not_succeed_without_a_slot_that_should_have_moved(move)
     assert (ran(cluster), view(cluster)["state"]) == ([MON, WED], "failed")
     cluster.type(f"peercron run retry {view(cluster)['slots'][1]['run']}")
     assert ran(cluster, "b") == [MON, WED, TUE]
+
+
+def test_a_slot_goes_on_if_another_consumer_works_on_its_item():
+    cluster = backfilling(**QUEUE)
+    cluster.must(ReceiveItems("default", "q", 1, 60_000))
+    cluster.must(SetCalendar("closed", ("mon", "tue")))
+    cluster.settle()
+    assert [slot["state"] for slot in view(cluster)["slots"]] == ["queued", "skipped", "queued"]
