@@ -109,3 +109,10 @@ def _graph(state: ClusterState) -> FlowGraph:
     if state.flow_graph is None:
         state.flow_graph = FlowGraph()
     return state.flow_graph
+
+
+def flow_before_step(state: ClusterState, key: str, slot_ms: int) -> str:
+    """Return the id of a live flow of this slot that has yet to reach the job `key`, or ""."""
+    live = state.live_flows.get(state.job_uids[first_job(state, key)], ())
+    of_slot = (flow_id for flow_id in live if state.flows[flow_id].slot_ms == slot_ms)
+    return next((flow_id for flow_id in of_slot if key not in state.flow_steps.get(flow_id, ())), "")

@@ -27,7 +27,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
 from peercron.core.placement.shard_actions import SHARED
 from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.jobs_of_flow import first_job
+from peercron.core.queries.jobs_of_flow import first_job, flow_before_step
 from peercron.core.queries.joins import find_join_slot, has_schedule, job_of, outcomes_by_slot
 from peercron.core.queries.late_results import has_run_succeeded_late, has_succeeded_late, is_shard_done
 from peercron.core.queries.next_flow_steps import steps_to_retry
@@ -269,6 +269,8 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> SuggestedRepa
         if not end.run_id:
             return backfill_of_step(state, end.job_key, end.slot_ms, end.slot_ms)
         key, slot_ms = end.job_key, end.slot_ms
+    if flow_id := flow_before_step(state, key, slot_ms):  # a retry would overtake the steps before it
+        return Look(flow=flow_id)
     job, first = job_of(state, key), job_of(state, first_job(state, key))
     own, of_first = outcomes_by_slot(state, key).get(slot_ms), outcomes_by_slot(state, first.key).get(slot_ms)
     known = find_flow(state, flow_of_slot(state, job, own.run_id)) if own is not None else None

@@ -11,7 +11,7 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.planner.joins import waiting_join_slots
-from peercron.core.queries.jobs_of_flow import first_job
+from peercron.core.queries.jobs_of_flow import first_job, flow_before_step
 from peercron.core.queries.joins import has_schedule, job_of
 from peercron.core.queries.runs import live_runs
 from peercron.core.queries.unfinished_flows import Cause, is_merged
@@ -75,6 +75,7 @@ def _problem(state: ClusterState, found: Unfinished) -> ListedProblem:
     row = found.newest
     step = state.flow_steps.get(row.flow, {}).get(row.job_key)
     is_retried = row.flow in state.flows and (step is None or not step.ended_ms)
+    is_retried = is_retried or bool(flow_before_step(state, row.job_key, row.slot_ms))
     is_live = is_retried or any(run.slot_ms == row.slot_ms for run in live_runs(state, row.job_uid))
     is_stopped = found.cause is Cause.STOPPED
     # The params and results of a flow go with its first job, so no request could give them to the step.

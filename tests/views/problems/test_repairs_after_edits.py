@@ -22,7 +22,7 @@ from peercron.core.queries.runs import last_entry
 from peercron.core.queries.unfinished_flows import Cause
 from peercron.views.flows import flow_view
 from peercron.views.problems.advice import advice_for
-from peercron.views.problems.repairs import Backfill, RetryFlow, RetryRun
+from peercron.views.problems.repairs import Backfill, Look, RetryFlow, RetryRun
 from peercron.views.problems.run_repairs import repair_of_step
 from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, fired, internal_error, job, place
 from tests.core.invariants import violations
@@ -46,6 +46,23 @@ def test_a_step_that_was_skipped_in_the_flow_of_a_deleted_job_is_not_retried_wit
     skipped = SimpleNamespace(newest=row, cause=Cause.UPSTREAM, slots=1, by_hand=True, recovered=False)
     (problem,) = listed(state, unfinished=[skipped])
     assert (problem.is_open, advice_for(state, problem, 0).repair) == (False, None)
+
+
+def test_a_skipped_step_is_not_retried_while_the_repair_of_its_slot_is_on_the_way_to_it() -> None:
+    state = cluster("a")
+    done(state, ApplyJobs((definition("a", owner="file"), step("b", "default/a"), step("c", "default/b"))))
+    fired(state, NOW + SECOND, name="a")
+    fired(state, NOW + 2 * SECOND, name="a")  # `overlap` skips this slot, and its steps with it
+    uid = job(state, "c").uid
+    row = row_of_entry(state, uid, "default/c", last_entry(state, uid))
+    end_attempts(state, lambda run: False)
+    flow_id = done(state, runs.RunJob("default/a", again=f"{job(state, 'a').uid}/{row.slot_ms}")).value
+    place(state)
+    done(state, finished(state.runs[flow_id]))
+    assert [run.job_key for run in state.runs.values()] == ["default/b"]
+    assert repair_of_step(state, "default/c", row.slot_ms) == Look(flow=flow_id)
+    skipped = SimpleNamespace(newest=row, cause=Cause.UPSTREAM, slots=1, by_hand=False, recovered=False)
+    assert not any(problem.is_open for problem in listed(state, unfinished=[skipped]) if problem.row is row)
 
 
 @pytest.mark.parametrize(("every_ms", "is_repaired"), [(SECOND, True), (3 * SECOND, False)])
