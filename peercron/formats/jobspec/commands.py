@@ -78,7 +78,8 @@ def parts_of(command: ApplyJobs) -> Iterator[JobsPart]:
         )
 
     entries, size, number = list[Resource | Definition](), 0, 0
-    for entry in (*command.resources, *command.definitions):
+    # The resources of a request depend on the state. They come last, so a second try has each job in the same part.
+    for entry in (*command.definitions, *command.resources):
         added = (
             _size((entry, statuses.get(entry.key), moves_of(entry.key)))
             + PATTERN_WEIGHT * sum([len(declared.pattern) for declared in entry.declared_params])
