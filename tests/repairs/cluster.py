@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from datetime import datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -27,7 +28,8 @@ from peercron.daemon.http.app import serve
 from peercron.system.config.settings import load
 from tests.core.builders import info, internal_error
 from tests.daemon.http.conftest import FakeNode
-from tests.repairs.model import Model
+from tests.repairs.manual_slots import HOUR
+from tests.repairs.model import Judge
 from tests.reserved_ports import free_port
 
 NODES = ("n1", "n2", "n3")
@@ -36,7 +38,7 @@ NODES = ("n1", "n2", "n3")
 class Cluster:
     """Tells the model what each command has done: which runs began and ended, and what their attempts see."""
 
-    def __init__(self, folder: Path, model: Model, stack: ExitStack) -> None:
+    def __init__(self, folder: Path, model: Judge, stack: ExitStack) -> None:
         self.model, self.state, self.clock = model, ClusterState(), ManualClock(wall_ms=model.now)
         #: Returns how long an attempt takes, in milliseconds, and whether it fails.
         self.fate: Callable[[AttemptSpec], tuple[int, bool]] = lambda spec: (0, False)
@@ -144,6 +146,14 @@ class Cluster:
             self._set_clock(max(min(dues), self.model.now + 1))
             self.settle()
 
+    def wait_until_idle(self) -> None:
+        for _ in range(200):
+            self.settle()
+            if not self.model.live:
+                return
+            self.wait(5 * HOUR)
+        self.model.check(False, "each run ends", [*map(str, self.model.live.values())])
+
     def lose_leader(self, duration: int) -> None:
         """Let time pass without a leader. The next one knows only the state."""
         self._planner.close()
@@ -156,6 +166,13 @@ class Cluster:
 
 
 @contextmanager
-def cluster_for(model: Model) -> Iterator[Cluster]:
+def cluster_from(day: str, kind: type[Judge], title: str) -> Iterator[Cluster]:
+    """Yield a cluster whose story begins on this day, with a model of this kind. An error gets the story as a note."""
+    start = int(datetime.fromisoformat(f"{day}T00:00Z").timestamp()) * 1_000
+    model = kind(start + 7)  # people never act on the grid of the slots
     with ExitStack() as stack:
-        yield Cluster(Path(stack.enter_context(TemporaryDirectory())), model, stack)
+        try:
+            yield Cluster(Path(stack.enter_context(TemporaryDirectory())), model, stack)
+        except Exception as error:
+            error.add_note("\n".join([f"The story of {title}:", *model.log]))
+            raise

@@ -7,7 +7,7 @@
 5. A slot that was due before or after an edit runs, or gets an entry.
 6. A move changes only the name. The steps of a deleted job's flow keep its params and results, or are skipped.
 7. An attempt runs a pair of task and hosts that one revision had. If only the hosts were edited, it follows them.
-8. A backfill can be listed and cancelled, and waits while its job is paused.
+8. A backfill can be listed and cancelled, and waits while its job is paused. It starts no slot that an edit took away.
 """
 
 from __future__ import annotations
@@ -135,9 +135,25 @@ class Run:
         return f"{self.job.name} {text(self.slot)} ({self.id}, {self.request.kind if self.request else 'scheduled'})"
 
 
-class Model:
+class Judge:
+    """Keeps the time, the story so far, and how often each situation has occurred."""
+
     def __init__(self, now: int) -> None:
         self.start = self.now = now
+        self.log: list[str] = []
+        self.seen: Counter[str] = Counter()
+
+    def note(self, line: str) -> None:
+        self.log.append(f"{text(self.now)} {line}")
+
+    def check(self, holds: object, statement: str, detail: object) -> None:
+        if not holds:
+            raise Broken(statement, str(detail))
+
+
+class Model(Judge):
+    def __init__(self, now: int) -> None:
+        super().__init__(now)
         #: (uid, origin) -> what has happened.
         self.work: dict[tuple[str, int], Work] = defaultdict(Work)
         self.jobs: dict[str, Job] = {}
@@ -150,18 +166,8 @@ class Model:
         self.ended: list[Run] = []
         #: The request that the cluster is answering.
         self.request: Request | None = None
-        #: The story so far, and how often each situation has occurred.
-        self.log: list[str] = []
-        self.seen: Counter[str] = Counter()
         #: (kind, uid) of each open problem -> how many of the ended runs are too early to end it.
         self._problems: dict[tuple[str, str], int] = {}
-
-    def note(self, line: str) -> None:
-        self.log.append(f"{text(self.now)} {line}")
-
-    def check(self, holds: object, statement: str, detail: object) -> None:
-        if not holds:
-            raise Broken(statement, str(detail))
 
     # These methods record the jobs and calendars that people define.
 
@@ -332,6 +338,9 @@ class Model:
             )
         if run.request is not None and run.request.kind == "backfill":
             self.check(job.after or not job.is_paused, "a backfill waits while its job is paused", run)
+            if not job.after:
+                is_included = any(job.slots.get(origin, Slot(0, False)).runs for origin in self.run_slot(run).maybe)
+                self.check(is_included, "a backfill runs no excluded day", run)
             self.check(not run.request.is_cancelled, "a cancelled backfill starts nothing", run)
 
     def _check_task_and_host(self, run: Run, task: str, node: str) -> None:

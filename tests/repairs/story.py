@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import datetime
 from random import Random
 
-from tests.repairs.cluster import NODES, Cluster, cluster_for
+from tests.repairs.cluster import NODES, Cluster, cluster_from
 from tests.repairs.manual_slots import ANCHOR, DAY, GRID, HOUR, MINUTE, TRIGGER_KEYS, local, text
 from tests.repairs.model import Job, Model, Request
 
@@ -51,15 +50,8 @@ def play(seed: int) -> Counter[str]:
 
 @contextmanager
 def story_from(day: str, random: Random, title: str) -> Iterator[Story]:
-    """Yield a story that begins on this day. An error gets the story so far as a note."""
-    start = int(datetime.fromisoformat(f"{day}T00:00Z").timestamp()) * 1_000
-    model = Model(start + 7)  # people never act on the grid of the slots
-    with cluster_for(model) as cluster:
-        try:
-            yield Story(cluster, random)
-        except Exception as error:
-            error.add_note("\n".join([f"The story of {title}:", *model.log]))
-            raise
+    with cluster_from(day, Model, title) as cluster:
+        yield Story(cluster, random)
 
 
 class Story:
@@ -361,14 +353,6 @@ class Story:
 
     # The end.
 
-    def wait_until_idle(self) -> None:
-        for _ in range(200):
-            self.cluster.settle()
-            if not self.model.live:
-                return
-            self.cluster.wait(5 * HOUR)
-        self.model.check(False, "each run ends", [*map(str, self.model.live.values())])
-
     def repair_everything(self) -> None:
         model, cluster = self.model, self.cluster
         model.note("nothing fails any more")
@@ -377,7 +361,7 @@ class Story:
             if job.is_paused:
                 self.pause_or_resume(job)
         cluster.wait(model.last_due_instant() - model.now)
-        self.wait_until_idle()
+        cluster.wait_until_idle()
         for job in self.jobs():
             entries = cluster.ok("GET", f"jobs/{job.name}/ledger?limit=1000")["ledger"]
             model.check_entries(job, [entry["slot"] for entry in entries])
@@ -386,7 +370,7 @@ class Story:
             followed[repair["command"]] += 1
             is_endless = followed[repair["command"]] > 2 or followed.total() > 100
             model.check(not is_endless, "following report leaves nothing open", f"again and again: {repair['command']}")
-            self.wait_until_idle()
+            cluster.wait_until_idle()
         # Only time ends `flapping`, which leaves no work undone.
         wrong = [row for row in self.troubles() if row["wrong"] and row["what"] != "flapping"]
         excused = [f"default/{job.name}" for job in self.jobs() if job.family in model.beyond_repair()]

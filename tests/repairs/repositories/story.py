@@ -1,0 +1,334 @@
+"""Draws the weeks of two teams with Git, from a seed. `Story.play` raises `Broken` if the model objects."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import groupby
+from random import Random
+
+from tests.repairs.cluster import Cluster, cluster_from
+from tests.repairs.manual_slots import DAY, HOUR, MINUTE, text
+from tests.repairs.repositories.commits import GROUPS, NAMES, Author, Commit, definition, without
+from tests.repairs.repositories.model import Job, Model
+
+TODAY = "2027-04-28"
+#: Action -> its weight.
+ACTIONS = {
+    "wait": 12,
+    "lose_leader": 1,
+    "commit_edit": 5,
+    "commit_job": 3,
+    "commit_pause": 3,
+    "commit_calendar": 3,
+    "commit_rename": 1,
+    "commit_copy": 1,
+    "revert": 4,
+    "apply_some_files": 3,
+    "apply_again": 3,
+    "hot_fix": 2,
+    "pause_or_resume": 3,
+    "backfill": 5,
+    "retry": 2,
+    "run_by_hand": 2,
+    "put_item": 2,
+    "follow_report": 7,
+}
+ACTIONS_PER_STORY = 40
+#: An item is a dead letter after so many deliveries.
+DELIVERIES_MAX = 5
+REPAIRS_MAX = 40
+
+
+def play(seed: int) -> Counter[str]:
+    """Play the story of a seed, and return how often each situation has occurred."""
+    with story_of(seed, f"seed {seed}") as story:
+        story.play()
+    return +story.model.seen
+
+
+@contextmanager
+def story_of(seed: int, title: str) -> Iterator[Story]:
+    with cluster_from(TODAY, Model, title) as cluster:
+        yield Story(cluster, Random(seed))
+
+
+class Story:
+    def __init__(self, cluster: Cluster, random: Random) -> None:
+        self.cluster, self.model, self.random, self.author = cluster, cluster.model, random, Author(random)
+        #: Owner -> the commits of its repository, oldest first.
+        self.commits: dict[str, list[Commit]] = {owner: [] for owner in NAMES}
+        self.items: list[str] = []
+        drawn = {name for group in random.sample(GROUPS, 2) for name in group}
+        self.names = {owner: [name for name in names if name in drawn] for owner, names in NAMES.items()}
+
+    def play(self) -> None:
+        random, share = self.random, self.random.choice([0.1, 0.3, 0.6])
+        self.cluster.fate = lambda spec: (random.choice([0, 0, MINUTE, 3 * HOUR, 11 * HOUR]), random.random() < share)
+        for owner, names in self.names.items():
+            jobs = {name: self.author.job(name) for name in names if name not in self.model.jobs and self.chance(0.8)}
+            self.push(Commit(owner, jobs, self.days() if owner == "shop" else ()).only(jobs))
+        for action in random.choices([*ACTIONS], [*ACTIONS.values()], k=ACTIONS_PER_STORY):
+            getattr(self, action)()
+            self.cluster.settle()
+        self.repair_everything()
+
+    def send(self, method: str, path: str, body=None, *, may_be_refused: bool = False):
+        """Send a request, and return the answer, or None if it was refused."""
+        self.model.note(f"{method} {path} {body or ''}")
+        status, answer = self.cluster.request(method, path, body)
+        if status >= 300:
+            assert may_be_refused, answer
+            self.model.note(f"    refused: {answer}")
+        return answer if status < 300 else None
+
+    def did(self, what: str) -> None:
+        self.model.seen[what] += 1
+
+    def chance(self, share: float) -> bool:
+        return self.random.random() < share
+
+    def days(self) -> tuple[str, ...]:
+        return tuple(sorted({text(self.model.now + self.random.randint(-4, 1) * DAY)[:10] for _ in range(2)}))
+
+    def head(self) -> Commit:
+        return self.commits[self.random.choice([owner for owner, names in self.names.items() for _ in names])][-1]
+
+    def some(self, choices):
+        """Return a list with one of the choices, or an empty one if there is none."""
+        choices = [*choices]
+        return self.random.sample(choices, min(1, len(choices)))
+
+    # Applying a commit.
+
+    def push(self, commit: Commit) -> None:
+        """Commit and apply. If that is refused, the team may insist, or drop the commit."""
+        prune = self.chance(0.8)
+        if self.apply(commit, prune=prune) or (self.chance(0.5) and self.apply(commit, prune=prune, take_over=True)):
+            self.commits[commit.owner].append(commit)
+
+    def apply(self, commit: Commit, *, prune: bool = True, take_over: bool = False) -> bool:
+        """Plan and apply a commit. Returns False if the cluster refuses it, as the rules allow."""
+        model, document = self.model, commit.document()
+        query = f"?prune={int(prune)}" + "&take_over=1" * take_over
+        status, plan = self.cluster.request("POST", f"plan{query}", document)
+        names = model.overwritten(commit)
+        if status >= 300:
+            model.check((names and not take_over) or self.is_bad_rename(commit), "a good commit is applied", plan)
+            answer = self.send("POST", f"apply{query}", document, may_be_refused=True)
+            model.check(answer is None, "plan and apply agree", plan)
+            self.did("a rename is refused" if not names else f"a foreign {_kind(names[0])} is refused")
+        else:
+            model.check(take_over or not names, "no owner overwrites another in silence", names)
+            self.check_plan(commit, {each["job"].partition("/")[2]: each for each in plan["changes"]}, prune=prune)
+            absent = commit.jobs.keys() - model.jobs.keys()
+            model.apply(commit, prune=prune, take_over=take_over)
+            self.send("POST", f"apply{query}", document)
+            model.seen["take over"] += bool(names)
+            for name in sorted(absent):
+                self.check_past(model.jobs[name])
+        model.check_export(self.cluster.ok("GET", "export"))
+        return status < 300
+
+    def is_bad_rename(self, commit: Commit) -> bool:
+        """Return True in the cases of docs/reference/file-rules.md in which a rename, or its revert, is refused."""
+        model, renamed = self.model, self.model.jobs.get("sweep")
+        busy = [run.job for run in model.live.values()]
+        was_moved = renamed is not None and any(table["name"] == "tidy" for table in renamed.revisions)
+        is_outdated = was_moved and renamed.owner == commit.owner and "tidy" in commit.jobs.keys() - model.jobs.keys()
+        return is_outdated or any(job in busy or name in model.jobs for name, job in model.moves(commit).items())
+
+    def check_plan(self, commit: Commit, changes: dict[str, dict], *, prune: bool) -> None:
+        model = self.model
+        for job in model.pruned(commit) if prune else ():
+            live, named = {run.id for run in model.live.values() if run.job is job}, changes[job.name].get("live_runs")
+            model.check(set(named or ()) == live, "plan names the runs that it would cancel", (job.name, named))
+            self.did("prune a live run" if live else "prune")
+        for name in sorted(commit.jobs.keys() & model.jobs.keys()):
+            job, table, change = model.jobs[name], commit.jobs[name], changes[name]
+            is_same = (job.owner, job.table, job.pause) == (commit.owner, definition(table), job.pause_after(table))
+            model.check(is_same == (change["action"] == "unchanged"), "plan shows each change", change)
+            if job.pause == "hand" and not table.get("paused"):
+                model.check("pause" in str(change.get("notes")), "plan notes a pause by hand", change)
+
+    def check_past(self, job: Job) -> None:
+        """Check that a job has its own ledger and revisions, and not those of another job of its name."""
+        ledger = self.cluster.ok("GET", f"jobs/{job.name}/ledger?limit=1000")["ledger"]
+        successes = [entry["slot"] for entry in ledger if entry["outcome"] == "succeeded"]
+        wanted = [run.slot for run in self.model.ended if run.job is job and run.outcome == "succeeded"]
+        self.model.check(sorted(successes) == sorted(wanted), "a job returns with its past", f"{job.name}: {ledger}")
+        rows = self.cluster.ok("GET", f"jobs/{job.name}/revisions")["revisions"]
+        paths = [f"jobs/{job.name}/revisions/{number}" for number in sorted(row["number"] for row in rows)]
+        tasks = _tasks(self.cluster.ok("GET", path)["definition"] for path in paths)
+        self.model.check(tasks == _tasks(job.revisions), "a job returns with its past", f"{job.name}: {tasks}")
+
+    # The work of the teams.
+
+    def commit_edit(self) -> None:
+        commit = self.head()
+        for table in [table for table in commit.jobs.values() if self.chance(0.5)]:
+            commit = commit.with_job(self.author.edited(table))
+        self.push(commit)
+
+    def commit_job(self) -> None:
+        """Add a job, or remove one with the steps after it."""
+        commit = self.head()
+        missing = [name for name in self.names[commit.owner] if name not in commit.jobs]
+        missing = [name for name in missing if name != "tidy" or "sweep" not in commit.jobs]
+        if missing and self.chance(0.7):
+            commit = commit.with_job(self.author.job(self.random.choice(missing)))
+            self.push(commit.only(commit.jobs))
+        else:
+            self.push(commit.only(commit.jobs.keys() - set(self.some(commit.jobs))))
+
+    def commit_pause(self) -> None:
+        commit = self.head()
+        for table in [table for table in commit.jobs.values() if self.chance(0.4)]:
+            key = self.random.choice([{}, {"paused": True}, {"paused": False}])
+            commit = commit.with_job(without(table, "paused") | key)
+        self.push(commit)
+
+    def commit_calendar(self) -> None:
+        if any("calendar" in job.table for job in self.model.jobs.values()):
+            self.push(self.commits["shop" if self.chance(0.85) else "crm"][-1]._replace(closed=self.days()))
+
+    def commit_rename(self) -> None:
+        commit = self.commits["shop"][-1]
+        if "tidy" in commit.jobs:
+            table = commit.jobs["tidy"] | {"name": "sweep", "moved_from": "tidy"}
+            self.push(commit.only(commit.jobs.keys() - {"tidy"}).with_job(table))
+
+    def commit_copy(self) -> None:
+        """Hand a job to the other team."""
+        source, target = (self.commits[owner][-1] for owner in self.random.sample([*NAMES], 2))
+        if "backup" in source.jobs:
+            self.push(target.with_job(source.jobs["backup"]))
+            self.push(source.only(source.jobs.keys() - {"backup"}))
+
+    def revert(self) -> None:
+        for commit in self.some(self.commits[self.head().owner][-3:-1]):
+            self.push(commit)
+            self.did("revert")
+
+    def apply_some_files(self) -> None:
+        """With --prune, this is the mistake that deletes the jobs of the other files."""
+        commit = self.head()
+        self.apply(commit.only(name for name in commit.jobs if self.chance(0.6)), prune=self.chance(0.7))
+        self.did("apply some files")
+
+    def apply_again(self) -> None:
+        self.apply(self.head())
+
+    # The work of the operators.
+
+    def wait(self) -> None:
+        self.cluster.wait(self.random.choice([10 * MINUTE, 2 * HOUR, 7 * HOUR, 13 * HOUR, DAY]))
+
+    def lose_leader(self) -> None:
+        self.model.note("the leader is lost")
+        self.cluster.lose_leader(self.random.choice([0, 5 * HOUR, DAY]))
+
+    def hot_fix(self) -> None:
+        for job in self.some(self.model.jobs.values()):
+            job.revise(self.author.edited(job.table))
+            self.send("PUT", f"jobs/{job.name}", job.table)
+            self.model.check_export(self.cluster.ok("GET", "export"))
+            self.did("hot fix")
+
+    def pause_or_resume(self) -> None:
+        paused = [job for job in self.model.jobs.values() if job.pause]
+        for job in self.some(paused if self.chance(0.4) else self.model.jobs.values()):
+            self.set_pause(job, "hand" if not job.pause or self.chance(0.3) else "")
+
+    def set_pause(self, job: Job, pause: str) -> None:
+        job.pause = pause
+        self.send("POST", f"jobs/{job.name}:{'pause' if pause else 'resume'}", {})
+
+    def scheduled_jobs(self) -> list[Job]:
+        return [job for job in self.model.jobs.values() if "schedule" in job.table]
+
+    def backfill(self) -> None:
+        for job in self.some(job for job in self.scheduled_jobs() if "calendar" in job.table or self.chance(0.5)):
+            self.send_backfill(job.name, text(self.model.now - self.random.randint(2, 4) * DAY), text(self.model.now))
+
+    def send_backfill(self, name: str, first: str, last: str) -> None:
+        self.model.is_backfill = True
+        self.send("POST", f"jobs/{name}:backfill", {"from": first, "to": last}, may_be_refused=True)
+        self.model.is_backfill = False
+
+    def retry(self) -> None:
+        failed = [run for run in self.model.ended if run.outcome == "failed"]
+        for run in self.some(failed[-6:] + [run for run in failed if run.slot in run.job.typed]):
+            self.send("POST", f"runs/{run.id}:retry", {}, may_be_refused=True)
+
+    def run_by_hand(self) -> None:
+        """Type a new value, the present default, or nothing. Such a run has no partner in a join."""
+        self.cluster.wait(1)  # the instant is the name of its slot
+        for job in self.some(job for job in self.scheduled_jobs() if job.name not in ("orders", "rates")):
+            typed = self.random.choice([{"db": self.author.word("typed")}, job.table.get("params", {}), {}])
+            job.typed[self.model.now] = typed
+            self.send("POST", f"jobs/{job.name}:run", {"params": typed}, may_be_refused=True)
+
+    def put_item(self) -> None:
+        self.items.append(self.author.word("item"))
+        self.send("POST", "queues/default/mail/items", {"payload": self.items[-1]})
+
+    def follow_report(self) -> bool:
+        """Send one of the requests that `report` names. Returns False if it names none."""
+        rows = self.cluster.ok("GET", f"report?since={text(self.model.start - 5 * DAY)}")["troubles"]
+        kinds = ("backfill", "retry_flow", "retry_run")
+        for repair in self.some(row["repair"] for row in rows if row.get("repair", {}).get("kind") in kinds):
+            self.model.note(f"report: {repair['command']}")
+            if repair["kind"] == "backfill":
+                self.send_backfill(repair["job"].partition("/")[2], repair["first_slot"], repair["last_slot"])
+            elif repair["kind"] == "retry_flow":
+                self.send("POST", f"flows/{repair['flow']}:retry", {}, may_be_refused=True)
+            else:
+                body = {"alone": repair.get("alone", False)}
+                self.send("POST", f"runs/{repair['run']}:retry", body, may_be_refused=True)
+            self.did(f"follow report: {repair['kind']}")
+            return True
+        return False
+
+    # The end.
+
+    def repair_everything(self) -> None:
+        """Apply each last commit, and backfill all days. Then all work is done, and nothing was done twice."""
+        model, first = self.model, self.model.start - 2 * DAY
+        model.note("nothing fails any more")
+        self.cluster.fate = lambda spec: (0, False)
+        for commits in filter(None, self.commits.values()):
+            self.apply(commits[-1], take_over=True)
+        for job in [job for job in model.jobs.values() if job.pause]:
+            self.set_pause(job, "")
+        self.cluster.wait_until_idle()
+        self.cluster.wait(HOUR)  # an item may be in its pause
+        self.cluster.wait_until_idle()
+        last = model.now
+        for job in self.scheduled_jobs():
+            self.send_backfill(job.name, text(first), text(last))
+        self.cluster.wait_until_idle()
+        for job in [job for job in model.jobs.values() if job.name != "invoice"]:
+            undone = [text(slot) for slot in model.slots(model.first_job(job), first, last) if slot not in job.done]
+            model.check(not undone, "a backfill completes each slot", f"{job.name} {undone}")
+        for left in reversed(range(REPAIRS_MAX)):
+            if not self.follow_report():
+                break
+            model.check(left, "following report leaves nothing open", "it names repairs without end")
+            self.cluster.wait_until_idle()
+        if join := model.jobs.get("invoice"):  # it begins flows of its own, so `report` repairs its failures
+            undone = [text(slot) for slot in model.slots(model.jobs["orders"], first, last) if slot not in join.done]
+            model.check(not undone, "a join runs for each slot", undone)
+        for item in self.items if "mailer" in model.jobs else ():
+            is_settled = item in model.jobs["mailer"].done or model.deliveries[item] >= DELIVERIES_MAX
+            model.check(is_settled, "no item is lost", item)
+
+
+def _kind(name: str) -> str:
+    return "calendar" if name == "closed" else "job"
+
+
+def _tasks(tables) -> list[str]:
+    """Return the tasks of a job's revisions. Neighbours with the same task count once."""
+    return [task for task, _ in groupby(table["command"][-1] for table in tables)]

@@ -1,0 +1,42 @@
+"""A revert undoes a commit, whatever two teams do. `tests.repairs.repositories.model` has the rules."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from tests.repairs.model import Broken
+from tests.repairs.repositories import scenes
+from tests.repairs.repositories.mutants import MUTANTS
+from tests.repairs.repositories.story import play
+
+SEEDS, ALL_SEEDS = range(30), range(2_000)
+#: The first seeds must reach all of these.
+SITUATIONS = """
+    revert, apply some files, prune, prune a live run, hot fix, a job returns with successes,
+    a job returns with its pause, a pause ends with its key, a pause by hand meets paused = false,
+    a foreign job is refused, a foreign calendar is refused, take over, only the owner changes, a file renames a job,
+    moved_from names a job of the other owner, a repair has a new default, a repair has given params,
+    a step inherits a default, a waiting slot is excluded, a join runs, a job takes an item,
+    follow report: backfill, follow report: retry_run, follow report: retry_flow
+"""
+
+
+def test_the_first_stories_keep_the_rules_and_reach_all_situations() -> None:
+    seen = sum((play(seed) for seed in SEEDS), Counter())
+    assert {each.strip() for each in SITUATIONS.split(",")} - seen.keys() == set()
+
+
+@pytest.mark.parametrize("seed", [pytest.param(n, marks=pytest.mark.exhaustive) if n else n for n in ALL_SEEDS])
+def test_a_story_keeps_the_rules(seed: int) -> None:
+    play(seed)
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_the_model_notices_a_broken_rule(name: str) -> None:
+    mutant = MUTANTS[name]
+    scenes.play(mutant.scene)
+    with mutant.installed(), pytest.raises(Broken) as caught:
+        scenes.play(mutant.scene)
+    assert caught.value.statement == mutant.statement
