@@ -213,7 +213,7 @@ def test_a_script_has_its_name_on_a_worker_and_its_files_are_named(fleet, tmp_pa
     assert "note: script: line 1 looks for files beside" in once.stderr
     peercron(fleet, "job", "add", "dump", "--script", str(script))
     followed = peercron(fleet, "job", "run", "dump", "--follow")
-    peercron(fleet, "job", "delete", "dump", "--yes")
+    fleet.request("DELETE", "/v1/jobs/dump")
     for result in (once, followed):
         folder = result.stderr.split("kept for now in ")[1].split()[0]
         assert Path(folder, "bin/name").read_text() == "dump.sh\n"

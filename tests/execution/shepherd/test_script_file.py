@@ -53,6 +53,8 @@ async def test_the_first_line_chooses_the_interpreter(node: Harness) -> None:
     }
     if shutil.which("node"):
         scripts["#!/usr/bin/env node\nconsole.log('js')\n"] = "js\n"
+    if shutil.which("ruby"):
+        scripts["#!/usr/bin/env ruby\nputs 1\nwarn 2\n"] = "1\n2\n"
     for script, output in scripts.items():
         result = await node.run(CommandTask(script=script))
         assert (result.outcome.value, result.output_tail) == ("succeeded", output), script
@@ -163,9 +165,3 @@ async def test_a_filter_of_the_output_writes_all_its_lines(node: Harness, backgr
     script = '#!/bin/bash\nexec > >(while read l; do echo "$(date +%T) $l"; done)\nseq 301\n'
     result = await node.run(CommandTask(script=script, background=background))
     assert (result.output_tail.split()[-1], result.reason) == ("301", "")
-
-
-@pytest.mark.processes
-@pytest.mark.skipif(not shutil.which("ruby"), reason="needs ruby")
-async def test_ruby_prints_its_lines_in_their_order(node: Harness) -> None:
-    assert (await node.run(CommandTask(script="#!/usr/bin/env ruby\nputs 1\nwarn 2\n"))).output_tail == "1\n2\n"
