@@ -43,7 +43,7 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
     refused = _refusal(state, job, command)
     if refused is not None:
         return refused
-    if command.judged_index:
+    if command.judged_index and not (command.force and state.level in rules.BACKFILLS_FOLLOW_EDITS):
         wanted = _still_wanted(state, job, command)
     else:
         wanted = slots_to_run(state, job, command.slots, force=command.force)
@@ -65,6 +65,8 @@ def backfill(state: ClusterState, command: Backfill) -> Verdict:
 
 def _may_be_outdated(state: ClusterState, job: Job, command: Backfill) -> bool:
     """Return whether an edit may have come between the choice of the slots and this command."""
+    if job.definition.after:  # the slots of a join come from its ledger
+        return False
     has_calendars = job.definition.include or job.definition.exclude  # a calendar has no revision
     edited_index = state.index - 1 if has_calendars else job.revision
     return state.level in rules.BACKFILLS_FOLLOW_EDITS and 0 < command.judged_index < edited_index

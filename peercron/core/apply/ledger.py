@@ -19,10 +19,19 @@ from peercron.core.limits import (
     RUNS_KEPT_PER_JOB,
 )
 from peercron.core.model.flows import ALONE, End
+from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.admission import origin_in_ledger, result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
-from peercron.core.queries.packed_runs import is_of, pack_entry, pack_run
+from peercron.core.queries.packed_runs import (
+    has_outcome,
+    id_of_packed,
+    is_of,
+    is_of_request,
+    pack_entry,
+    pack_run,
+    unpack_run,
+)
 from peercron.core.queries.repeated_runs import is_repeated
 from peercron.core.reasons import coded, stored
 from peercron.core.row_copies import replace
@@ -123,6 +132,8 @@ def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> No
     if state.statistics is not None:
         state.statistics.repeated[is_repeated(state, run)] += 1
     before = state.ended_runs.get(run.job_uid, ())
+    if len(before) >= RUNS_KEPT_PER_JOB and not has_outcome(before[0], RunState.SUCCEEDED):
+        before = _without_an_unused_run(state, run, before)
     ended = (*before[-(RUNS_KEPT_PER_JOB - 1) :], pack_run(run))
     excess = sum(map(len, ended)) - RUNS_KEPT_BYTES // max(1, len(state.jobs))
     while excess > 0 and len(ended) > 1:
@@ -138,6 +149,19 @@ def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> No
         successes = [attempt for attempt in run.tries if attempt.state is AttemptState.SUCCEEDED]
         result = successes[-1].result if successes and run.state is RunState.SUCCEEDED else ""
         state.ended.append(End(run.job_key, run.id, run.slot_ms, run.state, run.flow, True, run.reason, result))
+
+
+def _without_an_unused_run(state: ClusterState, run: Run, ended: tuple[bytes, ...]) -> tuple[bytes, ...]:
+    """Drop the oldest run of a backfill that never began, if there is one, to make room for `run`.
+
+    A cancelled backfill has many of them. They must not push out a failed run, whose retry needs its shards and params.
+    """
+    for nth, packed in enumerate(ended):
+        if is_of_request(packed) and backfill_of(id_of_packed(run.job_uid, packed)):
+            old = unpack_run(run.job_uid, run.job_key, packed)
+            if not (old.attempts or old.ended) and state.level in rules.BACKFILLS_FOLLOW_EDITS:
+                return ended[:nth] + ended[nth + 1 :]
+    return ended
 
 
 def _pass_on_success(state: ClusterState, run: Run) -> None:

@@ -17,6 +17,8 @@ from peercron.core.queries.admission import done_by
 from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.joins import is_join, outcomes_by_slot, scheduled_jobs
 from peercron.core.queries.packed_runs import decided_ms_of
+from peercron.core.queries.runs import entries_of
+from peercron.core.schedule.job_slots import SlotRange
 from peercron.core.schedule.pairing import rarest
 
 #: Matches the id of a run that a request (m) or an event (e) has created, with the index of that command.
@@ -42,7 +44,7 @@ def live_slots(state: ClusterState, jobs: Iterable[Job]) -> set[int]:
 
 
 def slots_before_joins(state: ClusterState, jobs: Sequence[Job], slots: Sequence[int]) -> set[int]:
-    """Return the slots that are older than a join after these jobs, and for which that join has certainly not run.
+    """Return the slots that came before a join after these jobs was added, and for which it has certainly not run.
 
     `jobs`: the result of `jobs_of_slot`. Only a join that gets its slots from the first of them counts.
     """
@@ -55,10 +57,20 @@ def slots_before_joins(state: ClusterState, jobs: Sequence[Job], slots: Sequence
         leading = rarest(scheduled_jobs(state, join.key), state.calendars)
         if require is Require.ANY_SUCCEEDED or (leading is not None and leading.uid == jobs[0].uid):
             ended = outcomes_by_slot(state, join.key)
-            found |= {each for each in slots if each < join.created_ms and each not in ended} - live_slots(
-                state, [join]
-            )
+            added_ms = max(join.created_ms, join.returned_ms)
+            found |= {each for each in slots if each < added_ms and each not in ended} - live_slots(state, [join])
     return found
+
+
+def slots_of_join(state: ClusterState, join: Job, *, first_ms: int, last_ms: int, limit: int) -> SlotRange:
+    """Return the slots that a backfill of a join has: those for which it has had an attempt, by its ledger.
+
+    Any other slot lacks an upstream job, or has not been paired.
+    """
+    entries = [each for each in entries_of(state, join.uid) if first_ms <= each.slot_ms <= last_ms]
+    paired = {each.slot_ms for each in entries if not each.manual}
+    slots = sorted({each.slot_ms for each in entries if each.attempts} & paired)
+    return SlotRange(tuple(slots[:limit]), {}, slots[limit - 1] if len(slots) > limit else None)
 
 
 def has_succeeded(job_uid: str, outcomes: Sequence[Outcome]) -> bool:

@@ -5,17 +5,21 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.commands.calendars import SetCalendar
-from peercron.core.commands.jobs import MoveJob, PauseJob, PutJob
+from peercron.core.commands.jobs import DeleteJob, MoveJob, PauseJob, PutJob
 from peercron.core.commands.message_queues import ReceiveItems
-from peercron.core.commands.runs import Backfill, CancelBackfill
+from peercron.core.commands.runs import Backfill, CancelBackfill, RunJob
+from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.policies import Concurrency, Mode, Move, Overlap, Require
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.slot_outcomes import slots_before_joins
+from peercron.core.queries.runs import find_run
+from peercron.core.queries.slot_outcomes import slots_before_joins, slots_of_join
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
 from peercron.core.schedule.slots import ScheduleError
 from peercron.views.backfills import backfill_view
+from tests.core import builders
 from tests.core.apply.flows.nightly_cluster import DAY, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, finished, job
 
@@ -153,3 +157,36 @@ def test_a_slot_goes_on_if_another_consumer_works_on_its_item():
     cluster.must(SetCalendar("closed", ("mon", "tue")))
     cluster.settle()
     assert [slot["state"] for slot in view(cluster)["slots"]] == ["queued", "skipped", "queued"]
+
+
+def test_a_join_that_returns_is_backfilled_for_its_absence():
+    join = replace(step("join", "a b"), owner="ops")
+    cluster = NightlyCluster(None, scheduled("a", "0 1 * * *"), scheduled("b", "30 0 * * *"), join)
+    cluster.run_until(MON + HOUR)
+    cluster.must(DeleteJob(join.key))
+    cluster.run_until(WED + HOUR)
+    cluster.must(PutJob(join))
+    assert slots_before_joins(cluster.state, [job(cluster.state, "a")], SLOTS) == {TUE, WED}
+    assert slots_of_join(cluster.state, job(cluster.state, "join"), first_ms=MON, last_ms=WED, limit=9).slots == (MON,)
+
+
+def test_a_forced_backfill_follows_an_edit_that_overtakes_its_request():
+    cluster = backfilling()
+    cluster.settle()
+    command = Backfill("default/a", SLOTS, force=True, judged_index=cluster.state.index)
+    cluster.must(CLOSE_TUESDAY)
+    cluster.must(command)
+    assert ran(cluster) == [*SLOTS, MON, WED]
+
+
+@pytest.mark.parametrize(("level", "is_kept"), [(5, False), (6, True)])
+def test_the_slots_of_a_backfill_that_never_began_do_not_push_out_a_failed_run(level, is_kept):
+    state = builders.cluster("a")
+    state.level = level
+    builders.done(state, PutJob(builders.definition("a")))
+    run_id = builders.done(state, RunJob("default/a")).value
+    builders.place(state)
+    builders.done(state, finished(state.runs[run_id], AttemptState.FAILED))
+    builders.done(state, Backfill("default/a", tuple(range(1, 2 * RUNS_KEPT_PER_JOB))))
+    builders.done(state, CancelBackfill(*state.backfills))
+    assert (find_run(state, run_id) is not None, *map(len, state.ended_runs.values())) == (is_kept, RUNS_KEPT_PER_JOB)

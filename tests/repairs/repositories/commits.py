@@ -17,8 +17,9 @@ TRIGGERS = {
     "orders": {"schedule": "0 2 * * *"},
     "rates": {"schedule": "30 1 * * *"},
     "invoice": {"after": ["orders", "rates"]},
+    "remind": {"after": ["invoice"]},
     "mailer": {"queue": "mail"},
-    "parcels": {"schedule": "0 6 * * *", "mode": "queue", "queue": "parcels"},
+    "parcels": {"schedule": "0 6 * * *", "mode": "queue", "queue": "parcels"} | CLOSED,
     "backup": {"schedule": "0 4 * * *"},
     "tidy": {"schedule": "0 5 * * *"},
     "sweep": {"schedule": "0 5 * * *"},
@@ -26,13 +27,13 @@ TRIGGERS = {
 #: Owner -> the jobs that its repository can have. `sweep` is the new name of the shop's `tidy`.
 NAMES = {
     "shop": ("pay", "extract", "clean", "load", "backup", "tidy"),
-    "crm": ("orders", "rates", "invoice", "mailer", "parcels", "backup", "tidy"),
+    "crm": ("orders", "rates", "invoice", "remind", "mailer", "parcels", "backup", "tidy"),
 }
 #: A story has two of these groups. With fewer jobs, more happens to each.
 GROUPS = (
     ("pay", "mailer", "parcels"),
     ("extract", "clean", "load"),
-    ("orders", "rates", "invoice"),
+    ("orders", "rates", "invoice", "remind"),
     ("backup", "tidy"),
 )
 

@@ -67,4 +67,10 @@ MUTANTS = {
         "a backfill completes each slot",
         scenes.a_flow_gets_a_last_step,
     ),
+    "12: a backfill ignores a new step after a join": Mutant(
+        backfill_slots.unsuccessful_slots,
+        _without_successes_of_first_job,
+        "a join runs for each slot",
+        scenes.a_join_gets_a_last_step,
+    ),
 }

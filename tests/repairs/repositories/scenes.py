@@ -75,3 +75,10 @@ def a_flow_gets_a_last_step(story: Story) -> None:
     _apply(story, _job("extract"))
     story.cluster.wait(2 * DAY)
     _apply(story, _job("extract"), _job("clean"))
+
+
+def a_join_gets_a_last_step(story: Story) -> None:
+    jobs = [_job("orders"), _job("rates"), _job("invoice")]
+    _apply(story, *jobs)
+    story.cluster.wait(2 * DAY)
+    _apply(story, *jobs, _job("remind"))

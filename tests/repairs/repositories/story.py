@@ -22,7 +22,7 @@ ACTIONS = {
     "commit_job": 3,
     "commit_pause": 3,
     "commit_calendar": 3,
-    "commit_rename": 1,
+    "commit_rename": 2,
     "commit_copy": 1,
     "revert": 4,
     "apply_some_files": 3,
@@ -249,7 +249,8 @@ class Story:
         return [job for job in self.model.jobs.values() if "schedule" in job.table]
 
     def backfill(self) -> None:
-        for job in self.some(job for job in self.scheduled_jobs() if "calendar" in job.table or self.chance(0.5)):
+        firsts = [job for job in self.model.jobs.values() if "schedule" in job.table or job.name == "invoice"]
+        for job in self.some(job for job in firsts if "calendar" in job.table or self.chance(0.5)):
             self.send_backfill(job.name, text(self.model.now - self.random.randint(2, 4) * DAY), text(self.model.now))
 
     def send_backfill(self, name: str, first: str, last: str) -> None:
@@ -309,7 +310,7 @@ class Story:
         for job in self.scheduled_jobs():
             self.send_backfill(job.name, text(first), text(last))
         self.cluster.wait_until_idle()
-        for job in [job for job in model.jobs.values() if job.name != "invoice"]:
+        for job in [job for job in model.jobs.values() if model.first_job(job).name != "invoice"]:
             undone = [text(slot) for slot in model.slots(model.first_job(job), first, last) if slot not in job.done]
             model.check(not undone, "a backfill completes each slot", f"{job.name} {undone}")
         for left in reversed(range(REPAIRS_MAX)):
@@ -317,9 +318,12 @@ class Story:
                 break
             model.check(left, "following report leaves nothing open", "it names repairs without end")
             self.cluster.wait_until_idle()
-        if join := model.jobs.get("invoice"):  # it begins flows of its own, so `report` repairs its failures
-            undone = [text(slot) for slot in model.slots(model.jobs["orders"], first, last) if slot not in join.done]
-            model.check(not undone, "a join runs for each slot", undone)
+        if "invoice" in model.jobs:  # it begins flows of its own, so the other backfills do not reach its steps
+            self.send_backfill("invoice", text(first), text(last))
+            self.cluster.wait_until_idle()
+        for job in [job for job in model.jobs.values() if model.first_job(job).name == "invoice"]:
+            undone = [text(slot) for slot in model.slots(model.jobs["orders"], first, last) if slot not in job.done]
+            model.check(not undone, "a join runs for each slot", f"{job.name} {undone}")
         for item in self.items if "mailer" in model.jobs else ():
             is_settled = item in model.jobs["mailer"].done or model.deliveries[item] >= DELIVERIES_MAX
             model.check(is_settled, "no item is lost", item)

@@ -15,7 +15,10 @@ from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.queries.admission import holds_backfills
+from peercron.core.queries.jobs_of_flow import first_job
+from peercron.core.queries.joins import is_join, job_of
 from peercron.core.queries.runs import find_run
+from peercron.core.queries.slot_outcomes import slots_of_join
 from peercron.core.reasons import coded, words
 from peercron.core.schedule.job_slots import EXCLUDED_DAYS_MAX, SlotRange, slots_in_range
 from peercron.daemon.http.commit import commit, was_committed_before
@@ -39,7 +42,7 @@ from peercron.views.backfills import backfill_view
 async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Backfilled]:
     """Run a job for its past slots between `from` and `to` (both inclusive).
 
-    Days that the job's calendars exclude never run; `excluded` lists them.
+    Days that the job's calendars exclude never run; `excluded` lists them. A join has the slots for which it has run.
 
     Slots with a live run are left out. Unless `force` is set, a slot is also left out if it has succeeded with all
     later steps of its flow, or if one of these steps is live. If the ledger and the history no longer tell that, the
@@ -56,12 +59,15 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
     if body.force or is_retry:  # a retry gets the result of its first try, whatever its command says
         chosen = slots_to_run(state, job, slots, force=body.force)
         command = Backfill(job.key, slots, body.force, body.at_once)
+        if body.force and state.level in rules.BACKFILLS_FOLLOW_EDITS:
+            command = replace(command, judged_index=judged_index)
     else:
         chosen, old_successes = await unsuccessful_slots(node_of(request), job, slots)
         old_successes = old_successes if state.level in rules.REPAIRS else ()
         command = Backfill(job.key, chosen, at_once=body.at_once, old_successes=old_successes)
         command = _judged(state, job, command, judged_index)
-    same_day = await successes_of_same_day(node_of(request), job, slots if is_retry else chosen)
+    compared = () if job.definition.after else slots if is_retry else chosen
+    same_day = await successes_of_same_day(node_of(request), job, compared)
     if body.dry_run or not (chosen or is_retry):
         return Reply(_with_notes(_view(job, found, chosen, []), state, job, same_day))
     if not (body.force or is_retry):
@@ -123,8 +129,12 @@ def _slots(request: web.Request, job: Job, body: api.BackfillBody) -> SlotRange:
     state = node_of(request).state
     cursor = state.cursors[job.uid]
     found = slots_in_range(job, cursor, state.calendars, first_ms=from_ms, last_ms=to_ms, limit=QUEUED_SLOTS_MAX)
+    if is_join(state, job) and state.level in rules.BACKFILLS_FOLLOW_EDITS:
+        found = slots_of_join(state, job, first_ms=from_ms, last_ms=to_ms, limit=QUEUED_SLOTS_MAX)
     if not (found.slots or found.excluded):
-        advice = "; it is a step of a flow, so backfill the scheduled job before it" if job.definition.after else ""
+        first = job_of(state, first_job(state, job.key))
+        before = f"the join {first.key}" if first is not job and is_join(state, first) else "the scheduled job"
+        advice = f"; it is a step of a flow, so backfill {before} before it" if job.definition.after else ""
         raise ConfigError([Problem("from", f"job {job.key} has no slot between `from` and `to`{advice}")])
     if found.cut_at_ms is not None:
         is_full = len(found.slots) == QUEUED_SLOTS_MAX
