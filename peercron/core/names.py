@@ -20,6 +20,8 @@ LETTERS: Final = (
 _JOB_NAME: Final = f"[A-Za-z0-9_{LETTERS}][A-Za-z0-9._{LETTERS}-]*"
 #: The variable that tells a step of a flow which results of earlier steps it does not get, and why.
 RESULTS_MISSING: Final = "PEERCRON_RESULTS_MISSING"
+#: The owner of the jobs of an imported crontab begins with this.
+CRONTAB_OWNER: Final = "crontab:"
 
 
 def is_valid_name(name: str) -> bool:

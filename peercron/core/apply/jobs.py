@@ -62,7 +62,7 @@ from peercron.core.model.resources import DeclaredCalendar
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.names import short_name
+from peercron.core.names import CRONTAB_OWNER, short_name
 from peercron.core.preconditions import is_expected
 from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
@@ -214,6 +214,8 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
         set_status = _set_status_by_file if command.is_file else _set_status
         if command.is_file or present is before:  # an import pauses only new jobs
             set_status(state, job, paused.get(key), statuses.get(key), is_new=present is None)
+        if before is None and definition.owner.startswith(CRONTAB_OWNER):
+            _detach_pause_from_file(state, job.uid)
         changed += state.jobs[job.uid] is not before
     if len(state.returnable_jobs) < returnable:
         restore_job_order(state, staying)
@@ -316,6 +318,12 @@ def _set_status_by_file(
         _pause(state, job, pause.end_ms, note=pause.note, by=state.actor if pause.end_ms or pause.note else "")
     if paused:
         _note_pause_source(state, job.uid, PauseSource.FILE)
+
+
+def _detach_pause_from_file(state: ClusterState, uid: str) -> None:
+    """Let the pause of `crontab import --paused` outlast the next import, which pauses only its new jobs."""
+    if (job := state.jobs[uid]).pause_source is PauseSource.FILE:
+        state.jobs[uid] = replace(job, pause_source=None)
 
 
 def _note_pause_source(state: ClusterState, uid: str, source: PauseSource) -> None:

@@ -16,6 +16,7 @@ from peercron.cli.jobs.jobs_toml import apply_changes, plan_changes
 from peercron.cli.options import Options, confirm
 from peercron.cli.output import Row, print_line, print_message, print_rows, short_name
 from peercron.core import rules
+from peercron.core.names import CRONTAB_OWNER
 from peercron.errors import ConfigError, Problem
 from peercron.units import counted
 
@@ -105,8 +106,10 @@ class Import:
         from peercron.cli.jobs.crontab.reimport import key_of
 
         first, *more = adoptions
-        # Without the key, the pause of an earlier import would end, although cron may still run the line.
-        paused = {row["key"]: row.get("paused", False) for row in existing}
+        # With --owner, the cluster takes an import for a file, whose pauses end without their key.
+        paused = {
+            row["key"]: row.get("paused") and not row.get("owner", "").startswith(CRONTAB_OWNER) for row in existing
+        }
         jobs = [
             job
             | ({"owner": owner} if more else {})

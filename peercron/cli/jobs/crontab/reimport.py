@@ -18,10 +18,11 @@ from typing import Any
 from peercron.cli.jobs.crontab.disabling_command import path_before_disabling
 from peercron.cli.jobs.crontab.tasks import WAIT_FOR_ALL
 from peercron.core.limits import NAME_LENGTH_MAX
+from peercron.core.names import CRONTAB_OWNER
 
 Row = Mapping[str, Any]
-_OLD_SCHEME = "crontab:"
-_SCHEME = "crontab://"
+_OLD_SCHEME = CRONTAB_OWNER
+_SCHEME = f"{CRONTAB_OWNER}//"
 _ALL = "all:"
 #: A character that Kubernetes may use in a random name. It is never a vowel, so that the names contain no words.
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"

@@ -75,6 +75,12 @@ async def test_a_pause_from_a_file_ends_with_its_key(site: Site) -> None:
     assert not job(site.node.state, "bill").paused
 
 
+async def test_the_pause_of_an_imported_crontab_outlasts_the_next_import_until_a_file_adopts_it(site: Site) -> None:
+    for keys, is_paused in (({"paused": True}, True), ({}, True), ({"paused": True}, True), ({}, False)):
+        await change(site, "apply", BILL | keys, owner="crontab://root@web-1/")
+        assert job(site.node.state, "bill").paused == is_paused
+
+
 @pytest.mark.parametrize("keys", [{"paused": False}, {}, {"paused": True, "pause": {"until": "2027-01-16T00:00:00Z"}}])
 async def test_a_pause_by_hand_stays_and_plan_notes_it(site: Site, keys: dict[str, Any]) -> None:
     await change(site, "apply", BILL)
