@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Final
 
 from peercron.system.shell.scripts import DEFAULT_INTERPRETER
@@ -60,8 +61,13 @@ _BASH: Final = re.compile(
 )
 
 
-def notes_on_script(script: str, *, name: str, has_cwd: bool) -> Iterator[str]:
-    """Yield notes on a script, whose file has this name. They quote no line, because it may hold a secret."""
+@lru_cache(maxsize=16)  # many jobs of a file may share a long script
+def notes_on_script(script: str, *, name: str, has_cwd: bool) -> tuple[str, ...]:
+    """Return notes on a script, whose file has this name. They quote no line, because it may hold a secret."""
+    return tuple(_notes(script, name=name, has_cwd=has_cwd))
+
+
+def _notes(script: str, *, name: str, has_cwd: bool) -> Iterator[str]:
     lines = [line.strip()[:LINE_CHARS_MAX] for line in script.split("\n")]
     code = "".join(["\n" if line.startswith(("#", "//")) else f"\n{line}" for line in lines])
     if not script.startswith("#!") and (interpreter := _likely_interpreter(code, name)):
