@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 #: Even a busy node checks and applies jobs at this rate. A request's timeout grows by 1/JOBS_PER_SECOND s for each job.
 JOBS_PER_SECOND = 200
+#: The same for the scripts of these jobs, which a node searches for its notes.
+SCRIPT_BYTES_PER_SECOND = 256 * 1024
 #: Actions that change something, and their signs in the output.
 _SIGNS = {"create": "+", "update": "~", "delete": "-"}
 #: After a change of one of these keys, the schedule is printed in words.
@@ -112,11 +114,14 @@ def apply_changes(options: Options, document: dict[str, Any], *, prune: bool, ta
 
 def _send(options: Options, action: str, document: dict[str, Any], *, prune: bool, take_over: bool, again: bool) -> Any:
     """Send the file without importing the API, which would load the schema of jobs and slow every deployment."""
+    from peercron.formats.jobspec.scripts import scripts_bytes
+
     jobs = document.get("jobs")
     count = len(jobs) if isinstance(jobs, list | dict) else 0
     params = ({"prune": 1} if prune else {}) | ({"take_over": 1} if take_over else {})
     with while_waiting(f"{'planning' if action == 'plan' else 'applying'} {counted(count, 'job')}"):
         connection, answer_s = options.connection(), count / JOBS_PER_SECOND
+        answer_s += scripts_bytes(document) / SCRIPT_BYTES_PER_SECOND
         send = partial(connection.request, "POST", f"/v1/{action}", params=params, answer_s=answer_s, again=again)
         try:
             sent = send_to_any_release(send, document)

@@ -30,7 +30,8 @@ _RELATIVE_PATH: Final = re.compile(
 )
 _IMPORT: Final = re.compile(r"import ([\w., ]+)|from (\w+)[\w.]* import ")
 _OWN_LOCK: Final = re.compile(
-    rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|\d< ?\"?{_OWN_PATH}|pidof [^\n]{{0,30}}-x|flock[ (]{{1,3}}DATA"
+    rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|\d< ?\"?{_OWN_PATH}"
+    r"|pidof [^\n]{0,30}-x|flock[ (]{1,3}DATA"
 )
 _INTERPRETERS: Final = {
     "py": "python3",
