@@ -181,7 +181,7 @@ class Parameters:
         They are the fields of the run's queue item if that is a JSON object, and otherwise the run's params.
         """
         is_call, is_item = ctx.facts.is_call, isinstance(ctx.item, dict)
-        given = dict(ctx.item if is_item else ctx.params)
+        given = dict(ctx.item) if is_item else self._params_of(ctx)
         if self._gets_only_context(ctx, given):
             return [ctx], {}
         if ctx.facts.item_too_long and len(self._open) == len(self._all):
@@ -213,6 +213,16 @@ class Parameters:
             command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
             raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
         return self._as_call(values, rest, more)
+
+    def _params_of(self, ctx: Any) -> dict[str, Any]:
+        """Return the run's params. A default of the flow's first job only fills a parameter that has none."""
+
+        def is_wanted(name: str) -> bool:
+            parameter = self._open.get(name, self._more)
+            return parameter is not None and parameter.default is parameter.empty
+
+        inherited = ctx.facts.inherited_params
+        return {name: value for name, value in ctx.params.items() if name not in inherited or is_wanted(name)}
 
     def _is_incomplete(self, args: Sequence[object], named: Mapping[str, object]) -> bool:
         filled = {parameter.name for parameter, _, _ in self._pairs(args, named)}

@@ -92,6 +92,8 @@ class Facts:
     is_call: bool = False
     #: The texts that the hooks around `enqueue` have added to the call.
     headers: Mapping[str, str] = field(default_factory=dict)
+    #: The names in `params` that are only defaults of the flow's first job.
+    inherited_params: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         if self.slot_local is _NOT_GIVEN:
@@ -122,6 +124,7 @@ class _FactsAsAttributes:
     results_missing: str
     is_call: bool
     headers: Mapping[str, str]
+    inherited_params: tuple[str, ...]
     #: Writes to the output of the attempt.
     log: logging.Logger
 

@@ -23,6 +23,7 @@ from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.local_slots import local_slot
 from peercron.core.queries.queue_item_runs import item_facts
+from peercron.core.queries.run_params import inherited_names
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.errors import LeaseLost, Refused
 from peercron.execution.flow_result_files import encode_result
@@ -55,6 +56,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         token=attempt.token,
         node=node,
         params=dict(run.params),
+        inherited_params=inherited_names(state, run, start.definition),
         deadline=now + timedelta(milliseconds=timeout_ms) if timeout_ms else None,
         shard_index=run.shard if is_shard else 0,
         shard_count=run.shards if is_shard else 1,

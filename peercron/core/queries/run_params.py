@@ -63,6 +63,15 @@ def given_params(state: ClusterState, job: Job, run: Run) -> Params:
     return tuple([pair for pair in run.params if pair not in defaults])
 
 
+def inherited_names(state: ClusterState, run: Run, definition: Definition) -> tuple[str, ...]:
+    """Return the names of the params that a live run has only as defaults of its flow's first job."""
+    whole = state.runs.get(run.parent, run)
+    if not whole.inherited:
+        return ()
+    defaults = whole.params[: len(whole.params) - whole.given_count]
+    return tuple([name for name, value in defaults if (name, value) not in definition.params])
+
+
 def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
     """Return the flow with the defaults of this ended run, if that is a run of its first job."""
     if state.level not in rules.GIVEN_PARAMS or run_id.partition("/")[0] != flow.job_uid:

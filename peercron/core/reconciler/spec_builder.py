@@ -19,6 +19,7 @@ from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
 from peercron.core.queries.local_slots import local_slot
 from peercron.core.queries.queue_item_runs import with_item
+from peercron.core.queries.run_params import inherited_names
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 
@@ -54,6 +55,8 @@ def build_spec(
         **shard_env(run, definition),
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
     }
+    if isinstance(task, ClassTask) and (inherited := inherited_names(state, run, definition)):
+        env["PEERCRON_INHERITED_PARAMS"] = " ".join(inherited)
     return AttemptSpec(
         run_id=run.id,
         token=attempt.token,

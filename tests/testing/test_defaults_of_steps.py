@@ -1,0 +1,34 @@
+"""A default in a function's signature is a step's own default, so that of the flow's first job does not replace it."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron import job
+from peercron.testing import LocalCluster
+
+
+@job(params={"db": "prod", "day": "mon"})
+def check() -> None:
+    pass
+
+
+@job(after=["check"])
+def wipe(day: str, db: str = "staging") -> dict[str, str]:
+    return {"db": db, "day": day}
+
+
+@job(after=["check"])
+def untyped(db):
+    return {"db": str(db)}
+
+
+@pytest.mark.parametrize(("given", "db"), [({}, "staging"), ({"db": "prod"}, "prod")])
+def test_only_a_given_param_replaces_the_default_of_a_parameter(given: dict[str, str], db: str) -> None:
+    with LocalCluster(check, wipe) as cluster:
+        assert cluster.flow("check", **given).steps["wipe"].result == {"db": db, "day": "mon"}
+
+
+def test_a_sole_untyped_parameter_gets_its_param_in_spite_of_other_defaults() -> None:
+    with LocalCluster(check, untyped) as cluster:
+        assert cluster.flow("check", db="test").steps["untyped"].result == {"db": "test"}
