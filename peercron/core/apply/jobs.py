@@ -216,7 +216,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
             set_status(state, job, paused.get(key), statuses.get(key), is_new=present is None)
         if before is None and definition.owner.startswith(CRONTAB_OWNER):
             _detach_pause_from_file(state, job.uid)
-        changed += state.jobs[job.uid] is not before
+        changed += _is_changed(before, state.jobs[job.uid])
     if len(state.returnable_jobs) < returnable:
         restore_job_order(state, staying)
     if pruned:
@@ -276,6 +276,13 @@ def _flaw_of_status(state: ClusterState, status: JobStatus | None) -> str:
     if not 0 <= status.pause.end_ms <= state.now_ms + PAUSE_MS_MAX:
         return coded("labelled", "pause", coded("pause_until_range", PAUSE_MS_MAX // 86_400_000))
     return coded("chars_max", "pause.why", REASON_LENGTH_MAX) if len(status.pause.note) > REASON_LENGTH_MAX else ""
+
+
+def _is_changed(before: Job | None, after: Job) -> bool:
+    """Return whether a file has done more to a job than to adopt its pause, which no plan shows."""
+    if before is None or before.pause_source is after.pause_source:
+        return after is not before
+    return replace(before, pause_source=after.pause_source) != after
 
 
 def _skip_done_slot(state: ClusterState, job: Job, status: JobStatus | None) -> None:

@@ -8,6 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.resources import NOUNS, resource_key
+from peercron.core.model.script_names import without_script_name
 from peercron.core.queries.deleted_jobs import returning_job
 from peercron.core.queries.file_pauses import pause_after_file, present_pause
 from peercron.core.queries.resources import owner_of, present_resource
@@ -23,7 +24,10 @@ def pruned_owners(command: ApplyJobs) -> set[str]:
 def overwrites(job: Job, definition: Definition) -> bool:
     """Return whether the definition takes the job from its owner, and changes more than that."""
     owner = job.definition.owner
-    return owner not in ("", definition.owner) and replace(definition, owner=owner) != job.definition
+    if owner in ("", definition.owner):
+        return False
+    tasks = (definition.task, without_script_name(definition.task))  # release 0.5.0 has stored no name
+    return all(replace(definition, owner=owner, task=task) != job.definition for task in tasks)
 
 
 def owner_conflicts(state: ClusterState, command: ApplyJobs) -> Iterator[str]:

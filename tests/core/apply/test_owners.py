@@ -14,6 +14,7 @@ from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.job_statuses import JobStatus, Pause
 from peercron.core.model.jobs import Definition
 from peercron.core.model.resources import DeclaredPool
+from peercron.core.model.task_kinds import CommandTask
 from peercron.core.queries.file_pauses import present_pause
 from peercron.core.row_copies import replace
 from tests.core.builders import (
@@ -129,3 +130,17 @@ def test_level_5_gets_the_commands_without_the_checks_of_owners(state: ClusterSt
     ):
         done(state, command_for_level(command, 5))
     assert (state.resource_owners, job(state).pause_source) == ({}, None)
+
+
+def test_the_adoption_of_a_pause_counts_as_no_change(state: ClusterState) -> None:
+    done(state, ApplyJobs((JOB,), paused=PAUSED))
+    assert done(state, file(JOB, paused=PAUSED)).value == 0
+
+
+def test_a_script_from_before_the_upgrade_gets_its_name_with_its_new_owner(state: ClusterState) -> None:
+    def script(owner: str, name: str) -> ApplyJobs:
+        return file(replace(JOB, owner=owner, task=CommandTask(script="date", script_name=name)))
+
+    done(state, script("shop", ""))
+    done(state, script("new", "dump.sh"))
+    assert refused(state, script("crm", "load.sh")) is Refusal.CONFLICT
