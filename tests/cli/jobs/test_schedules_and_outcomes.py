@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from peercron.core.planner.backfill_reviews import review_of
 from peercron.units import format_instant, parse_instant_ms
 from tests.cli.conftest import Shell
 
@@ -64,6 +65,20 @@ def test_a_backfill_is_shown_with_the_days_that_were_asked_for(shell: Shell) -> 
     shown = shell.ok("backfill", "show", started["id"], TZ="America/New_York")
     assert "SLOT (Asia/Tokyo)" in shown
     assert "2026-12-01T02:00:00+09:00" in shown
+
+
+def test_a_backfill_shows_why_it_has_skipped_a_slot(shell: Shell) -> None:
+    shell.ok("calendar", "set", "closed", "-", stdin="12-25\n")
+    shell.ok("apply", "-f", "-", stdin=JOBS.replace(', move = "next"', "") + "paused = true\n")
+    started = shell.json("job", "backfill", "pay", "--from", "2026-12-01", "--to", "2026-12-15")
+    assert "REASON" not in shell.ok("backfill", "show", started["id"])
+    shell.ok("calendar", "set", "closed", "-", stdin="12-15\n")
+    state = shell.node.state
+    shell.node_does(shell.node.do(review_of(state, state.backfills[started["id"]])))  # the fake node has no planner
+    header, waiting, skipped = shell.ok("backfill", "show", started["id"]).splitlines()[-3:]
+    assert (waiting.split()[1], skipped.split()[1]) == ("queued", "skipped")
+    column = header.index("REASON")
+    assert (waiting[column:], skipped[column:]) == ("", "2026-12-15 is in calendar closed, which the job excludes")
 
 
 def test_a_pause_names_the_pause_that_it_replaces(shell: Shell) -> None:
