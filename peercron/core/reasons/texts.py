@@ -432,7 +432,7 @@ TEXTS: Final[dict[str, str]] = {
     "no_such_run_of_job": "job {0} has no run {1}, or the history of this run has been dropped",
     "slices_without_way_back": "mode, on_absent: cannot be changed, because later runs would get smaller fencing tokens, and services that check tokens would reject them; delete the job and create it under a new name",
     "job_absent": "the slot was due while the job was deleted",
-    "other_owner": "{0} {1} belongs to the owner {2}; choose another name, or replace it with --take-over (take_over)",
+    "other_owner": "{0} {1} belongs to the owner {2}; choose another name, or replace it with --take-over (HTTP: ?take_over=1); `peercron plan --take-over` shows all that a file would replace",
     "job_deleted": "job {0} was deleted",
     "not_empty": "the cluster has jobs already, so the jobs of the `seed` file are not applied",
     "apply_max": "jobs: one command can have at most {0} jobs",
@@ -449,8 +449,8 @@ TEXTS: Final[dict[str, str]] = {
     "move_application_job": "job {0} cannot be moved: its application gives it its name",
     "move_followers": "job {0} cannot be moved: job {1} names it in `after`; change that job first",
     "move_backfill": (
-        "job {0} cannot be moved while backfill {1} has waiting slots, which do not run during a pause; let it end "
-        "without a pause, or stop it with `peercron backfill cancel {1}` and backfill again after the move"
+        "job {0} cannot be moved while backfill {1} has waiting slots; end any pause and wait for them, "
+        "or use `peercron backfill cancel {1}` and backfill again after the move"
     ),
     "move_live_runs": "job {0} cannot be moved while it has a live run or flow; pause it, and wait for their end",
     "moved_from_in_use": (

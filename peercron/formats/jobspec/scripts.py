@@ -19,7 +19,7 @@ _FILE_BYTES_MAX: Final = 8 * (ARGUMENT_BYTES_MAX + 1)
 SCRIPTS_BYTES_MAX: Final = 32 * 1024 * 1024
 TOO_MANY_SCRIPTS: Final = (
     f"counted once for each job, the scripts of one change must have at most {SCRIPTS_BYTES_MAX >> 20} MiB; "
-    "apply fewer jobs at a time, or install a shared script on the hosts and run it with `command`"
+    "install a shared script on the hosts and run it with `command`, or apply the jobs in parts, without --prune"
 )
 _TOO_LONG: Final = f"must have at most {ARGUMENT_BYTES_MAX} bytes"
 _INSTALL_IT: Final = "install a larger program on the hosts, or use a container"
