@@ -49,6 +49,8 @@ def notes_on_file_job(
         details = "; ".join(filter(None, (job.paused_by, job.pause_note)))
         cure = f"`peercron job resume {short_name(spec.key)}` ends it"
         yield f"its pause by hand{f' ({details})' if details else ''} stays as it is; {cure}"
+    elif job is not None and job.paused and job.pause_source is None and spec.paused is None and not job.paused_by:
+        yield f"it stays paused; `paused = false` or `peercron job resume {short_name(spec.key)}` ends that"
     for key in spec.moved_from:
         if key in state.job_uids and key != change.get("moved_from"):
             owner = state.jobs[state.job_uids[key]].definition.owner

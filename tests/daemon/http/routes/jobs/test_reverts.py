@@ -77,7 +77,8 @@ async def test_a_pause_from_a_file_ends_with_its_key(site: Site) -> None:
 
 async def test_the_pause_of_an_imported_crontab_outlasts_the_next_import_until_a_file_adopts_it(site: Site) -> None:
     for keys, is_paused in (({"paused": True}, True), ({}, True), ({"paused": True}, True), ({}, False)):
-        await change(site, "apply", BILL | keys, owner="crontab://root@web-1/")
+        applied = await change(site, "apply", BILL | keys, owner="crontab://root@web-1/")
+        assert ("stays paused" in str(applied)) == (is_paused and not keys)
         assert job(site.node.state, "bill").paused == is_paused
 
 
