@@ -181,7 +181,8 @@ class Parameters:
         They are the fields of the run's queue item if that is a JSON object, and otherwise the run's params.
         """
         is_call, is_item = ctx.facts.is_call, isinstance(ctx.item, dict)
-        given = dict(ctx.item) if is_item else self._params_of(ctx)
+        fields, params = (ctx.item, _params_in_own_item(ctx)) if is_item else ({}, ctx.params)
+        given = self._wanted(params, ctx.facts.inherited_params) | fields
         if self._gets_only_context(ctx, given):
             return [ctx], {}
         if ctx.facts.item_too_long and len(self._open) == len(self._all):
@@ -198,7 +199,8 @@ class Parameters:
         values: dict[str, object] = {each.name: ctx for each in self._all if _is_context(each)}
         rest, more = [], {}
         for parameter, name, value in self._pairs(args, given):
-            converted = self._argument(parameter, name, value, is_call=is_call, is_text=not is_item)
+            is_text = name in params and name not in fields
+            converted = self._argument(parameter, name, value, is_call=is_call, is_text=is_text)
             if parameter is self._rest:
                 rest.append(converted)
             elif parameter is self._more:
@@ -214,15 +216,14 @@ class Parameters:
             raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
         return self._as_call(values, rest, more)
 
-    def _params_of(self, ctx: Any) -> dict[str, Any]:
+    def _wanted(self, params: Mapping[str, str], inherited: Sequence[str]) -> dict[str, Any]:
         """Return the run's params. A default of the flow's first job only fills a parameter that has none."""
 
         def is_wanted(name: str) -> bool:
             parameter = self._open.get(name, self._more)
             return parameter is not None and parameter.default is parameter.empty
 
-        inherited = ctx.facts.inherited_params
-        return {name: value for name, value in ctx.params.items() if name not in inherited or is_wanted(name)}
+        return {name: value for name, value in params.items() if name not in inherited or is_wanted(name)}
 
     def _is_incomplete(self, args: Sequence[object], named: Mapping[str, object]) -> bool:
         filled = {parameter.name for parameter, _, _ in self._pairs(args, named)}
@@ -336,6 +337,13 @@ def _outer_kinds(function: Run) -> set[object]:
     with suppress(TypeError, ValueError):
         return {each.kind for each in inspect.signature(function, follow_wrapped=False).parameters.values()}
     return set()
+
+
+def _params_in_own_item(ctx: Any) -> Mapping[str, str]:
+    """Return the params in the item that a job in mode queue has put for its run, or {} for any other item."""
+    item = ctx.item
+    is_own = not ctx.facts.is_call and item.keys() == {"job", "run", "slot", "params"} and item["job"] == ctx.job
+    return item["params"] if is_own and isinstance(item["params"], dict) else {}
 
 
 def _is_required(parameter: Parameter) -> bool:

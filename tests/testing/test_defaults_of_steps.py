@@ -32,3 +32,14 @@ def test_only_a_given_param_replaces_the_default_of_a_parameter(given: dict[str,
 def test_a_sole_untyped_parameter_gets_its_param_in_spite_of_other_defaults() -> None:
     with LocalCluster(check, untyped) as cluster:
         assert cluster.flow("check", db="test").steps["untyped"].result == {"db": "test"}
+
+
+@job(after=["check"], mode="queue")
+def queued(job: str, day: str = "never", db: str = "staging") -> dict[str, str]:
+    return {"job": job, "db": db, "day": day}
+
+
+def test_a_function_in_mode_queue_gets_its_params_beside_the_fields_of_its_item() -> None:
+    with LocalCluster(check, queued) as cluster:
+        result = cluster.flow("check", day="tue").steps["queued"].result
+    assert result == {"job": "default/queued", "db": "staging", "day": "tue"}

@@ -14,6 +14,7 @@ from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import Concurrency, Mode, Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
+from peercron.core.queries.run_params import inherited_names
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import code_of
 from peercron.core.row_copies import replace
@@ -182,3 +183,11 @@ def test_the_waiting_slots_of_a_backfill_get_the_new_default(level):
     cluster.edit()
     cluster.settle()
     assert cluster.last == {"a": "wipe staging"}
+
+
+@pytest.mark.parametrize(("own", "given", "names"), [((), (), ("db",)), (OWN, (), ()), ((), PROD, ())])
+def test_a_param_is_inherited_unless_it_is_given_or_the_steps_own(own, given, names):
+    later = step("b", "a", params=own)
+    cluster = Cluster(CHECK, later)
+    cluster.run(params=given)
+    assert inherited_names(cluster.state, find_run(cluster.state, cluster.rows("b")[0].run_id), later) == names
