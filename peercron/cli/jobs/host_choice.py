@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from difflib import get_close_matches
-from typing import Final
+from typing import Any, Final
 
 import click
 
 from peercron.cli.options import Options
 from peercron.cli.output import print_line
 from peercron.cli.pagination import pages
+from peercron.errors import Refused
 
-#: Without these options, the command reaches other hosts, or more of them.
-_HOST_OPTIONS: Final = ("--workers", "--where", "--window", "--max-failures")
 _OWN_WORDS: Final = f"{__name__}.own_words"
 
 
@@ -28,7 +27,7 @@ class CommandWithOwnWords(click.Command):
 
 
 def check_late_options(options: Options, command: Sequence[str]) -> None:
-    """Print a note for each option of `exec` within the command. Raises UsageError if it is likely to choose hosts."""
+    """Print a note for each option of `exec` within the command. Raises UsageError if its value names real hosts."""
     ctx = click.get_current_context()
     given = [word.partition("=")[0] for word in ctx.meta[_OWN_WORDS]]
     with_values = [each for each in ctx.command.params if isinstance(each, click.Option) and not each.is_flag]
@@ -36,11 +35,11 @@ def check_late_options(options: Options, command: Sequence[str]) -> None:
     for word, following in zip(command, [*command[1:], ""], strict=False):
         flag, _, value = word.partition("=")
         slip = f"{flag} stands after the command, so it is an argument of {command[0]}"
-        if flag in _HOST_OPTIONS and "--" not in given:
-            raise click.UsageError(f"{slip}; move it before the command, or write -- before {command[0]} to pass it on")
+        is_meant = flag in given and "--" in given
+        if not is_meant and _names_hosts(options, flag, value or following, ctx.params["workers"]):
+            cure = "move it before the command, or use --shell to pass it on"
+            raise click.UsageError(f"{slip}, but names a group or a host; {cure}")
         if flag in own and flag not in given:
-            if flag == "--workers" and _has_workers(options, (value or following).partition(",")[0]):
-                raise click.UsageError(f"{slip}, but names a group; move it before --, or use --shell to pass it on")
             print_line(f"note: {slip}; options of exec come before the command", err=True)
 
 
@@ -56,12 +55,7 @@ def check_filter(options: Options, where: str) -> None:
     """Print a note for each tag and value that no host has. Raises BadParameter if such a tag should exclude hosts."""
     from peercron.core.expressions.node_filter import comparisons_of
 
-    hosts = options.get("/v1/members")["members"]
-    hosts += [worker for page in pages(options, "/v1/workers", "workers") for worker in page]
-    values = {word: {host.get(word, "") for host in hosts} for word in ("name", "dc")}
-    for host in hosts:
-        for tag, value in host.get("tags", {}).items():
-            values.setdefault(f"tag.{tag}", set()).add(value)
+    values = _filter_values(_hosts(options))
     for word, texts, excludes in comparisons_of(where):
         if word in values:
             for text in sorted(texts - values[word] - {""}):
@@ -74,6 +68,37 @@ def check_filter(options: Options, where: str) -> None:
             cure = f'correct it, or write {word} == "" for the hosts without this tag'
             raise click.BadParameter(f"{slip}, so it would exclude none; {cure}", param_hint="--where")
         print_line(f"note: --where: {slip}", err=True)
+
+
+def _names_hosts(options: Options, flag: str, value: str, groups: Sequence[str]) -> bool:
+    """Return whether an option would choose hosts of this cluster. `groups` are chosen already."""
+    from peercron.core.expressions.node_filter import comparisons_of
+
+    if flag not in ("--workers", "--where"):
+        return False
+    try:
+        hosts = _hosts(options)
+    except Refused:
+        return False
+    if flag == "--workers":
+        names = set(value.split(",")) - {"", *",".join(groups).split(",")}
+        return any(names & {host["name"], host.get("group")} for host in hosts)
+    values = _filter_values(hosts)
+    return any((texts - {""}) & values.get(word, set()) for word, texts, _ in comparisons_of(value))
+
+
+def _hosts(options: Options) -> list[dict[str, Any]]:
+    workers = [worker for page in pages(options, "/v1/workers", "workers") for worker in page]
+    return [*options.get("/v1/members")["members"], *workers]
+
+
+def _filter_values(hosts: Sequence[dict[str, Any]]) -> dict[str, set[str]]:
+    """Return the values that the hosts have for each word of a filter."""
+    values = {word: {host.get(word, "") for host in hosts} for word in ("name", "dc")}
+    for host in hosts:
+        for tag, value in host.get("tags", {}).items():
+            values.setdefault(f"tag.{tag}", set()).add(value)
+    return values
 
 
 def _has_workers(options: Options, group: str) -> bool:
