@@ -14,8 +14,10 @@ from peercron.core.model.policies import KEEP_AS_NODE
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.interfaces import Executor
 from peercron.execution.outputs.checksums import check_end, checked
+from peercron.execution.outputs.missing_files import is_writable
 from peercron.execution.outputs.removals import may_be_removed
 from peercron.execution.outputs.retention import prune, remove_expired
+from peercron.execution.outputs.segments import TIMES_SUFFIX
 from peercron.execution.outputs.short_form import end_of, read_any_piece, short_form
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.losses import Incomplete, Loss
@@ -44,8 +46,16 @@ async def read_piece(executor: Executor, folder: Path, request: ReadOutput) -> O
     except OSError as error:
         log.info("output_not_read", extra={"run": request.run_id, "reason": str(error)})
         return OutputPiece(request.number, b"", None, may_be_lost=True)
-    is_removed = await asyncio.to_thread(may_be_removed, folder, request.run_id, request.token)
-    return OutputPiece(request.number, b"", None, may_be_lost=is_removed)
+    is_live = (request.run_id, request.token) in executor.running
+    may_be_lost = await asyncio.to_thread(_may_have_written, folder, request, is_live=is_live)
+    return OutputPiece(request.number, b"", None, may_be_lost=may_be_lost)
+
+
+def _may_have_written(folder: Path, request: ReadOutput, *, is_live: bool) -> bool:
+    """Return False if an attempt without a file seems to be silent."""
+    if os.path.exists(folder / f"{file_stem(request.run_id, request.token)}.log{TIMES_SUFFIX}"):
+        return True
+    return not is_writable(folder) if is_live else may_be_removed(folder, request.run_id, request.token)
 
 
 def _read(path: Path, request: ReadOutput, offset: int) -> OutputPiece:

@@ -1,9 +1,12 @@
 """`logs grep` on two real voters and a real worker finds a text, or says what it has not searched."""
 
+from contextlib import contextmanager
+
 import pytest
 from click.testing import CliRunner
 
 from peercron.cli.root import cli
+from peercron.core.limits import RUNS_KEPT_PER_JOB
 from tests.e2e.processes import wait_for
 from tests.e2e.worker_processes import fleet_in, wait_connected
 
@@ -66,6 +69,71 @@ def test_a_dropped_middle_is_named(fleet, workers):
     assert (code, run_id in output, "were dropped" in output, "no output has" in output) == (5, True, True, False)
     code, output = grep(fleet, "end", name)
     assert (code, "were dropped" in output) == (0, True)
+
+
+def test_an_older_output_without_a_copy_is_fetched_from_its_worker(fleet, tmp_path):
+    name = run(fleet, "older", shell=f"! mkdir {tmp_path}/once 2>/dev/null || echo needle").replace("/", "%2F")
+    for _ in range(RUNS_KEPT_PER_JOB + 2):
+        fleet.ended(fleet.start_run("older"))
+    copies = f"*/output-copies/*{name}.log.gz"
+    wait_for(lambda: len(list(fleet.folder.glob(copies))) == 2, "the copies", 60)
+    for file in fleet.folder.glob(copies):
+        file.unlink()
+    assert [grep(fleet, text, "older")[0] for text in ("needle", "thread")] == [0, 3]
+    for file in fleet.folder.glob(f"one/output/*{name}.log*"):
+        file.unlink()
+    assert grep(fleet, "needle", "older")[0] == 5
+
+
+@pytest.mark.parametrize(("tail", "code"), [("needle", 5), ("", 3)])
+def test_an_older_run_of_an_application_is_named_if_it_had_output(fleet, tail, code):
+    def post(verb, body):
+        return fleet.request("POST", f"/v1/application-jobs:{verb}", body)
+
+    session = {"scheduler": fleet.request("POST", "/v1/schedulers", {"label": "web-1:7"})["scheduler"]}
+    post("declare", (job := {"job": f"app{code}"}) | {"function": "a:b", "schedule": "date", "next_ms": 1})
+    for n in range(1, RUNS_KEPT_PER_JOB + 3):
+        claimed = post("claim", job | session | {"due_ms": n, "slot_ms": n, "next_ms": n + 1})
+        post("finish", session | {"run": claimed["run"], "outcome": "succeeded", "output_tail": tail * (n == 1)})
+    assert grep(fleet, "needle", job["job"])[0] == code
+
+
+@contextmanager
+def no_file_can_be_created(fleet):
+    folders = list(fleet.folder.glob("*/output"))
+    for folder in folders:
+        folder.rename(folder.with_name("aside"))
+        folder.touch()
+    try:
+        yield
+    finally:
+        for folder in folders:
+            folder.unlink()
+            folder.with_name("aside").rename(folder)
+
+
+@pytest.mark.parametrize("workers", [[], ["web"]])
+def test_parts_whose_files_could_not_be_created_are_named(fleet, workers):
+    with no_file_can_be_created(fleet):
+        run(fleet, name := f"unwritten{len(workers)}", shell="echo needle", workers=workers, **PARTS)
+    code, output = grep(fleet, "needle", name)
+    assert (code, "could not write" in output) == (5, True), output
+
+
+@pytest.mark.parametrize("workers", [[], ["web"]])
+def test_a_live_run_without_a_file_is_named_unless_it_is_silent(fleet, tmp_path, workers):
+    shell = f"cd {tmp_path}; touch up; until [ -e go ]; do sleep .1; done; seq 400000; touch out"
+    fleet.add_job(name := f"blocked{len(workers)}", shell=f"{shell}; while sleep .1; do echo; done", workers=workers)
+    run_id = fleet.start_run(name).replace("/", "%2F")
+    wait_for((tmp_path / "up").exists, "the start")
+    assert grep(fleet, "4711", name)[0] == 3
+    with no_file_can_be_created(fleet):
+        (tmp_path / "go").touch()
+        wait_for((tmp_path / "out").exists, "the output")
+        assert grep(fleet, "4711", name)[0] == 5
+    wait_for(lambda: list(fleet.folder.glob(f"*/output/*{run_id}.log.times")), "the mark")
+    assert grep(fleet, "4711", name)[0] == 5
+    fleet.request("POST", f"/v1/runs/{run_id}:cancel", {})
 
 
 def test_parts_that_their_worker_has_removed_are_named(fleet):

@@ -46,6 +46,8 @@ class HistoryRow:
     revision_number: int = 0
     #: For a run with several attempts: whether its work began again after a loss. None: unknown, or it had fewer.
     is_repeated: bool | None = None
+    #: How many attempts have written output, or must be assumed to. None: unknown.
+    outputs: int | None = None
 
 
 @as_struct

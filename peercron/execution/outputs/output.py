@@ -63,6 +63,8 @@ class Output:
                 self._writer.write(chunk, self._clock.wall_ms())
             except OSError as error:
                 self.error = error.strerror or "input/output error"
+        elif chunk:
+            self._writer.mark_unwritten()
 
     def finish(self) -> None:
         """Write what masking has held back, and close the files."""

@@ -64,7 +64,7 @@ def find_text(
     each output after its last line.
     """
     written_s: dict[str, float] = {}
-    with suppress(FileNotFoundError), os.scandir(folder) as entries:
+    with suppress(FileNotFoundError, NotADirectoryError), os.scandir(folder) as entries:
         for entry in entries:
             name = parsed[0] if (parsed := parse_name(entry.name)) else entry.name
             if attempt_of(name)[0] >= 0:

@@ -89,6 +89,7 @@ class SegmentWriter:
         self._data: int | None = None
         self._times: int | None = None
         self._last_ms = -1
+        self._is_marked = False
         self._is_at_line_start = True
 
     def write(self, chunk: bytes, now_ms: int) -> None:
@@ -109,6 +110,13 @@ class SegmentWriter:
             self._size += len(part)
             self._line_feeds += part.count(b"\n")
             self._is_at_line_start = part.endswith(b"\n")
+
+    def mark_unwritten(self) -> None:
+        """Try to leave an empty file of times if no file could be created, so that the attempt does not seem silent."""
+        if self._data is None and not self._is_marked:
+            with contextlib.suppress(OSError):
+                os.close(_create(self._path + TIMES_SUFFIX))
+                self._is_marked = True
 
     def overwrite_end(self, note: bytes) -> None:
         """Put a note over the last bytes of the newest segment, because the disk may be too full to append it."""

@@ -74,11 +74,11 @@ _REPLACES: Final = f"attempts = 0 OR {_IS_RERUN} OR {_IS_FOUND}"
 #: recovery, the cluster counts slots as missed that another member has seen run.
 _ADD_RUN: Final = f"""
 INSERT INTO runs (job, slot_ms, name, manual, outcome, ended_ms, started_ms, attempts, exit_code, cpu_ms, peak_bytes,
-  nodes, reason, flow, last_line, token, revision_number, is_repeated)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+  nodes, reason, flow, last_line, token, revision_number, is_repeated, outputs)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms, exit_code = excluded.exit_code,
   cpu_ms = excluded.cpu_ms, peak_bytes = excluded.peak_bytes, nodes = excluded.nodes, flow = excluded.flow,
-  last_line = excluded.last_line, is_repeated = excluded.is_repeated,
+  last_line = excluded.last_line, is_repeated = excluded.is_repeated, outputs = excluded.outputs,
   outcome = CASE WHEN {_REPLACES} THEN excluded.outcome ELSE outcome END,
   ended_ms = CASE WHEN {_REPLACES} THEN excluded.ended_ms ELSE ended_ms END,
   reason = CASE WHEN {_REPLACES} THEN excluded.reason ELSE reason END,
@@ -436,6 +436,7 @@ class HistoryFile:
             row.token,
             row.revision_number,
             row.is_repeated,
+            row.outputs,
         )
 
     def _move(self, connection: sqlite3.Connection, move: JobMove) -> None:

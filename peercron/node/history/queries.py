@@ -18,7 +18,7 @@ from peercron.node.history.schema import MAY_BE_REPEATED, OUTCOMES, UNSERVED
 
 _COLUMNS: Final = (
     "jobs.uid, jobs.key, runs.slot_ms, runs.name, manual, runs.outcome, reason, attempts, nodes, started_ms,"
-    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated"
+    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated, outputs"
 )
 #: Matches a slot in milliseconds. In a run id, the part after the slash is either such a slot or another name.
 _SLOT: Final = re.compile("[0-9]{1,18}")
@@ -75,16 +75,16 @@ def oldest_runs(connection: sqlite3.Connection, window: Window, limit: int, afte
     return _page(connection, condition, values, _PLACE, limit)
 
 
-def runs_beyond(
-    connection: sqlite3.Connection, since_ms: int, nodes: Collection[str], attempts_max: int
-) -> Iterator[tuple[str, int, str]]:
-    """Yield id, `attempts` and `nodes` of each run that has more attempts, or was not on just one of these nodes."""
-    for uid, name, slot_ms, attempts, names in connection.execute(
-        "SELECT jobs.uid, runs.name, slot_ms, attempts, nodes FROM runs CROSS JOIN jobs ON jobs.id = job"  # noqa: S608
-        f" WHERE ended_ms >= ? AND attempts > 0 AND (attempts > ? OR nodes NOT IN ({', '.join('?' * len(nodes))}))",
-        (since_ms, attempts_max, *nodes),
+def runs_with_output(connection: sqlite3.Connection, period: Range, uids: Collection[str]) -> Iterator[HistoryRow]:
+    """Yield the runs of these jobs that ended in a period and are not known to be silent, the newest first."""
+    ids = ", ".join(str(id_) for id_, uid in connection.execute("SELECT id, uid FROM jobs") if uid in uids)
+    for values in connection.execute(
+        f"SELECT {_COLUMNS} FROM runs INDEXED BY runs_by_end CROSS JOIN jobs ON jobs.id = job"  # noqa: S608
+        f" WHERE ended_ms BETWEEN ? AND ? AND job IN ({ids}) AND attempts > 0 AND outputs IS NOT 0"
+        " ORDER BY ended_ms DESC",
+        period,
     ):
-        yield f"{uid}/{name or slot_ms}", attempts, names
+        yield _row(*values)
 
 
 def _page(connection: sqlite3.Connection, condition: str, values: Sequence[Any], order: str, limit: int) -> Page:
@@ -132,7 +132,8 @@ def _row(
     nodes: str,
     *rest: Any,
 ) -> HistoryRow:
-    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated = rest
+    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number = rest[:-2]
+    is_repeated, outputs = rest[-2:]
     run_id = f"{uid}/{name or slot_ms}"
     return HistoryRow(
         run_id=run_id,
@@ -154,6 +155,7 @@ def _row(
         token=token,
         revision_number=revision_number,
         is_repeated=None if is_repeated is None else bool(is_repeated),
+        outputs=outputs,
     )
 
 

@@ -35,7 +35,7 @@ CREATE TABLE runs (
   outcome INTEGER NOT NULL, ended_ms INTEGER NOT NULL, started_ms INTEGER, attempts INTEGER NOT NULL,
   exit_code INTEGER, cpu_ms INTEGER, peak_bytes INTEGER,
   nodes TEXT NOT NULL, reason TEXT NOT NULL, flow TEXT NOT NULL, last_line TEXT NOT NULL,
-  token INTEGER NOT NULL, revision_number INTEGER NOT NULL DEFAULT 0, is_repeated INTEGER,
+  token INTEGER NOT NULL, revision_number INTEGER NOT NULL DEFAULT 0, is_repeated INTEGER, outputs INTEGER,
   PRIMARY KEY (job, slot_ms, name)
 ) WITHOUT ROWID;
 CREATE INDEX runs_by_end ON runs (ended_ms, outcome);
@@ -53,7 +53,7 @@ CREATE TABLE gaps (
 
 #: Selects the runs that began more than once, or may have. Older releases leave `is_repeated` NULL: unknown.
 MAY_BE_REPEATED: Final = "attempts > 1 AND is_repeated IS NOT 0"
-_LATE_COLUMNS: Final = {"revision_number": "INTEGER NOT NULL DEFAULT 0", "is_repeated": "INTEGER"}
+_LATE_COLUMNS: Final = {"revision_number": "INTEGER NOT NULL DEFAULT 0", "is_repeated": "INTEGER", "outputs": "INTEGER"}
 
 
 def add_late_columns(connection: sqlite3.Connection) -> None:

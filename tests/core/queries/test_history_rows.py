@@ -93,12 +93,12 @@ ROW = HistoryRow(
         (
             {"attempts": ()},
             {"attempts": 0, "nodes": "", "started_ms": None, "exit_code": None, "last_line": ""}
-            | {"cpu_ms": None, "peak_bytes": None, "token": 0},
+            | {"cpu_ms": None, "peak_bytes": None, "token": 0, "outputs": 0},
         ),
         (
             {"attempts": (replace(LAST, output_tail="x" * (LAST_LINE_LENGTH_MAX + 1)),)},
             {"attempts": 1, "nodes": "a", "started_ms": NOW + 11, "last_line": "x" * 100 + "…" + "x" * 99}
-            | {"cpu_ms": 5, "peak_bytes": 100},
+            | {"cpu_ms": 5, "peak_bytes": 100, "outputs": 1},
         ),
     ],
 )

@@ -3,7 +3,9 @@
 import gzip
 import os
 import shutil
+import sqlite3
 from base64 import b64encode
+from contextlib import closing
 from dataclasses import replace
 from urllib.parse import quote
 
@@ -248,7 +250,8 @@ async def test_a_line_in_two_copies_is_found_once(members):
 
 async def forget_runs_of_n1(members):
     for _ in range(RUNS_KEPT_PER_JOB):
-        await members["n1"].node.finish_attempt((await members["n1"].run_job("on-n1"))["id"])
+        await members["n1"].node.start_attempt(run_id := (await members["n1"].run_job("on-n1"))["id"])
+        await members["n1"].node.finish_attempt(run_id)
 
 
 @pytest.mark.parametrize("is_old", [False, True])
@@ -293,6 +296,50 @@ async def test_a_search_says_that_it_has_reached_a_limit(members, monkeypatch, l
     found = (await members["n2"].get(SEARCH)).json
     assert found["unsearched"]
     assert "out of time" in found["gaps"][0]["why"]
+
+
+async def unsearched(members):
+    return (await members["n2"].get(SEARCH)).json["unsearched"]
+
+
+@pytest.mark.parametrize("is_copied", [False, True])
+async def test_an_older_run_whose_file_is_gone_without_a_record_is_fetched_or_named(members, is_copied):
+    await members["n2"].get("/v1/history")
+    _, path = await members.run("n1", b"disk full\n")
+    await forget_runs_of_n1(members)
+    if is_copied:
+        await members.settle()
+    for file in path.parent.iterdir():
+        file.unlink()
+    found = (await members["n2"].get(SEARCH)).json
+    assert (len(found["lines"]), [gap["outputs"] for gap in found["gaps"]]) == ((1, []) if is_copied else (0, [1]))
+
+
+async def test_older_silent_runs_are_no_gap_even_if_their_host_is_offline(members):
+    await members["n2"].get("/v1/history")
+    await members["n1"].put_job("on-n1", nodes=["n1"])
+    for _ in range(2):
+        await forget_runs_of_n1(members)
+    assert await unsearched(members) == []
+    await members.do(ExpireSession("id-n1", 1))
+    assert await unsearched(members) == []
+
+
+@pytest.mark.parametrize(("is_full", "kept_s", "named"), [(True, 60, ["n1"]), (True, -60, []), (False, 60, [])])
+async def test_a_run_of_release_0_5_is_named_only_if_a_limit_may_have_taken_its_output(members, is_full, kept_s, named):
+    await members["n2"].get("/v1/history")
+    await members["n1"].put_job("on-n1", nodes=["n1"])
+    await forget_runs_of_n1(members)
+    _, path = await members.run("n1")
+    for file in path.parent.iterdir():
+        os.utime(file, (NOW_MS / 1_000 + kept_s,) * 2)
+    with (path.parent / "ballast").open("wb") as file:
+        file.truncate(members["n1"].node.settings.output_bytes_max * is_full)
+    assert await unsearched(members) == []
+    (_, _, name), *_ = await members["n2"].node.history.ask(lambda db: db.execute("PRAGMA database_list").fetchall())
+    with closing(sqlite3.connect(name, isolation_level=None)) as history:
+        history.execute("UPDATE runs SET outputs = NULL")
+    assert await unsearched(members) == named
 
 
 def keep_copies(members, holders):

@@ -195,6 +195,11 @@ class Opened:
         """True: no source has a file, but the worker of the attempt may have had one."""
         return self.missing is not None and self._search.may_be_lost
 
+    @property
+    def seems_silent(self) -> bool:
+        """True: the worker of the attempt has no file, and no sign that it had one."""
+        return self.missing is not None and self._search.worker_lacks_file and not self._search.may_be_lost
+
     async def _pieces(self) -> AsyncGenerator[Piece, None]:
         async for part in self.parts:
             if isinstance(part, Note) and part.loss:

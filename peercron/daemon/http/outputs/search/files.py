@@ -13,6 +13,7 @@ from peercron.core.model.runs import Run
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.run_finder import RunFinder
 from peercron.core.queries.runs import find_entry
+from peercron.execution.outputs.missing_files import folder_use, is_writable
 from peercron.execution.outputs.removals import ANY_JOB, read_removals
 from peercron.execution.outputs.search import Match, find_text
 from peercron.formats.api.history import FoundLine
@@ -52,6 +53,10 @@ class Coverage(TypedDict):
     outputs: list[tuple[str, int, int, str]]
     #: Uid of a job -> time of its newest removed output, if that lies in the period.
     removed_ms: dict[str, int]
+    #: The fields of the `FolderUse` of its own outputs, and of its copies.
+    folders: list[tuple[int, bool, dict[str, int]]]
+    #: False: a live attempt without a file may have failed to create it.
+    is_writable: bool
 
 
 def search_files(node: NodePort, sought: Sought, damaged: Callable[[str], None]) -> tuple[list[FoundLine], Coverage]:
@@ -60,8 +65,11 @@ def search_files(node: NodePort, sought: Sought, damaged: Callable[[str], None])
     A copy is searched only if the node that ran the attempt is offline, unknown or a worker. `damaged` gets the name of
     each output that is.
     """
-    state, runs, coverage = node.state, RunFinder(), Coverage(outputs=[], removed_ms={})
-    own, copies = node.settings.data_dir / "output", node.settings.data_dir / "output-copies"
+    state, runs, settings = node.state, RunFinder(), node.settings
+    own, copies = settings.data_dir / "output", settings.data_dir / "output-copies"
+    limits = {"keep_ms": settings.keep_output_ms, "bytes_max": settings.output_bytes_max}
+    uses = (folder_use(folder, **limits) for folder in (own, copies))
+    coverage = Coverage(outputs=[], removed_ms={}, folders=[*uses], is_writable=is_writable(own))
 
     def is_wanted(run_id: str, _: int) -> bool:
         return sought.selects(run_id)

@@ -10,23 +10,23 @@ import sqlite3
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from itertools import chain, islice
+from functools import partial
+from itertools import islice
 from typing import Final
 
 import aiohttp
 from aiohttp import web
 
-from peercron.core.limits import SHARDS_SHOWN_MAX
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run
-from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.queries.counted_shards import is_one_of_many
-from peercron.core.queries.history_rows import named_nodes
+from peercron.core.queries.history_rows import is_output_unwritten
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import outcome_and_times, unpack_run
 from peercron.core.queries.runs import run_of_shard
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.outputs.search.files import Coverage, Sought, line_view
 from peercron.daemon.http.outputs.search.gaps import Gaps
+from peercron.daemon.http.outputs.search.older_runs import OlderRuns
 from peercron.daemon.http.outputs.sources import Wanted, open_output
 from peercron.daemon.http.outputs.stored import is_cut
 from peercron.errors import Refused
@@ -37,7 +37,8 @@ from peercron.execution.outputs.search import DROPPED, LineFinder, Match, Search
 from peercron.formats.api.history import FoundLine, SearchGap
 from peercron.formats.outputs.frames import Note
 from peercron.formats.outputs.pieces import Piece
-from peercron.node.history.queries import runs_beyond
+from peercron.node.history.queries import job_keys, runs_with_output
+from peercron.views.history import run_of_row
 from peercron.views.json_rows import instant
 
 #: Time limit for all that is done here.
@@ -46,6 +47,7 @@ REMAINDER_S: Final = 20.0
 READERS: Final = 8
 #: This many outputs can wait for their turn. The time would not suffice for more.
 UNREAD_MAX: Final = 20_000
+_UNWRITTEN: Final = "the host could not write the output"
 _TOO_MUCH: Final = "the search ran out of time; choose fewer jobs or a shorter period"
 
 
@@ -55,15 +57,15 @@ class Remainder:
     def __init__(self, request: web.Request, sought: Sought) -> None:
         self._request, self._sought, self._state = request, sought, sought.state
         self._live, self._ended = list(self._state.runs.values()), dict(self._state.ended_runs)
-        hosts = chain(self._state.members.values(), self._state.workers.values())
-        self._online = {host.info.name for host in hosts if host.open}
-        self._members = {member.info.name for member in self._state.members.values()}
+        self._period = (sought.since_ms, self._state.now_ms)
         self._ends_s = 0.0
         #: (run id, token) -> the best file that a member has searched, and the name of that member.
         self._files: dict[tuple[str, int], tuple[Searched, str]] = {}
         #: Ids of the runs whose attempts were compared with these files.
         self._compared: set[str] = set()
-        self._unread: dict[tuple[str, int], tuple[Run, Attempt]] = {}
+        self._unread: dict[tuple[str, int], Wanted] = {}
+        #: The live attempts that must have a file by now, or could not create one.
+        self._in_doubt: set[tuple[str, int]] = set()
         self._lines: list[FoundLine] = []
         self._gaps = Gaps()
 
@@ -72,7 +74,9 @@ class Remainder:
         self._ends_s = self._request.app[CLOCK].monotonic() + REMAINDER_S
         await asyncio.to_thread(self._compare_with_state, coverages)
         try:
-            await node_of(self._request).history.ask(self._compare_with_history)
+            await node_of(self._request).history.ask(
+                partial(self._compare_with_history, OlderRuns(self._sought, coverages))
+            )
         except Refused as refused:
             if refused.code != "not_found":
                 self._gaps.add(f"the older runs are unknown: {refused.message}")
@@ -81,8 +85,8 @@ class Remainder:
             async with asyncio.timeout(self._left_s()), asyncio.TaskGroup() as readers:
                 for _ in range(READERS):
                     readers.create_task(self._read_all(waiting))
-        for run, attempt in self._unread.values() if self._room() else ():
-            self._add_gap(run, attempt, _TOO_MUCH)
+        for wanted in self._unread.values() if self._room() else ():
+            self._add_gap(wanted, _TOO_MUCH)
         return self._lines, self._gaps.listed()
 
     def _left_s(self) -> float:
@@ -107,7 +111,7 @@ class Remainder:
             self._compared.add(run.id)
             for part in (run, *(run_of_shard(run, shard) for shard in run.ended)):
                 for attempt in part.attempts:
-                    self._compare(part, attempt, is_listed=name_of(self._state, attempt.member) in coverages)
+                    self._compare(part, attempt, coverages.get(name_of(self._state, attempt.member)))
         for file, name in self._files.values():
             if file.gap:
                 self._gaps.add(file.gap, job=self._sought.job_of(file.run_id), run=file.run_id, node=name, outputs=1)
@@ -121,87 +125,101 @@ class Remainder:
                 if outcome_and_times(packed)[2] >= sought.since_ms:
                     yield unpack_run(uid, sought.job_of(uid), packed)
 
-    def _compare(self, run: Run, attempt: Attempt, *, is_listed: bool) -> None:
-        """Decide what is left to do for an attempt. `is_listed`: its own host has listed the searched files."""
+    def _compare(self, run: Run, attempt: Attempt, host: Coverage | None) -> None:
+        """Decide what is left to do for an attempt. `host`: the answer of its own host, if that is a member."""
+        wanted, is_listed = Wanted(run, attempt), host is not None
         if attempt.finished_ms is not None and attempt.finished_ms < self._sought.since_ms:
             return
         file, _ = self._files.pop((run.id, attempt.token), (None, ""))
         tail, is_lost = split_tail(attempt.output_tail)[1], attempt.state is AttemptState.LOST
-        if file is not None and not file.gap and attempt_ends_at(attempt, file.end) is not False:
+        if not tail and is_output_unwritten(attempt) and (file is None or not file.end):
+            self._add_gap(wanted, _UNWRITTEN)
+            if is_listed:
+                return
+        elif file is not None and file.end and not file.gap and attempt_ends_at(attempt, file.end) is not False:
             return
-        if file is None and is_listed and not attempt.output_tail and not is_lost:  # it has written nothing
+        elif host is not None and attempt.state in LIVE_ATTEMPT_STATES and (file or not host["is_writable"]):
+            self._in_doubt.add((run.id, attempt.token))
+        elif file is None and is_listed and not attempt.output_tail and not is_lost:  # it has written nothing
             return
         lacks_tail = attempt.state in LIVE_ATTEMPT_STATES or is_lost or (not tail and (file or is_one_of_many(run)))
         if attempt.scheduler or not (lacks_tail or is_cut(attempt)):
             if folded(self._sought.text) in folded(tail):
                 finder = LineFinder(self._sought.text)
-                self._add_lines(run, attempt, finder.feed(Piece(0, f"{tail}\n".encode(errors="replace"))))
+                self._add_lines(wanted, finder.feed(Piece(0, f"{tail}\n".encode(errors="replace"))))
             if is_cut(attempt):
-                self._add_gap(run, attempt, "only the end of the output is kept")
+                self._add_gap(wanted, "only the end of the output is kept")
         elif file is not None and file.gap == DROPPED and is_listed:
-            self._add_gap(run, attempt, DROPPED)
-        elif len(self._unread) < UNREAD_MAX:
-            self._unread[run.id, attempt.token] = run, attempt
+            self._add_gap(wanted, DROPPED)
         else:
-            self._add_gap(run, attempt, _TOO_MUCH)
+            self._read_later(wanted)
 
-    def _compare_with_history(self, connection: sqlite3.Connection) -> None:
-        """Name the older runs that may lack a copy. The history has no tokens by which their hosts could be asked."""
-        files = Counter(run_id.partition("#")[0] for run_id, _ in self._files)
-        for run_id, attempts, nodes in runs_beyond(connection, self._sought.since_ms, self._online, SHARDS_SHOWN_MAX):
+    def _read_later(self, wanted: Wanted) -> None:
+        if len(self._unread) < UNREAD_MAX:
+            self._unread[wanted.run.id, wanted.token] = wanted
+        else:
+            self._add_gap(wanted, _TOO_MUCH)
+
+    def _compare_with_history(self, older: OlderRuns, connection: sqlite3.Connection) -> None:
+        """Fetch or name the outputs of older runs that no member has searched."""
+        files = Counter(
+            run_id.partition("#")[0] for (run_id, _), (file, _) in self._files.items() if file.end or file.gap
+        )
+        for row in runs_with_output(connection, self._period, set(filter(self._sought.selects, job_keys(connection)))):
             if self._left_s() <= 0:
                 self._gaps.add(_TOO_MUCH)
                 return
-            if run_id in self._compared or files[run_id] >= attempts or not self._sought.selects(run_id):
+            if row.run_id in self._compared or (lack := older.lack_of(row, files[row.run_id])) is None:
                 continue
-            job, names = self._state.jobs.get(run_id.partition("/")[0]), named_nodes(nodes)[0]
-            if job is not None and isinstance(job.definition.task, ApplicationTask):  # its runs have no files
-                continue
-            if away := next((name for name in names if name not in self._online), ""):
-                why = "the host is offline or has left, and no member that is online has a copy"
-            elif attempts > SHARDS_SHOWN_MAX and not self._members.issuperset(names):
-                why = f"the parts of an older run with more than {SHARDS_SHOWN_MAX} cannot be fetched from workers"
+            if lack.can_be_fetched:
+                self._read_later(Wanted(run_of_row(row), row=row))
             else:
-                continue
-            self._gaps.add(
-                why, job=self._sought.job_of(run_id), run=run_id, node=away, outputs=attempts - files[run_id]
-            )
+                job = self._sought.job_of(row.run_id)
+                self._gaps.add(lack.why, job=job, run=row.run_id, node=lack.node, outputs=lack.outputs)
 
-    async def _read_all(self, waiting: Iterator[tuple[Run, Attempt]]) -> None:
-        for run, attempt in waiting:
+    async def _read_all(self, waiting: Iterator[Wanted]) -> None:
+        for wanted in waiting:
             if not self._room():
                 return
             try:
-                why = await self._read(run, attempt)
+                why = await self._read(wanted)
             except (aiohttp.ClientError, OSError):
                 why = "the output broke off while it was read"
-            del self._unread[run.id, attempt.token]
+            del self._unread[wanted.run.id, wanted.token]
             if why:
-                self._add_gap(run, attempt, why)
+                self._add_gap(wanted, why)
             await asyncio.sleep(0)  # an output without any source needs no IO
 
-    async def _read(self, run: Run, attempt: Attempt) -> str:
+    async def _read(self, wanted: Wanted) -> str:
         """Search one output. Returns why that was not all of it, or ""."""
         finder, why = LineFinder(self._sought.text), ""
-        async with open_output(self._request, Wanted(run, attempt), 0) as opened:
+        async with open_output(self._request, wanted, 0) as opened:
+            if (row := wanted.row) is not None and not (row.outputs or row.last_line) and opened.seems_silent:
+                return ""
             async for part in opened.parts:
                 if isinstance(part, Note):
                     why = opened.missing.cause if opened.missing else "a part of the output is missing"
                     continue
                 lines = await asyncio.to_thread(list, islice(finder.feed(part), self._room()))
-                self._add_lines(run, attempt, lines)
+                self._add_lines(wanted, lines)
                 if not self._room():
                     return ""
-            if opened.may_be_lost and attempt.state not in LIVE_ATTEMPT_STATES:
+            if wanted.attempt is not None and wanted.attempt.state in LIVE_ATTEMPT_STATES:
+                if opened.may_be_lost or (opened.missing and (wanted.run.id, wanted.token) in self._in_doubt):
+                    why = why or f"{_UNWRITTEN}, if there was any"
+            elif opened.may_be_lost:
                 why = why or "the worker has removed the outputs of that time for a limit, or cannot read them"
-        self._add_lines(run, attempt, finder.finish())
+        self._add_lines(wanted, finder.finish())
         return why or finder.gap
 
-    def _add_lines(self, run: Run, attempt: Attempt, lines: Iterable[str]) -> None:
-        node = name_of(self._state, attempt.member)
+    def _add_lines(self, wanted: Wanted, lines: Iterable[str]) -> None:
+        node = self._host_of(wanted)
         for line in islice(lines, self._room()):
-            self._lines.append(line_view(self._sought, run, Match(run.id, attempt.token, line), node))
+            self._lines.append(line_view(self._sought, wanted.run, Match(wanted.run.id, wanted.token, line), node))
 
-    def _add_gap(self, run: Run, attempt: Attempt, why: str) -> None:
-        node = name_of(self._state, attempt.member)
-        self._gaps.add(why, job=self._sought.job_of(run.id), run=run.id, node=node, outputs=1)
+    def _add_gap(self, wanted: Wanted, why: str) -> None:
+        node = self._host_of(wanted)
+        self._gaps.add(why, job=self._sought.job_of(wanted.run.id), run=wanted.run.id, node=node, outputs=1)
+
+    def _host_of(self, wanted: Wanted) -> str:
+        return name_of(self._state, wanted.attempt.member) if wanted.attempt else wanted.row.nodes if wanted.row else ""

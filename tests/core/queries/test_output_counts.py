@@ -1,0 +1,25 @@
+"""A row of the history tells a silent run from one that has written output."""
+
+import pytest
+
+from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
+from peercron.core.queries.history_rows import row_of_run
+from tests.core.builders import NOW, cluster
+
+
+@pytest.mark.parametrize(
+    ("shards", "outcome", "fields", "outputs"),
+    [
+        (0, "succeeded", {}, 0),
+        (0, "succeeded", {"output_tail": "x"}, 1),
+        (0, "lost", {"started_ms": NOW}, 1),
+        (0, "lost", {"started_ms": NOW, "scheduler": 1}, 0),
+        (0, "lost", {}, None),
+        (33, "succeeded", {}, None),
+        (33, "succeeded", {"reason": "output lost: No space left on device"}, 1),
+    ],
+)
+def test_a_row_counts_the_outputs_of_its_run(shards, outcome, fields, outputs):
+    attempt = Attempt(1, "id-a", 1, 7, AttemptState(outcome), NOW, **fields)
+    run = Run("1/m1", "1", "default/job", NOW, True, RunState(outcome), NOW, attempts=(attempt,), shards=shards)
+    assert row_of_run(cluster("a"), run).outputs == outputs
