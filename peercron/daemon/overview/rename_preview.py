@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
+from itertools import pairwise
 from typing import NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.names import short_name
+from peercron.core.queries.revisions import revisions_of
 
 
 class Rename(NamedTuple):
@@ -18,6 +20,18 @@ class Rename(NamedTuple):
     text: str
     #: True: the file is from before a `job move`. It would double the job or lose its history, so it is refused.
     is_outdated: bool = False
+
+
+def reverted_name(state: ClusterState, job: Job, new: Mapping[str, Definition]) -> str:
+    """Return the key of the new job that is this one as it was before a file renamed it, or ""."""
+    revisions = revisions_of(state, job)
+    for later, earlier in pairwise(reversed(revisions)):
+        then = earlier.definition
+        if later.definition.key != then.key and not later.is_applied:
+            break  # a move by hand is no commit
+        if (now := new.get(then.key)) is not None and (now.owner, now.task) == (job.definition.owner, then.task):
+            return then.key
+    return ""
 
 
 def probable_renames(

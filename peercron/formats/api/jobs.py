@@ -400,6 +400,7 @@ class Backfilled(TypedDict):
     id: id of the backfill; missing: none was started, or the cluster still has nodes of release 0.4.0
     paused: true if the backfill waits, or would wait, until its job or the cluster is resumed
     same_day: slots that run although their day has had a success, if there are any
+    partly_done: slots in which only later steps run, because the job itself has succeeded, if there are any
     """
 
     job: Key
@@ -407,6 +408,7 @@ class Backfilled(TypedDict):
     left_out: list[Instant]
     runs: list[str]
     excluded: NotRequired[list[ExcludedDay]]
+    partly_done: NotRequired[list[Instant]]
     id: NotRequired[str]
     paused: NotRequired[bool]
     same_day: NotRequired[list[SameDaySuccess]]

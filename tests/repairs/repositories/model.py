@@ -95,6 +95,9 @@ class Model(Judge):
     def moves(self, commit: Commit) -> dict[str, Job]:
         """Return the jobs that the commit renames, by their new names."""
         found = {name: self.jobs.get(table.get("moved_from")) for name, table in commit.jobs.items()}
+        for job in [job for job in self.jobs.values() if job.name not in commit.jobs]:  # the revert of a rename
+            for then in [then for then in job.revisions if then["name"] in commit.jobs.keys() - self.jobs.keys()]:
+                found |= {then["name"]: job} if then["command"] == commit.jobs[then["name"]]["command"] else {}
         return {name: job for name, job in found.items() if job is not None and job.owner == commit.owner}
 
     def pruned(self, commit: Commit) -> list[Job]:
@@ -109,7 +112,7 @@ class Model(Judge):
             self.deleted[job.owner, job.name], job.deleted_at = self.jobs.pop(job.name), self.now
         for name, job in self.moves(commit).items():
             self.jobs[name] = self.jobs.pop(job.name)
-            self.seen["a file renames a job"] += 1
+            self.seen["a file renames a job" if "moved_from" in commit.jobs[name] else "a rename is reverted"] += 1
         for name, table in commit.jobs.items():
             job = self.jobs[name] = self.jobs.get(name) or self._returning(commit.owner, name) or Job(commit.owner)
             self.seen["only the owner changes"] += job.owner != commit.owner and not take_over

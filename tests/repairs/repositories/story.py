@@ -133,11 +133,8 @@ class Story:
 
     def is_bad_rename(self, commit: Commit) -> bool:
         """Return True in the cases of docs/reference/file-rules.md in which a rename, or its revert, is refused."""
-        model, renamed = self.model, self.model.jobs.get("sweep")
-        busy = [run.job for run in model.live.values()]
-        was_moved = renamed is not None and any(table["name"] == "tidy" for table in renamed.revisions)
-        is_outdated = was_moved and renamed.owner == commit.owner and "tidy" in commit.jobs.keys() - model.jobs.keys()
-        return is_outdated or any(job in busy or name in model.jobs for name, job in model.moves(commit).items())
+        busy = [run.job for run in self.model.live.values()]
+        return any(job in busy or name in self.model.jobs for name, job in self.model.moves(commit).items())
 
     def check_plan(self, commit: Commit, changes: dict[str, dict], *, prune: bool) -> None:
         model = self.model

@@ -18,7 +18,7 @@ SITUATIONS = """
     a job returns with its pause, a pause ends with its key, a pause by hand meets paused = false,
     a foreign job is refused, a foreign calendar is refused, take over, only the owner changes, a file renames a job,
     moved_from names a job of the other owner, a repair has a new default, a repair has given params,
-    a step inherits a default, a waiting slot is excluded, a join runs, a job takes an item,
+    a step inherits a default, a waiting slot is excluded, a join runs, a job takes an item, a rename is reverted,
     follow report: backfill, follow report: retry_run, follow report: retry_flow
 """
 

@@ -14,10 +14,11 @@ from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import BackfillRow
+from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.queries.admission import holds_backfills
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import is_join, job_of
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs import entries_of, find_run
 from peercron.core.queries.slot_outcomes import slots_of_join
 from peercron.core.reasons import coded, words
 from peercron.core.schedule.job_slots import EXCLUDED_DAYS_MAX, SlotRange, slots_in_range
@@ -69,7 +70,7 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
     compared = () if job.definition.after else slots if is_retry else chosen
     same_day = await successes_of_same_day(node_of(request), job, compared)
     if body.dry_run or not (chosen or is_retry):
-        return Reply(_with_notes(_view(job, found, chosen, []), state, job, same_day))
+        return Reply(_with_notes(_view(job, found, chosen, []), state, job, same_day, command))
     if not (body.force or is_retry):
         await record_successes(node_of(request), await successes_of_joins(node_of(request), job, chosen))
     done = await commit(request, command)
@@ -83,10 +84,17 @@ async def backfill(request: web.Request, body: api.BackfillBody) -> Reply[api.Ba
     view = _view(job, found, row.slots if row is not None else chosen, runs)
     if row is not None:
         view["id"] = row.id
-    return Reply(_with_notes(view, state, job, same_day), status=202)
+    return Reply(_with_notes(view, state, job, same_day, command), status=202)
 
 
-def _with_notes(view: api.Backfilled, state: ClusterState, job: Job, same_day: list[SameDay]) -> api.Backfilled:
+def _with_notes(
+    view: api.Backfilled, state: ClusterState, job: Job, same_day: list[SameDay], command: Backfill
+) -> api.Backfilled:
+    if not command.force and state.level in rules.REPAIRS:
+        done = {slot_ms for slot_ms, run_id in command.old_successes if run_id.startswith(f"{job.uid}/")}
+        done |= {each.slot_ms for each in entries_of(state, job.uid) if _is_earlier_success(each, view)}
+        if partly_done := [each for each in map(json_rows.instant, sorted(done)) if each in view["slots"]]:
+            view["partly_done"] = partly_done
     if holds_backfills(state, job) and view["slots"] and state.level in rules.REPAIRS:
         view["paused"] = True
     for slot_ms, succeeded_ms, run_id in same_day:
@@ -98,6 +106,10 @@ def _with_notes(view: api.Backfilled, state: ClusterState, job: Job, same_day: l
             }
             view.setdefault("same_day", []).append(success)
     return view
+
+
+def _is_earlier_success(entry: LedgerEntry, view: api.Backfilled) -> bool:
+    return entry.outcome is RunState.SUCCEEDED and entry.run_id not in view["runs"]
 
 
 def _judged(state: ClusterState, job: Job, command: Backfill, index: int) -> Backfill:

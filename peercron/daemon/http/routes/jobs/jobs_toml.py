@@ -18,7 +18,7 @@ from peercron.core.commands.older_levels import definition_for_level, without_ow
 from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.limits import NAME_LENGTH_MAX, PRUNED_OWNERS_MAX
 from peercron.core.model.job_statuses import JobStatus
-from peercron.core.model.jobs import Job
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.resources import Resource
 from peercron.core.model.task_kinds import ApplicationTask
@@ -52,7 +52,7 @@ from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job
 from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_details
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
 from peercron.daemon.overview.job_users import notes_on_user
-from peercron.daemon.overview.rename_preview import probable_renames
+from peercron.daemon.overview.rename_preview import probable_renames, reverted_name
 from peercron.daemon.overview.revert_preview import deletion, notes_on_file_job, owners_of_deleted_jobs
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
@@ -239,9 +239,25 @@ async def _for_cluster(
     now_ms = request.app[CLOCK].wall_ms()
     specs = (status_for_level(state, _with_own_task(state, spec), spec.key, now_ms) for spec in document.specs)
     document = replace(document, specs=tuple(await list_cooperatively(specs)))
+    document = await _with_reverted_moves(state, document)
     needed = needed_resources(request, state, document.resources)
     command = apply_command(replace(document, resources=needed), query.prune, take_over=query.take_over)
     return document, command if state.level in rules.FILE_OWNERS else without_owners(command)
+
+
+async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> JobsDocument:
+    """Add the moves that undo the renames of a later commit, which the earlier commit cannot name."""
+    new, kept, moves = dict[str, Definition](), set[str](), dict[str, str]()
+    async for spec in iterate_cooperatively(document.specs):
+        kept.update(keys := (spec.key, *spec.moved_from))
+        if not any(key in state.job_uids for key in keys):
+            new[spec.key] = spec.definition
+    async for uid in iterate_cooperatively(list(state.revisions) if new else []):
+        job = state.jobs.get(uid)
+        if job is not None and job.key not in kept and (key := reverted_name(state, job, new)):
+            moves[key] = job.key
+    specs = (replace(spec, moved_from=(moves[spec.key],)) if spec.key in moves else spec for spec in document.specs)
+    return replace(document, specs=tuple(await list_cooperatively(specs))) if moves else document
 
 
 def _with_own_task(state: ClusterState, spec: JobSpec) -> JobSpec:

@@ -148,3 +148,25 @@ async def test_level_5_knows_no_owners_and_no_returns(site: Site) -> None:
     await change(site, "apply", BILL, owner="crm")
     assert job(state, "bill").uid != first.uid
     assert "owner" not in await site.put_job("bill")
+
+
+@pytest.mark.parametrize("action", ["apply", "apply?prune=1"])
+@pytest.mark.parametrize("edit", [{}, {"shell": "invoice"}])
+async def test_the_revert_of_a_rename_moves_the_job_back(site: Site, action: str, edit: dict[str, str]) -> None:
+    await change(site, action, BILL)
+    uid = job(site.node.state, "bill").uid
+    await change(site, action, BILL | edit | {"name": "invoice", "moved_from": "bill"})
+    assert (await change(site, "plan", BILL | {"shell": "another job"}))["action"] == "create"
+    assert (await change(site, "plan", BILL, owner="crm"))["action"] == "create"
+    assert (await change(site, action, BILL)).get("moved_from") == "default/invoice"
+    assert site.node.state.job_uids == {"default/bill": uid}
+
+
+async def test_a_backfill_for_a_new_step_says_that_it_repeats_no_success(site: Site) -> None:
+    await change(site, "apply", BILL)
+    first = (await site.ask("POST", "/v1/jobs/bill:backfill", DAYS)).json
+    for run_id in first["runs"]:
+        await site.node.do(finished(site.node.state.runs[run_id]))
+    await change(site, "apply", BILL, {"name": "mail", "shell": "mail", "after": ["bill"]})
+    second = (await site.ask("POST", "/v1/jobs/bill:backfill", DAYS)).json
+    assert (first.get("partly_done"), second["partly_done"]) == (None, first["slots"])
