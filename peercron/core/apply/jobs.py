@@ -212,7 +212,7 @@ def apply_file(state: ClusterState, command: ApplyJobs, *, checked: bool = False
         if present is not before:
             _skip_done_slot(state, job, statuses.get(key))
         set_status = _set_status_by_file if command.is_file else _set_status
-        if command.is_file or present is before:  # an import pauses only new jobs
+        if command.is_file or present is before or paused.get(key):  # an import resumes no job that returns
             set_status(state, job, paused.get(key), statuses.get(key), is_new=present is None)
         if before is None and definition.owner.startswith(CRONTAB_OWNER):
             _detach_pause_from_file(state, job.uid)

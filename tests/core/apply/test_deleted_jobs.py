@@ -195,3 +195,11 @@ def test_a_rewind_reaches_a_deleted_job(state: ClusterState) -> None:
     commit(state, hourly)
     catch_up(state, NOW + HOUR)
     assert (list(outcomes(state).values()), len(state.runs)) == (["succeeded"], 1)
+
+
+def test_python_code_can_bring_a_job_back_paused_but_ends_no_pause() -> None:
+    state, wanted = cluster("a"), definition("bill", owner="python")
+    for given, is_paused in ((False, False), (True, True), (False, True)):
+        done(state, ApplyJobs((wanted,), "python", paused=((wanted.key, given),)))
+        assert job(state, "bill").paused == is_paused
+        done(state, ApplyJobs((), "python"))
