@@ -32,6 +32,7 @@ _IMPORT: Final = re.compile(r"import ([\w., ]+)|from (\w+)[\w.]* import ")
 _OWN_LOCK: Final = re.compile(
     rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|\d< ?\"?{_OWN_PATH}"
     r"|pidof [^\n]{0,30}-x|flock[ (]{1,3}DATA"
+    r"|(?:pgrep|ps -C)(?: +-[a-eg-z]+){0,4} +[\"']?(?:\$\(basename|[\w-]+\.(?:sh|py|pl|rb)\b)"
 )
 _INTERPRETERS: Final = {
     "py": "python3",

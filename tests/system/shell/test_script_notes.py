@@ -30,7 +30,13 @@ LINES = {
         'open("../a")',
         "include 'config.php';",
     ],
-    "looks for other runs": ['exec 9<"$0"', 'flock -n "$0" true', "pidof -o %PPID -x a.sh"],
+    "looks for other runs": [
+        'exec 9<"$0"',
+        'flock -n "$0" true',
+        "pidof -o %PPID -x a.sh",
+        "pgrep -cx a.sh",
+        "ps -C a.py",
+    ],
 }
 
 
