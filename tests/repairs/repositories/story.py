@@ -195,6 +195,8 @@ class Story:
         if "tidy" in commit.jobs:
             table = commit.jobs["tidy"] | {"name": "sweep", "moved_from": "tidy"}
             self.push(commit.only(commit.jobs.keys() - {"tidy"}).with_job(table))
+        elif "sweep" in commit.jobs:  # the name is free now
+            self.push(self.commits["crm"][-1].with_job(self.author.job("tidy")))
 
     def commit_copy(self) -> None:
         """Hand a job to the other team."""
