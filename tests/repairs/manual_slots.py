@@ -64,24 +64,25 @@ def trigger_of(table: dict) -> dict:
     return {key: table[key] for key in (*TRIGGER_KEYS, "timezone") if key in table}
 
 
+def is_included(table: dict, calendars: dict[str, list[str]], day: date) -> bool:
+    def is_in(names: list[str]) -> bool:
+        return any(day.isoformat() in calendars[name] or WEEKDAYS[day.weekday()] in calendars[name] for name in names)
+
+    rules = table.get("calendar", {})
+    return ("include" not in rules or is_in(rules["include"])) and not is_in(rules.get("exclude", []))
+
+
 def slots_of(table: dict, calendars: dict[str, list[str]], first: int, last: int) -> dict[int, Slot]:
     """Return the slots of a job's table around a period, each by its origin: its instant before any move or jitter."""
     kind = next((key for key in ("schedule", "every", "at") if key in table), None)
     if kind is None:
         return {}
     zone, rules = table.get("timezone", "UTC"), table.get("calendar", {})
-
-    def is_in(names: list[str], day: date) -> bool:
-        return any(day.isoformat() in calendars[name] or WEEKDAYS[day.weekday()] in calendars[name] for name in names)
-
-    def is_included(day: date) -> bool:
-        return ("include" not in rules or is_in(rules["include"], day)) and not is_in(rules.get("exclude", []), day)
-
     direction = {"next": 1, "previous": -1, None: 0}[rules.get("move")]
     slots = {}
     for origin, time in _origins(kind, table[kind], zone, first, last):
         times = (time + timedelta(days=direction * days) for days in range(MOVE_DAYS_MAX * abs(direction) + 1))
-        moved = next((each for each in times if is_included(each.date())), None)
+        moved = next((each for each in times if is_included(table, calendars, each.date())), None)
         if table.get("not_before", "0") <= (moved or time).date().isoformat() <= table.get("not_after", "9"):
             slots[origin] = Slot(origin if moved in (None, time) else instant(moved, zone), moved is not None)
     return slots

@@ -7,7 +7,7 @@
 5. A slot that was due before or after an edit runs, or gets an entry.
 6. A move changes only the name. The steps of a deleted job's flow keep its params and results, or are skipped.
 7. An attempt runs a pair of task and hosts that one revision had. If only the hosts were edited, it follows them.
-8. A backfill can be listed and cancelled, and waits while its job is paused. It starts no slot that an edit took away.
+8. A backfill can be listed and cancelled, and waits while its job is paused. It starts no slot on an excluded day.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests.repairs.manual_slots import DAY, MINUTE, Slot, slots_of, text, trigger_of
+from tests.repairs.manual_slots import DAY, MINUTE, Slot, is_included, local, slots_of, text, trigger_of
 
 JITTER_MAX = 20 * MINUTE
 #: The cluster keeps so many ended runs of a job with their shards; see docs/guarantees.md.
@@ -338,9 +338,8 @@ class Model(Judge):
             )
         if run.request is not None and run.request.kind == "backfill":
             self.check(job.after or not job.is_paused, "a backfill waits while its job is paused", run)
-            if not job.after:
-                is_included = any(job.slots.get(origin, Slot(0, False)).runs for origin in self.run_slot(run).maybe)
-                self.check(is_included, "a backfill runs no excluded day", run)
+            day = local(run.slot, job.table.get("timezone", "UTC")).date()
+            self.check(is_included(job.table, self.calendars, day), "a backfill runs no excluded day", run)
             self.check(not run.request.is_cancelled, "a cancelled backfill starts nothing", run)
 
     def _check_task_and_host(self, run: Run, task: str, node: str) -> None:

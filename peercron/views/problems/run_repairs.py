@@ -37,6 +37,7 @@ from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.revisions import find_revision
 from peercron.core.queries.run_params import kept_params, lacks_given_params
 from peercron.core.queries.runs import find_entry, find_run, live_runs
+from peercron.core.queries.slot_outcomes import jobs_of_slot
 from peercron.core.queries.unfinished_flows import Cause, cause_of
 from peercron.core.schedule.job_slots import slots_in_range
 from peercron.core.schedule.pairing import nearest_slot
@@ -288,7 +289,16 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> SuggestedRepa
         lacks_upstream and allows_backfill(first) and scheduled_slots(state, first, slot_ms, slot_ms)
     ):  # the flow is no longer kept, or an edit has moved the job to this flow
         return _retry(state, job, own.run_id)
-    return backfill_of_step(state, key, slot_ms, slot_ms)
+    return _retry_of_partly_done_step(state, first, slot_ms) or backfill_of_step(state, key, slot_ms, slot_ms)
+
+
+def _retry_of_partly_done_step(state: ClusterState, first: Job, slot_ms: int) -> SuggestedRepair | None:
+    """Return the retry of a step that has some successful shards for the slot. A backfill would repeat those."""
+    for step in [each for each in jobs_of_slot(state, first) if each.definition.mode is Mode.PARALLEL]:
+        entry = outcomes_by_slot(state, step.key).get(slot_ms)
+        if entry is not None and _may_be_partly_done(state, step, _last_tried(state, step, entry.run_id)):
+            return _retry(state, step, entry.run_id)
+    return None
 
 
 def backfill_of_step(state: ClusterState, key: str, first_ms: int, last_ms: int) -> SuggestedRepair:
