@@ -275,6 +275,9 @@ def repair_of_step(state: ClusterState, key: str, slot_ms: int) -> SuggestedRepa
     job, first = job_of(state, key), job_of(state, first_job(state, key))
     own, of_first = outcomes_by_slot(state, key).get(slot_ms), outcomes_by_slot(state, first.key).get(slot_ms)
     known = find_flow(state, flow_of_slot(state, job, own.run_id)) if own is not None else None
+    if known is None and of_first is not None:  # the flow may have ended while this step was deleted
+        newest = find_flow(state, flow_of_slot(state, first, of_first.run_id))
+        known = newest if newest and key not in newest.steps and key in steps_to_retry(state, newest) else None
     if known is not None and steps_to_retry(state, known):
         return repair_of_flow(state, known)
     if of_first is not None and of_first.outcome is not RunState.SUCCEEDED:

@@ -9,11 +9,12 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, PutJob
 from peercron.core.commands.rewinds import RewindTime
-from peercron.core.commands.runs import RunJob
+from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.limits import RETURN_MS_MAX
 from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Mode, Move
+from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
 from peercron.core.planner.cursors import backlog_fire, next_fire
 from peercron.core.row_copies import replace
@@ -30,6 +31,7 @@ from tests.core.builders import (
     job,
     only_run,
     outcomes,
+    place,
     put,
 )
 
@@ -203,3 +205,18 @@ def test_python_code_can_bring_a_job_back_paused_but_ends_no_pause() -> None:
         done(state, ApplyJobs((wanted,), "python", paused=((wanted.key, given),)))
         assert job(state, "bill").paused == is_paused
         done(state, ApplyJobs((), "python"))
+
+
+def test_a_flow_that_a_prune_has_cancelled_can_be_retried_with_its_params() -> None:
+    state = cluster("a")
+    both = ApplyJobs((JOB, definition("next", trigger=ManualTrigger(), after=(JOB.key,), owner="shop")), "shop")
+    done(state, both)
+    flow_id = done(state, RunJob(JOB.key, (("db", "staging"),))).value
+    place(state)
+    done(state, finished(state.runs[flow_id]))
+    place(state)
+    done(state, ApplyJobs((), "shop"))
+    done(state, finished(*state.runs.values(), AttemptState.CANCELLED))
+    done(state, both)
+    done(state, RetryFlow(flow_id))
+    assert [(run.job_key, run.params) for run in state.runs.values()] == [("default/next", (("db", "staging"),))]

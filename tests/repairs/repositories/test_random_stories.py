@@ -12,6 +12,8 @@ from tests.repairs.repositories.mutants import MUTANTS
 from tests.repairs.repositories.story import play
 
 SEEDS, ALL_SEEDS = range(30), range(2_000)
+#: Later seeds that have found a fault, which the first ones do not reach.
+FINDINGS = (111,)
 #: The first seeds must reach all of these.
 SITUATIONS = """
     revert, apply some files, prune, prune a live run, hot fix, a job returns with successes,
@@ -24,7 +26,7 @@ SITUATIONS = """
 
 
 def test_the_first_stories_keep_the_rules_and_reach_all_situations() -> None:
-    seen = sum((play(seed) for seed in SEEDS), Counter())
+    seen = sum((play(seed) for seed in (*SEEDS, *FINDINGS)), Counter())
     assert {each.strip() for each in SITUATIONS.split(",")} - seen.keys() == set()
 
 

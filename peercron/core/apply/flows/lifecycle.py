@@ -122,18 +122,27 @@ def close_flow(state: ClusterState, flow: Flow) -> None:
     if state.repair_flows.pop(flow.id, None) is not None:
         note_slot(state, flow.id, outcome_of_flow(steps))
     job = state.jobs.get(flow.job_uid)
-    if job is None:
-        if flow.job_uid not in state.live_flows:
-            state.nights.pop(flow.job_uid, None)
+    if job is not None:
+        state.ended_flows[job.uid] = _with_flow(state, state.ended_flows.get(job.uid, ()), flow, steps)
+        note_flow(state, job, flow, steps)
         return
-    packed = pack_flow(replace(flow, ended_ms=state.now_ms), steps)
-    kept = (*state.ended_flows.get(flow.job_uid, ())[-(FLOWS_KEPT_PER_JOB - 1) :], packed)
+    if flow.job_uid not in state.live_flows:
+        state.nights.pop(flow.job_uid, None)
+    if (deleted := state.returnable_jobs.get(flow.job_uid)) is not None:  # if the job returns, a retry needs the flow
+        kept = _with_flow(state, deleted.ended_flows, flow, steps)
+        added = sum(map(len, kept)) - sum(map(len, deleted.ended_flows))
+        state.returnable_jobs[flow.job_uid] = replace(deleted, ended_flows=kept, weight=deleted.weight + added)
+        state.returnable_weight += added
+
+
+def _with_flow(state: ClusterState, ended: tuple[bytes, ...], flow: Flow, steps: dict[str, Step]) -> tuple[bytes, ...]:
+    """Return a job's ended flows with one more, and without the oldest ones beyond the limits."""
+    kept = (*ended[-(FLOWS_KEPT_PER_JOB - 1) :], pack_flow(replace(flow, ended_ms=state.now_ms), steps))
     excess = sum(map(len, kept)) - FLOWS_KEPT_BYTES // max(1, len(state.jobs))
     while excess > 0 and len(kept) > 1:
         excess -= len(kept[0])
         kept = kept[1:]
-    state.ended_flows[flow.job_uid] = kept
-    note_flow(state, job, flow, steps)
+    return kept
 
 
 def withdraw_flow(state: ClusterState, run: Run) -> bool:
