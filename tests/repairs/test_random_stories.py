@@ -11,7 +11,7 @@ from tests.repairs.model import Broken
 from tests.repairs.mutants import MUTANTS
 from tests.repairs.story import play
 
-SEEDS, ALL_SEEDS = range(30), range(2_000)
+SEEDS, ALL_SEEDS = range(32), range(2_000)
 #: Later seeds that have found a fault, which the first ones do not reach.
 FINDINGS = (249,)
 #: The first seeds must reach all of these.
