@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.resources import NOUNS, resource_key
+from peercron.core.model.resources import NOUNS, Resource, resource_key
 from peercron.core.model.script_names import without_script_name
 from peercron.core.queries.deleted_jobs import returning_job
 from peercron.core.queries.file_pauses import pause_after_file, present_pause
@@ -43,10 +43,15 @@ def owner_conflicts(state: ClusterState, command: ApplyJobs) -> Iterator[str]:
         pause = pause_after_file(job, paused.get(key), statuses.get(key), state.now_ms)
         is_changed = overwrites(job, definition) or pause != present_pause(job)
         yield coded("other_owner", "job", key, owner) if is_changed else ""
-    for each in command.resources:
+    for each in _claimed_resources(command):
         owner = owner_of(state, each)
         is_changed = owner != each.owner and owner not in own and present_resource(state, each) != each
         yield coded("other_owner", NOUNS[type(each)], each.name, owner) if is_changed else ""
+
+
+def _claimed_resources(command: ApplyJobs) -> list[Resource]:
+    """Return the resources that the file wants as its own. One without owner and jobs only edits, like `pool set`."""
+    return [each for each in command.resources if each.owner or command.definitions or command.take_over]
 
 
 def new_resource_owners(state: ClusterState, command: ApplyJobs) -> dict[str, str]:
@@ -54,7 +59,7 @@ def new_resource_owners(state: ClusterState, command: ApplyJobs) -> dict[str, st
 
     Several owners may declare a resource alike. It stays with the first, unless that hands over jobs too.
     """
-    differing = [each for each in command.resources if owner_of(state, each) != each.owner]
+    differing = [each for each in _claimed_resources(command) if owner_of(state, each) != each.owner]
     if not differing:
         return {}
     own = {"", *pruned_owners(command)}

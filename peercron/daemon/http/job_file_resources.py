@@ -101,7 +101,7 @@ async def resource_changes(
         if (owner := owner_of(state, resource)) and resource_key(type(resource), resource.name) in new_owners:
             change["action"] = "update"
             change["fields"] = change.get("fields", {}) | {"owner": (owner, resource.owner or None)}
-        elif owner and resource.owner not in ("", owner):
+        elif owner not in ("", resource.owner) and (resource.owner or change["action"] == "update"):
             notes.append(f"it stays with the owner {owner}, whose files can change it")
         if notes:
             change["notes"] = notes

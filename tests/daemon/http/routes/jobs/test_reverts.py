@@ -170,3 +170,12 @@ async def test_a_backfill_for_a_new_step_says_that_it_repeats_no_success(site: S
     await change(site, "apply", BILL, {"name": "mail", "shell": "mail", "after": ["bill"]})
     second = (await site.ask("POST", "/v1/jobs/bill:backfill", DAYS)).json
     assert (first.get("partly_done"), second["partly_done"]) == (None, first["slots"])
+
+
+async def test_a_file_without_owner_and_jobs_edits_a_pool_as_pool_set_does(site: Site) -> None:
+    await change(site, "apply", pools=[{"name": "db", "size": 1}])
+    assert (await send(site, "apply", BILL, owner="", pools=[{"name": "db", "size": 2}])).status == 409
+    edited = await change(site, "apply", owner="", pools=[{"name": "db", "size": 2}])
+    assert (edited["fields"], "owner shop" in edited["notes"][0]) == ({"size": [1, 2]}, True)
+    assert (await change(site, "apply", pools=[{"name": "db", "size": 1}]))["fields"] == {"size": [2, 1]}
+    assert [*site.node.state.resource_owners.values()] == ["shop"]
