@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import click
@@ -72,6 +73,8 @@ def test_each_option_for_an_instant_has_the_one_parser_and_is_tried_below() -> N
 
 
 def test_each_option_takes_a_plain_date_and_a_local_time(night: Shell) -> None:
+    night.node.settings = replace(night.node.settings, data_dir=night.node.folder)
+    (night.node.folder / "output").mkdir()  # without it, `logs grep` cannot tell that a live run is silent
     night.ok("job", "add", "next", "--after", "nightly", *TRUE)
     for name, (command, month) in USES.items():
         for text in (f"{month}-10", f"{month}-10 02:30", f"{month}-10T02:30:00", f"{month}-10 01:30 UTC"):
