@@ -11,7 +11,9 @@ from typing import Final
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.script_names import without_script_name
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.queries.counted_shards import is_one_of_many
+from peercron.core.queries.run_params import inherited_names
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack
@@ -138,6 +140,9 @@ class Updates:
             spec = replace(spec, output_bytes_max=0)
         if info.level not in rules.SCRIPT_NAMES:
             spec = replace(spec, task=without_script_name(spec.task))
+        if isinstance(spec.task, ClassTask) and info.level not in rules.GIVEN_PARAMS:
+            inherited = inherited_names(state, rows.run, rows.definition)  # they would override a signature's defaults
+            spec = replace(spec, params=tuple([pair for pair in spec.params if pair[0] not in inherited]))
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
         upload = not is_one_of_many(state.runs[run_id])
         return Spec(replace(spec, env=env), rows.definition.mailto, rows.definition.mailfrom, upload)

@@ -10,7 +10,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun
 from peercron.core.model.policies import Keep
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.task_kinds import CommandTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.formats.api.credentials import ROOT, attempt_of_credential
 from peercron.formats.wire.codec import to_plain
@@ -122,3 +122,13 @@ def test_only_a_worker_that_can_read_it_gets_the_name_of_a_script(single, level,
     single.assign(line, replace(job_of(), task=CommandTask(script="date\n", script_name="a.sh")))
     (message,) = line.all(Spec)
     assert message.spec.task == CommandTask(script="date\n", script_name=name)
+
+
+@pytest.mark.parametrize(("level", "inherited"), [(5, {}), (6, {"db": "prod"})])
+def test_an_older_worker_gets_no_inherited_default_that_would_override_that_of_a_function(single, level, inherited):
+    line, first = single.join("w", info=replace(hello_of("w").info, level=level)), job_of(params=(("db", "prod"),))
+    single.put_job(first)
+    single.put_job(job_of("wipe", task=ClassTask("shop:wipe"), after=(first.key,), params=(("own", "1"),)))
+    single.verdict(line, AttemptFinished(*single.assign(line, first), AttemptState.SUCCEEDED, 1, 0))
+    single.until(lambda: len(line.all(Spec)) == 2)
+    assert dict(line.all(Spec)[1].spec.params) == inherited | {"own": "1"}
