@@ -192,8 +192,13 @@ def backfill_hold(state: ClusterState, job: Job, run: Run) -> str:
     """Return why a run of a backfill must not start: because of a pause, or of an edit. Otherwise return ""."""
     if waits_for_resume(state, job, run):
         return WAITS_FOR_RESUME
+    return WAITS_FOR_REVIEW if is_unreviewed(state, run) and not is_under_way(run) else ""
+
+
+def is_unreviewed(state: ClusterState, run: Run) -> bool:
+    """Return whether the run is a slot of a backfill that the leader has not yet compared with the last edit."""
     row = state.backfills.get(backfill_of(run.id)) if run.is_repair else None
-    return WAITS_FOR_REVIEW if row is not None and row.edited_index and not is_under_way(run) else ""
+    return row is not None and bool(row.edited_index)
 
 
 def waiting_backfills(state: ClusterState, job_uid: str) -> list[BackfillRow]:

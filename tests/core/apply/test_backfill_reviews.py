@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from peercron.core.apply import apply
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import DeleteJob, MoveJob, PauseJob, PutJob
-from peercron.core.commands.message_queues import ReceiveItems
+from peercron.core.commands.message_queues import ReceiveItems, TakeItem
 from peercron.core.commands.runs import Backfill, CancelBackfill, RunJob
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.policies import Concurrency, Mode, Move, Overlap, Require
@@ -190,3 +191,10 @@ def test_the_slots_of_a_backfill_that_never_began_do_not_push_out_a_failed_run(l
     builders.done(state, Backfill("default/a", tuple(range(1, 2 * RUNS_KEPT_PER_JOB))))
     builders.done(state, CancelBackfill(*state.backfills))
     assert (find_run(state, run_id) is not None, *map(len, state.ended_runs.values())) == (is_kept, RUNS_KEPT_PER_JOB)
+
+
+def test_a_job_takes_no_item_of_a_backfill_between_an_edit_and_its_review():
+    cluster = backfilling(**QUEUE)
+    cluster.must(SetCalendar("closed", ("mon",)))
+    apply(cluster.state, TakeItem(job(cluster.state, "a").uid), cluster.state.now_ms)
+    assert ran(cluster) == [TUE, WED]
