@@ -298,7 +298,8 @@ def _dice_of_level_5(state: ClusterState) -> Random | None:
 def _status(dice: Random, state: ClusterState, is_paused: bool | None) -> JobStatus:
     end_ms = dice.choice((*(0, state.now_ms - 1, state.now_ms + 5_000) * 3, -1))
     pause = Pause(end_ms, dice.choice(("", "new disks")))
-    return JobStatus(pause if is_paused else None, dice.random() < 0.5)
+    status = JobStatus(pause if is_paused else None, dice.random() < 0.5)
+    return replace(status, is_paused_by_hand=True) if is_paused and state.level >= 6 and state.index % 2 else status
 
 
 def _with_status(command: PutJob | MoveJob, state: ClusterState) -> Command:

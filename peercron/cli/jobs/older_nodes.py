@@ -30,11 +30,12 @@ def upgrade_advice(document: dict[str, Any]) -> Iterator[None]:
 
 
 def send_to_any_release(send: Callable[[dict[str, Any]], T], body: dict[str, Any]) -> T:
-    """Send a job or a job file. A node of release 0.5.0 gets it again without names of scripts and resource owners."""
+    """Send a job or a job file. A node of release 0.5.0 gets it again without the keys that it can do without."""
     try:
         return send(body)
     except ConfigError as error:
-        if (older := _without_resource_owners(body, error)) is not None and older != body:
+        older = _without_resource_owners(body, error) or _without_pause_sources(body, error)
+        if older is not None and older != body:
             return send_to_any_release(send, older)
         if not any(each.path.endswith("script_name") and each.message.startswith(_UNKNOWN) for each in error.problems):
             raise
@@ -59,6 +60,19 @@ def _without_resource_owners(document: dict[str, Any], error: ConfigError) -> di
         elif isinstance(entries, list):
             older[section] = [unowned(entry) for entry in entries]
     return older
+
+
+def _without_pause_sources(document: dict[str, Any], error: ConfigError) -> dict[str, Any] | None:
+    """Return an export for a node that refuses `pause.by = "hand"`. Such a node ends no pause for a missing key."""
+
+    def older(job: Any) -> Any:
+        if not isinstance(job, dict) or not isinstance(pause := job.get("pause"), dict):
+            return job
+        return job | {"pause": dict([item for item in pause.items() if item != ("by", "hand")])}
+
+    if isinstance(document.get("jobs"), list) and any(each.path.endswith(".pause.by") for each in error.problems):
+        return document | {"jobs": list(map(older, document["jobs"]))}
+    return None
 
 
 def _is_valid(document: dict[str, Any]) -> bool:

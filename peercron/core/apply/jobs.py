@@ -68,7 +68,12 @@ from peercron.core.queries.admission import has_repairs, retry_of
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.calls import former_targets
 from peercron.core.queries.deleted_jobs import returning_job
-from peercron.core.queries.file_pauses import is_paused_by_hand, pause_after_file, present_pause
+from peercron.core.queries.file_pauses import (
+    is_exported_as_paused_by_hand,
+    is_paused_by_hand,
+    pause_after_file,
+    present_pause,
+)
 from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.owners import new_resource_owners, overwrites, own_moves, owner_conflicts, pruned_owners
 from peercron.core.queries.packed_flows import find_flow
@@ -280,7 +285,7 @@ def _flaw_of_status(state: ClusterState, status: JobStatus | None) -> str:
 
 def _is_changed(before: Job | None, after: Job) -> bool:
     """Return whether a file has done more to a job than to adopt its pause, which no plan shows."""
-    if before is None or before.pause_source is after.pause_source:
+    if before is None or before.pause_source is not None or after.pause_source is None:
         return after is not before
     return replace(before, pause_source=after.pause_source) != after
 
@@ -323,7 +328,10 @@ def _set_status_by_file(
         _set_paused(state, job, paused=False)
     elif pause != present_pause(job):
         _pause(state, job, pause.end_ms, note=pause.note, by=state.actor if pause.end_ms or pause.note else "")
-    if paused:
+    if status is not None and status.is_paused_by_hand:
+        if not is_exported_as_paused_by_hand(job):
+            _note_pause_source(state, job.uid, PauseSource.HAND)
+    elif paused:
         _note_pause_source(state, job.uid, PauseSource.FILE)
 
 

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from typing import TypeVar
+
 from peercron.core import rules
 from peercron.core.commands import Command
 from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, MoveJob, PutJob, StageJobs
+from peercron.core.model.job_file_uploads import JobsPart
+from peercron.core.model.job_statuses import JobStatus
 from peercron.core.model.jobs import Definition
-from peercron.core.model.resources import Resource
 from peercron.core.model.script_names import without_script_name
 from peercron.core.model.triggers import AtTrigger, EveryTrigger
 from peercron.core.row_copies import replace
+
+File = TypeVar("File", ApplyJobs, JobsPart)
 
 
 def definition_for_level(definition: Definition, level: int) -> Definition:
@@ -40,7 +45,13 @@ def command_for_level(command: Command, level: int) -> Command:
 
 def without_owners(command: ApplyJobs) -> ApplyJobs:
     """Return the command of a job file as it is below `rules.FILE_OWNERS`."""
-    return replace(command, is_file=False, take_over=False, resources=_unowned(command.resources))
+    return replace(_unowned(command), is_file=False, take_over=False)
+
+
+def without_pause_source(status: JobStatus) -> JobStatus | None:
+    """Return the status as it is below `rules.FILE_OWNERS`, or None if nothing is left of it."""
+    older = replace(status, is_paused_by_hand=False)
+    return older if older != JobStatus() else None
 
 
 def _without_checks(command: Command) -> Command:
@@ -50,13 +61,14 @@ def _without_checks(command: Command) -> Command:
         return without_owners(command)
     if isinstance(command, AdoptJobs):
         return replace(command, is_file=False, take_over=False)
-    if isinstance(command, StageJobs) and command.part.resources:
-        return replace(command, part=replace(command.part, resources=_unowned(command.part.resources)))
+    if isinstance(command, StageJobs):
+        return replace(command, part=_unowned(command.part))
     return command
 
 
-def _unowned(resources: tuple[Resource, ...]) -> tuple[Resource, ...]:
-    return tuple([replace(each, owner="") for each in resources])
+def _unowned(file: File) -> File:
+    statuses = tuple([(key, older) for key, each in file.statuses if (older := without_pause_source(each)) is not None])
+    return replace(file, resources=tuple([replace(each, owner="") for each in file.resources]), statuses=statuses)
 
 
 def _for_level(definitions: tuple[Definition, ...], level: int) -> tuple[Definition, ...]:

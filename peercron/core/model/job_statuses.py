@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
 
 
@@ -23,3 +24,5 @@ class JobStatus:
     pause: Pause | None = None
     #: True: the only slot of the job has had its turn. A new job does not run it late.
     is_done: bool = False
+    #: True: the pause did not come from a file, so a later file does not end it.
+    is_paused_by_hand: bool = since(6, default=False)

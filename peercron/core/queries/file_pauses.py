@@ -22,6 +22,11 @@ def is_paused_by_hand(job: Job, now_ms: int) -> bool:
     return job.pause_source is PauseSource.HAND
 
 
+def is_exported_as_paused_by_hand(job: Job) -> bool:
+    """Return whether the job has a pause from neither a file nor its application. No missing key may end it."""
+    return job.paused and job.pause_source is not PauseSource.FILE and job.paused_by != PAUSED_BY
+
+
 def pause_after_file(job: Job, paused: bool | None, status: JobStatus | None, now_ms: int) -> Pause | None:
     """Return the job's pause after a file with these keys is applied, or None if it is not paused then."""
     present, given = present_pause(job), status.pause if status is not None else None

@@ -11,6 +11,7 @@ from aiohttp import web
 from peercron.core import rules
 from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.older_levels import without_pause_source
 from peercron.core.queries.job_statuses import has_effect
 from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.errors import BadRequest
@@ -47,6 +48,8 @@ async def notes_on_text(request: web.Request) -> dict[int, list[str]]:
 
 def status_for_level(state: ClusterState, spec: JobSpec, key: str, now_ms: int) -> JobSpec:
     """Drop a status that would not change the job `key`, if the feature level has none. So an export still applies."""
+    if spec.status is not None and state.level not in rules.FILE_OWNERS:
+        spec = replace(spec, status=without_pause_source(spec.status))
     if (
         state.level in rules.JOB_FILE_RESOURCES
         or spec.status is None

@@ -271,6 +271,7 @@ class KeepTable(Table):
 
 class PausedBy(StrEnum):
     APPLICATION = "application"
+    HAND = "hand"
 
 
 class PauseTable(Table):
@@ -281,7 +282,7 @@ class PauseTable(Table):
         Key("when the pause ends; after that, `paused = true` has no effect", limits={"format": "date-time"}),
     ] = None
     why: Annotated[str, Key("a note that is shown with the job", limits={"maxLength": limits.REASON_LENGTH_MAX})] = ""
-    by: Annotated[PausedBy | None, Key("an export writes this key if an application has paused its own job")] = None
+    by: Annotated[PausedBy | None, Key("an export writes this key for a pause that did not come from a file")] = None
 
 
 class DstTable(Table):

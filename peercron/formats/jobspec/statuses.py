@@ -18,7 +18,11 @@ def read_status(table: JobTable, add_problem: AddProblem) -> JobStatus | None:
     still edit an export.
     """
     pause = _read_pause(table.pause, add_problem) if table.pause is not None else Pause()
-    status = JobStatus(pause if table.paused and pause != Pause() else None, table.done and table.at is not None)
+    status = JobStatus(
+        pause if table.paused and pause != Pause() else None,
+        is_done=table.done and table.at is not None,
+        is_paused_by_hand=bool(table.paused) and table.pause is not None and table.pause.by is PausedBy.HAND,
+    )
     return status if status != JobStatus() else None
 
 
@@ -38,6 +42,7 @@ def render_status(status: JobStatus) -> dict[str, Any]:
     pause = status.pause or Pause()
     table = {"until": format_instant(pause.end_ms + 1)} if pause.end_ms else {}
     table |= {"why": pause.note} if pause.note else {}
-    table |= {"by": str(PausedBy.APPLICATION)} if pause.by_application else {}
+    if pause.by_application or status.is_paused_by_hand:
+        table["by"] = str(PausedBy.APPLICATION if pause.by_application else PausedBy.HAND)
     keys: dict[str, Any] = {"pause": table} if table else {}
     return keys | ({"done": True} if status.is_done else {})

@@ -50,6 +50,19 @@ def test_an_older_node_gets_the_resources_without_their_owners() -> None:
     assert older_nodes.send_to_any_release(send, body) == {"pools": {"db": {}}, "calendars": [{}]}
 
 
+def test_an_older_node_gets_a_pause_without_its_source() -> None:
+    def send(body: dict[str, Any]) -> dict[str, Any]:
+        if "by" in body["jobs"][0]["pause"]:
+            raise ConfigError([Problem("jobs[0].pause.by", "must be application")])
+        return body
+
+    others = [{}, {"pause": {"by": "application"}}]
+    sent = older_nodes.send_to_any_release(send, {"jobs": [{"pause": {"by": "hand", "why": "disks"}}, *others]})
+    assert sent == {"jobs": [{"pause": {"why": "disks"}}, *others]}
+    with pytest.raises(ConfigError):
+        older_nodes.send_to_any_release(send, {"jobs": [{"pause": {"by": "foot"}}]})
+
+
 def test_an_older_node_gets_the_request_without_take_over(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     request = Connection.request
 

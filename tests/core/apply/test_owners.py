@@ -38,6 +38,7 @@ def state() -> ClusterState:
 
 THEIRS = replace(JOB, owner="crm", timeout_ms=HOUR)
 PAUSED = ((JOB.key, True),)
+BY_HAND = ((JOB.key, JobStatus(is_paused_by_hand=True)),)
 
 
 def file(*jobs: Definition, **more: Any) -> ApplyJobs:
@@ -118,11 +119,19 @@ def test_a_file_adopts_a_pause_of_unknown_source_by_naming_it(state: ClusterStat
     assert not job(state).paused
 
 
+@pytest.mark.parametrize("before", [file(), file(JOB), file(JOB, paused=PAUSED), ApplyJobs((JOB,), paused=PAUSED)])
+def test_the_pause_by_hand_of_an_export_outlasts_the_next_file(state: ClusterState, before: ApplyJobs) -> None:
+    done(state, before)
+    done(state, file(JOB, paused=PAUSED, statuses=BY_HAND))
+    done(state, file(JOB))
+    assert job(state).paused
+
+
 def test_level_5_gets_the_commands_without_the_checks_of_owners(state: ClusterState) -> None:
     state.level = 5
-    part = JobsPart(0, (JOB,), resources=pool(2, "shop").resources)
+    part = JobsPart(0, (JOB,), statuses=BY_HAND, resources=pool(2, "shop").resources)
     for command in (
-        pool(1, "crm", THEIRS),
+        pool(1, "crm", THEIRS, statuses=BY_HAND),
         StageJobs("f", part),
         AdoptJobs("f", 1, is_file=True),
         PutJob(THEIRS, minds_owner=True),

@@ -87,7 +87,13 @@ def test_a_name_in_two_files_is_an_error_that_names_both(tmp_path: Path, entry: 
 
 
 @pytest.mark.parametrize(
-    "status", [JobStatus(Pause(59_999, "new disks")), JobStatus(Pause(by_application=True)), JobStatus(is_done=True)]
+    "status",
+    [
+        JobStatus(Pause(59_999, "new disks")),
+        JobStatus(Pause(by_application=True)),
+        JobStatus(is_done=True),
+        JobStatus(is_paused_by_hand=True),
+    ],
 )
 def test_a_rendered_status_is_read_back_unchanged(status: JobStatus) -> None:
     assert read_job(AT | {"paused": True} | render_status(status)).status == status

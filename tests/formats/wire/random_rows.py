@@ -446,6 +446,7 @@ COMMANDS: tuple[commands.Command, ...] = (
     PutJob(CALL, minds_owner=True),
     ApplyJobs((), resources=(DeclaredPool("db", 3, "ops"),), is_file=True, take_over=True),
     AdoptJobs("f1", 3, is_file=True, take_over=True),
+    PutJob(CALL, paused=True, status=JobStatus(is_paused_by_hand=True)),
     MoveCalls("default", "mail", "default/send-mail"),
     RaiseGeneration(2),
     RecordSuccesses((Success("12/2000", 2_000), Success("13/e9", 2_500, "12/m7"))),

@@ -25,7 +25,7 @@ from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.deleted_jobs import returning_job
-from peercron.core.queries.file_pauses import pause_after_file
+from peercron.core.queries.file_pauses import is_exported_as_paused_by_hand, pause_after_file
 from peercron.core.queries.job_statuses import is_done, pause_after, pause_of
 from peercron.core.queries.owners import own_moves
 from peercron.core.queries.resources import all_resources
@@ -198,7 +198,8 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
 
 
 def _exported(state: ClusterState, job: Job, owner: str) -> dict[str, Any]:
-    status = JobStatus(pause_of(job), is_done(state, job))
+    is_by_hand = state.level in rules.FILE_OWNERS and is_exported_as_paused_by_hand(job)
+    status = JobStatus(pause_of(job), is_done(state, job), is_by_hand)
     return render_job(job.definition, paused=job.paused, owner=owner) | render_status(status)
 
 
@@ -409,7 +410,10 @@ def _difference(job: Job, spec: JobSpec, now_ms: int, *, is_file: bool = False) 
         paused = pause is not None
     before, after = render_job(job.definition, paused=job.paused), render_job(spec.definition, paused=paused)
     if pause is not None:
-        before, after = before | render_status(JobStatus(pause_of(job))), after | render_status(JobStatus(pause))
+        was_by_hand = is_file and is_exported_as_paused_by_hand(job)
+        is_by_hand = was_by_hand or (is_file and spec.status is not None and spec.status.is_paused_by_hand)
+        before |= render_status(JobStatus(pause_of(job), is_paused_by_hand=was_by_hand))
+        after |= render_status(JobStatus(pause, is_paused_by_hand=is_by_hand))
     keys = sorted(key for key in before | after if before.get(key) != after.get(key))
     fields = {key: (before.get(key), after.get(key)) for key in keys}
     return (

@@ -92,10 +92,8 @@ async def test_a_pause_that_is_over_leaves_a_later_pause_alone(site: Site) -> No
 
 
 async def test_a_file_changes_its_own_pause(site: Site) -> None:
-    await paused_for_two_hours(site)
-    text = await export(site)
-    await make_fresh(site)
-    await apply(site, text)
+    pause = {"until": format_instant(NOW_MS + 2 * HOUR_MS), "why": "new disks"}
+    await site.ask("POST", "/v1/apply", {"jobs": [{"name": "hello", "shell": "true", "paused": True, "pause": pause}]})
     table = (await site.get("/v1/export")).json["jobs"][0]
     ops = with_token(await create_token(site))
 

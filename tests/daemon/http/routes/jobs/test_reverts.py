@@ -179,3 +179,35 @@ async def test_a_file_without_owner_and_jobs_edits_a_pool_as_pool_set_does(site:
     assert (edited["fields"], "owner shop" in edited["notes"][0]) == ({"size": [1, 2]}, True)
     assert (await change(site, "apply", pools=[{"name": "db", "size": 1}]))["fields"] == {"size": [2, 1]}
     assert [*site.node.state.resource_owners.values()] == ["shop"]
+
+
+@pytest.mark.parametrize("pause", [{}, {"why": "wrong prices"}, {"until": "2027-01-16T00:00:00Z"}])
+@pytest.mark.parametrize("target", [None, {}, {"paused": True}])
+async def test_an_exported_pause_by_hand_outlasts_the_next_apply(site: Site, pause: Any, target: Any) -> None:
+    await change(site, "apply", BILL)
+    await site.ask("POST", "/v1/jobs/bill:pause", pause)
+    (exported,) = (await site.get("/v1/export")).json["jobs"]
+    assert await change(site, "plan", exported) == {"job": "default/bill", "action": "unchanged"}
+    copy = {"name": "copy"}
+    if target is not None:
+        await change(site, "apply", BILL | copy | target)
+    applied = (await send(site, "apply", exported | copy)).json
+    await change(site, "apply", BILL | copy)
+    assert (await site.get("/v1/export")).json["jobs"] == [exported, exported | copy]
+    assert (applied["changed"], applied["changes"][0]["action"]) == (1, "create" if target is None else "update")
+
+
+@pytest.mark.parametrize(("owner", "stays"), [("shop", False), ("crontab://root@web-1/", True)])
+async def test_an_export_leaves_a_pause_to_its_source(site: Site, owner: str, stays: bool) -> None:
+    await change(site, "apply", BILL | {"paused": True}, owner=owner)
+    assert (await site.ask("POST", "/v1/apply", (await site.get("/v1/export")).json)).json["changed"] == 0
+    await change(site, "apply", BILL, owner=owner)
+    assert job(site.node.state, "bill").paused == stays
+
+
+async def test_level_5_takes_an_exported_pause_by_hand_and_exports_it_as_before(site: Site) -> None:
+    site.node.state.level = 5
+    exported = BILL | {"paused": True, "pause": {"by": "hand"}}
+    await change(site, "apply", exported)
+    assert (await site.ask("PUT", "/v1/jobs/copy", exported | {"name": "copy"})).json["paused"]
+    assert (await site.get("/v1/export?name=bill")).json["jobs"] == [BILL | {"paused": True}]
