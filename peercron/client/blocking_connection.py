@@ -40,6 +40,7 @@ from peercron.errors import (
 )
 from peercron.system.net.tls.pinned_authority import fetch
 from peercron.system.redaction.credentials import shown_address
+from peercron.version import __version__
 
 T = TypeVar("T")
 _CHUNK_BYTES = 64 * 1024
@@ -270,7 +271,12 @@ class Connection:
         pin = pins.pin_in(token := self._token())
         url, method = urlsplit(pins.given_url(address, pin)), request.method
         content, content_headers = _content(request.body)
-        headers = {**content_headers, **authorization(token), **request.headers}
+        headers = {
+            "User-Agent": f"peercron/{__version__}",
+            **content_headers,
+            **authorization(token),
+            **request.headers,
+        }
         headers |= path_header(address, request.path)
         link = self._connect(address, pin if self.ca_file is None else "", timeout_s)
         target = f"{request.path}?{urlencode(request.params)}" if request.params else request.path

@@ -43,6 +43,7 @@ from peercron.daemon.http.job_file_resources import (
     without_kept_resources,
 )
 from peercron.daemon.http.jobs_toml_commit import commit_job_file
+from peercron.daemon.http.older_imports import is_older_import
 from peercron.daemon.http.request_parameters import (
     fresh_state,
     with_namespace,
@@ -83,11 +84,11 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     if query.draft:
         return {"changes": [await _plan_draft(request, query)]}
     request = request.clone(client_max_size=FILE_BYTES_MAX)
-    document, prune = await _read_document(request, query.prune), query.prune
+    document, is_file = await _read_document(request, query.prune)
     state = await fresh_state(request)
     document, kept = without_kept_resources(request, state, document)
-    document, command = await _for_cluster(request, state, document, query)
-    owned = await _owned_jobs(state, document, prune)
+    document, command = await _for_cluster(request, state, document, query, is_file=is_file)
+    owned = await _owned_jobs(state, document, query.prune)
     await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
     # level, other rules apply, so `checks_of_file` must check the definitions again.
@@ -151,12 +152,12 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     channel needs the scope admin. Fails with `conflict` if the file changes what another owner has.
     """
     request = request.clone(client_max_size=FILE_BYTES_MAX)
-    document, prune = await _read_document(request, query.prune), query.prune
+    document, is_file = await _read_document(request, query.prune)
     state = await fresh_state(request)
     document, kept = without_kept_resources(request, state, document)
-    document, command = await _for_cluster(request, state, document, query)
+    document, command = await _for_cluster(request, state, document, query, is_file=is_file)
     await authorize_resources(request, command.resources)
-    changes = await _changes(request, state, document, await _owned_jobs(state, document, prune), command)
+    changes = await _changes(request, state, document, await _owned_jobs(state, document, query.prune), command)
     await _note_spellings(request, document.specs, changes)
     of_resources = await resource_changes(request, state, document.resources, command) + kept
     done = await commit_job_file(request, command)
@@ -203,8 +204,8 @@ def _exported(state: ClusterState, job: Job, owner: str) -> dict[str, Any]:
     return render_job(job.definition, paused=job.paused, owner=owner) | render_status(status)
 
 
-async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
-    """Return the job file in the body."""
+async def _read_document(request: web.Request, prune: bool) -> tuple[JobsDocument, bool]:
+    """Return the job file in the body, and whether the rules for the owners and pauses of files hold for it."""
     body = await json_or_toml(request)
     more_owners = _read_owners(body.get("more_owners", [])) if isinstance(body, dict) else ()
     document = replace(await _read_cooperatively(body), more_owners=more_owners)
@@ -221,8 +222,8 @@ async def _read_document(request: web.Request, prune: bool) -> JobsDocument:
         )
     if (level := node_of(request).state.level) not in rules.SCRIPT_NAMES:
         specs = await list_cooperatively(_for_level(spec, level) for spec in document.specs)
-        return replace(document, specs=tuple(specs))
-    return document
+        document = replace(document, specs=tuple(specs))
+    return document, not is_older_import(request, body, prune=prune)
 
 
 def _read_owners(owners: object) -> tuple[str, ...]:
@@ -234,7 +235,7 @@ def _read_owners(owners: object) -> tuple[str, ...]:
 
 
 async def _for_cluster(
-    request: web.Request, state: ClusterState, document: JobsDocument, query: api.PruneQuery
+    request: web.Request, state: ClusterState, document: JobsDocument, query: api.PruneQuery, *, is_file: bool
 ) -> tuple[JobsDocument, ApplyJobs]:
     """Return the document as far as it applies to the present jobs, and its command."""
     now_ms = request.app[CLOCK].wall_ms()
@@ -243,7 +244,7 @@ async def _for_cluster(
     document = await _with_reverted_moves(state, document)
     needed = needed_resources(request, state, document.resources)
     command = apply_command(replace(document, resources=needed), query.prune, take_over=query.take_over)
-    return document, command if state.level in rules.FILE_OWNERS else without_owners(command)
+    return document, command if is_file and state.level in rules.FILE_OWNERS else without_owners(command)
 
 
 async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> JobsDocument:
