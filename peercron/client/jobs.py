@@ -73,15 +73,18 @@ class Jobs:
         """Return one job: its definition, its next slot and its last outcome."""
         return await call(self._connection, jobs_api.GET, NoQuery(), _job(name))
 
-    async def put(self, name: str, definition: Mapping[str, object] | None = None, /, **more: object) -> JobView:
+    async def put(
+        self, name: str, definition: Mapping[str, object] | None = None, /, *, take_over: bool = False, **more: object
+    ) -> JobView:
         """Create or replace a job. Takes the keys of jobs.toml, as a mapping or as arguments.
 
         If the job already has this definition, nothing changes, and the job keeps its revision.
+        `take_over`: give the job the `owner` of the definition, or none, even if it has another.
         """
         return await call(
             self._connection,
             jobs_api.PUT,
-            jobs_api.PutJobQuery(),
+            jobs_api.PutJobQuery(take_over),
             _job(name),
             body=definition_json({**(definition or {}), **more}),
         )

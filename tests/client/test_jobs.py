@@ -116,3 +116,11 @@ def test_only_a_missing_job_counts_as_not_deleted(node: Any) -> None:
     assert [call(node, lambda jobs: jobs.delete("a")) for _ in range(2)] == [True, False]
     with pytest.raises(Refused, match="why"):
         call(node, lambda jobs: jobs.delete("a"))
+
+
+@pytest.mark.parametrize("more", [{}, {"take_over": True}])
+def test_put_takes_over_only_on_request(node: Any, more: dict[str, Any]) -> None:
+    node.replies["jobs/a"] = [{"id": "x"}]
+    call(node, lambda jobs: jobs.put("a", shell="true", **more))
+    assert node.take() == [(0.0, "jobs/a", {"shell": "true"})]
+    assert node.params[0].keys() == more.keys()
