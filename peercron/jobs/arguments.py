@@ -17,6 +17,7 @@ from inspect import Parameter
 from typing import Any, Final
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.jobs.signature_defaults import Defaults, defaults_of
 from peercron.system.serialization.json_conversion import from_json, to_json
 from peercron.system.serialization.lost_subclasses import lost_subclasses
 from peercron.system.serialization.pydantic_models import is_model
@@ -63,6 +64,7 @@ class Parameters:
         self._untyped = _untyped_context(self._all)
         self._has_warned = False
         self._outer = _outer_kinds(function)
+        self._defaults: Defaults | None = None
 
     def has_required(self) -> bool:
         """Return whether a plain call of the function needs an argument."""
@@ -160,6 +162,12 @@ class Parameters:
             logger.warning("%s: `%s` gets the context, because the call has no argument: %s", self._name, name, advice)
 
     # When it runs.
+
+    def defaults(self) -> Defaults:
+        """Return the defaults for later steps, as they were before the first run could change a mutable one."""
+        if self._defaults is None:
+            self._defaults = defaults_of(self._function, self._open.values())
+        return self._defaults
 
     def as_run(self) -> Run:
         """Return a function that takes the context, and calls the job's function with the arguments of the run."""

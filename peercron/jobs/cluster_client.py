@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from peercron.clock import SystemClock
+from peercron.core.param_digests import HAS_LATER_STEPS
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.jobs.context import Facts, RunContext, payload_value
 
@@ -39,6 +40,7 @@ class ClusterClient:
     """
 
     def __init__(self, environ: Mapping[str, str], ca: str, *, waits_for_cluster: bool = False) -> None:
+        self.variables = environ
         self._retry_s = math.inf if waits_for_cluster else RETRY_S
         self._addresses, self._credential, self._ca = _addresses(environ), environ["PEERCRON_TOKEN"], ca or None
         self._run_path = f"/v1/runs/{quote(environ['PEERCRON_RUN_ID'], safe='')}"
@@ -61,11 +63,20 @@ class ClusterClient:
         Retrying is safe, because storing the same value twice does no harm.
         """
         body = f'{{"token":{self._token},"data":{data}}}'.encode()
+        await self._post_with_retries(f"{self._run_path}:checkpoint", body, self._retry_s)
+
+    async def report_defaults(self, params: Mapping[str, str]) -> None:
+        """Store the defaults of the attempt's function. Only a job with later steps waits for a leader."""
+        body = json.dumps({"token": self._token, "params": params}).encode()
+        retry_s = RETRY_S if HAS_LATER_STEPS in self.variables else 0
+        await self._post_with_retries(f"{self._run_path}:defaults", body, retry_s)
+
+    async def _post_with_retries(self, path: str, body: bytes, retry_s: float) -> None:
         clock, pause_s = SystemClock(), PAUSE_S_MIN
-        until_s = clock.monotonic() + self._retry_s
+        until_s = clock.monotonic() + retry_s
         while True:
             try:
-                await asyncio.to_thread(self._post, f"{self._run_path}:checkpoint", body)
+                await asyncio.to_thread(self._post, path, body)
             except NoLeader:
                 if clock.monotonic() > until_s:
                     raise

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from peercron.clock import SystemClock
 from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.hooks import run_hooks
+from peercron.jobs.signature_defaults import Defaults, report_defaults
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 #: These keys take effect only in a process of the job's own.
@@ -110,6 +111,8 @@ async def perform(kind: type[Job], context: RunContext, to_thread: Callable[...,
     # If a decorator has made the class from a function, `kind()` may call that function. `kind._instance()` always
     # creates an object of the class.
     job: Job = getattr(kind, "_instance", kind)()
+    parameters = vars(kind).get("_parameters") if "_keywords" in vars(kind) else None
+    await report_defaults(context, parameters.defaults if parameters is not None else lambda: Defaults({}, {}))
     returned = await _run_to_end(job, context, to_thread)
     if check_result := getattr(kind, "_check_result", None):
         check_result(returned)

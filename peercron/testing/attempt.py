@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.runs import Checkpoint
+from peercron.core.commands.runs import Checkpoint, ReportDefaults
 from peercron.core.model.flows import RESULT_DROPPED
 from peercron.core.model.message_queues import CallProgress
 from peercron.core.model.policies import Mode
@@ -24,6 +24,7 @@ from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.local_slots import local_slot
 from peercron.core.queries.queue_item_runs import item_facts
 from peercron.core.queries.run_params import inherited_names
+from peercron.core.queries.signature_defaults import variables_for_report
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.errors import LeaseLost, Refused
 from peercron.execution.flow_result_files import encode_result
@@ -112,6 +113,8 @@ class LocalAttempt:
         self.run_id: str = holder_of(cluster.state, facts.run_id, facts.token)
         self._is_call = keep_result_ms(cluster.state, cluster.state.runs[self.run_id]) > 0
         self._progress = progress_of(cluster.state, cluster.state.runs[self.run_id])
+        run = cluster.state.runs[self.run_id]
+        self.variables = variables_for_report(cluster.state, run, run.definition) if run.definition else {}
         self._kind, self._timeout_s = kind, timeout_ms / 1_000
         self._cluster, self._on_checkpoint, self._on_end = cluster, on_checkpoint, on_end
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -172,6 +175,10 @@ class LocalAttempt:
             raise LeaseLost(str(refused)) if refused.code == "stale_token" else refused from None
         self._on_checkpoint(self)
         await asyncio.sleep(0)  # if the node has crashed in `on_checkpoint`, the job is cancelled here
+
+    async def report_defaults(self, params: Mapping[str, str]) -> None:
+        """Store the defaults of the function; see `jobs.signature_defaults`."""
+        self._cluster.do(ReportDefaults(self.run_id, self.facts.token, tuple(params.items())))
 
     def _wait(self, work: Coroutine[Any, Any, Any]) -> Any:
         assert self._loop is not None, "call `start` first"

@@ -61,6 +61,7 @@ from peercron.core.commands.runs import (
     Contend,
     PairEnds,
     PlaceRun,
+    ReportDefaults,
     RetryFlow,
     ReviewBackfill,
     RunJob,
@@ -485,7 +486,10 @@ def _finished(dice: Random, state: ClusterState) -> Command:
 
 def _checkpoint(dice: Random, state: ClusterState) -> Command:
     run_id, token = _token(dice, state)
-    return Checkpoint(run_id, token, dice.randbytes(3))
+    data = dice.randbytes(3)
+    if state.level >= 6 and data[0] % 3 == 0:
+        return ReportDefaults(run_id, token, (("db", data.hex()),))
+    return Checkpoint(run_id, token, data)
 
 
 def _calendar(dice: Random, state: ClusterState) -> Command:

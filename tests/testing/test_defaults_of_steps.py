@@ -43,3 +43,25 @@ def test_a_function_in_mode_queue_gets_its_params_beside_the_fields_of_its_item(
     with LocalCluster(check, queued) as cluster:
         result = cluster.flow("check", day="tue").steps["queued"].result
     assert result == {"job": "default/queued", "db": "staging", "day": "tue"}
+
+
+@job
+def export(db: str = "prod", pages: tuple[int, ...] = (1, 2), *, fails: bool = False) -> dict[str, str]:
+    assert not fails
+    return {"pages": repr(pages)}
+
+
+@job(after=["export"], require="all_done")
+def load(db: str, pages: list[int], *, fails: bool = True) -> dict[str, object]:
+    return {"db": db, "pages": pages, "fails": fails}
+
+
+@pytest.mark.parametrize("given", [{}, {"db": "prod"}, {"fails": True}])
+def test_a_later_step_gets_the_defaults_in_the_signature_of_the_first_job(given) -> None:
+    with LocalCluster(export, load) as cluster:
+        revisions = [each.revision for each in cluster.state.jobs.values()]
+        for _ in range(2):
+            steps = cluster.flow("export", **given).steps
+            assert steps["load"].result == {"db": "prod", "pages": [1, 2], "fails": True}
+            assert "fails" in given or steps["export"].result == {"pages": "(1, 2)"}
+        assert [each.revision for each in cluster.state.jobs.values()] == revisions

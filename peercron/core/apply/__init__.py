@@ -42,6 +42,7 @@ from peercron.core.apply import (  # noqa: F401
     queue_item_runs,
     runs,
     shared_state,
+    signature_defaults,
     snapshot_restore,
     tokens,
     waiting_items,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from peercron.core import rules
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import forget_flow
+from peercron.core.apply.modes.queue import update_hold
 from peercron.core.apply.queue_deliveries import remove_item_of_run
 from peercron.core.apply.runs import advance, begin_waiting_flows, cancel, end, update_turns
 from peercron.core.cluster_state import ClusterState
@@ -14,6 +15,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.admission import has_begun, waiting_backfills
 from peercron.core.queries.queue_item_runs import queue_index, waits_in_queue
+from peercron.core.queries.runs import live_runs
 from peercron.core.row_copies import replace
 
 
@@ -21,6 +23,7 @@ def hold_for_review(state: ClusterState, job: Job) -> None:
     """Let the job's backfills start no further slot until the leader has reviewed them."""
     if state.level in rules.BACKFILLS_FOLLOW_EDITS and (rows := waiting_backfills(state, job.uid)):
         state.backfills.update({row.id: replace(row, edited_index=state.index) for row in rows})
+        _update_holds(state, job.uid)
         update_turns(state, job, granting=False)
 
 
@@ -35,9 +38,15 @@ def review_backfill(state: ClusterState, command: ReviewBackfill) -> Verdict:
     state.backfills[row.id] = replace(row, edited_index=0, left_out=(*row.left_out, *left_out.items()))
     for nth, why in left_out.items():
         _skip(state, state.runs[f"{row.id}-{nth}"], why)
+    _update_holds(state, row.job_uid)
     begin_waiting_flows(state, row.job_uid)
     advance(state, row.job_uid)
     return Done(state.index, len(left_out))
+
+
+def _update_holds(state: ClusterState, job_uid: str) -> None:
+    for run in live_runs(state, job_uid):
+        update_hold(state, run)
 
 
 def _is_waiting(state: ClusterState, run: Run) -> bool:

@@ -49,6 +49,7 @@ from peercron.core.apply.runs import (
     update_waiting_runs,
 )
 from peercron.core.apply.shards import shards_to_repeat
+from peercron.core.apply.signature_defaults import without_outdated_defaults
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob, MoveJob, PauseJob, PutJob, ResumeJob, RollBackJob
@@ -515,6 +516,7 @@ def _edit(
     targets = former_targets(state, present, definition)
     job = replace(job, revision=state.index, updated_ms=state.now_ms, former_targets=targets)
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
+    job = without_outdated_defaults(state, job, present.definition)
     state.jobs[job.uid] = job
     follow_upstreams(state, job, with_moved_upstreams(present.definition, moves))
     follow_default_params(state, job, present.definition)

@@ -38,7 +38,7 @@ from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement.modes.queue import free_capacity
-from peercron.core.queries.admission import WAITS_FOR_REVIEW, is_unreviewed, success_of
+from peercron.core.queries.admission import success_of
 from peercron.core.queries.calls import callee_mismatch
 from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_to_continue, slot_of_item, waits_in_queue
 from peercron.core.queries.retries import has_failed_for_good
@@ -62,8 +62,6 @@ def take_item(state: ClusterState, command: TakeItem) -> Verdict:
     if job.paused or queue is None or head is None or not free_capacity(state, job):
         return Refused(state.index, Refusal.NOT_READY, coded("nothing_to_take", job.key))
     own = run_to_continue(state, job.uid, key, head)
-    if own is not None and is_unreviewed(state, own):
-        return Refused(state.index, Refusal.CONFLICT, WAITS_FOR_REVIEW)
     if own is not None:
         run_id = own.id
         pulled = state.runs[run_id] = replace(own, delivery=create_delivery(state, queue, 1, f"run {run_id}"))

@@ -193,6 +193,15 @@ class AttemptFinished(Command):
     retry_after_ms: int = since(6, default=0)
 
 
+@command("report_defaults", since=6, is_data=True, bounds=PARAMS)
+class ReportDefaults(Command):
+    """Report the defaults in the signature of the function that a live attempt is about to call."""
+
+    run_id: str
+    token: int
+    params: tuple[tuple[str, str], ...]
+
+
 @command("checkpoint", since=2, is_data=True, bounds={"data": Bound(CHECKPOINT_BYTES_MAX, "bytes")})
 class Checkpoint(Command):
     """Save the progress of a run, so that the next attempt can continue from there."""

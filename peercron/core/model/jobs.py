@@ -230,6 +230,8 @@ class Job:
     pause_source: PauseSource | None = since(6, default=None)
     #: When the job last returned after a deletion. Undecided slots up to then get no run. 0: never.
     returned_ms: int = since(6, default=0)
+    #: As an attempt has last reported them; see `queries.signature_defaults`. They are no part of a revision.
+    signature_defaults: tuple[tuple[str, str], ...] = since(6, default=())
 
     @property
     def key(self) -> str:

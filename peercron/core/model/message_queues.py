@@ -100,6 +100,8 @@ class Item:
     headers: str = since(6, default="")
     #: None: the item is no call, none of its runs has had an attempt, or it is a dead letter.
     progress: CallProgress | None = since(6, default=None)
+    #: True: the item is not delivered until the leader has reviewed the backfill of its run.
+    is_held: bool = since(6, default=False)
 
     @property
     def is_call(self) -> bool:
@@ -192,7 +194,7 @@ class QueueIndex:
     ready      the item can be delivered now
     delayed    the item becomes ready later
     in flight  a delivery holds the item
-    behind     the item waits for an earlier item of its group
+    behind     the item waits for an earlier item of its group, or is held
 
     Only the first item of a group can be ready, delayed or in flight. So the items of a group are delivered strictly in
     order. An index that was just built delivers the same items as one that was updated with every change.
@@ -220,7 +222,9 @@ class QueueIndex:
             if item.token:
                 self.in_flight += 1
             if self._stand_in_group(item) and not item.token:
-                if item.not_before_ms > now_ms:
+                if item.is_held:
+                    self.behind += 1
+                elif item.not_before_ms > now_ms:
                     delayed.append((item.not_before_ms, item.id))
                 else:
                     ready.append(_rank(item))
@@ -292,10 +296,22 @@ class QueueIndex:
         if item.key:
             self.keys.pop(item.key, None)
         if self._leave_group(item, now_ms):
-            if item.not_before_ms > now_ms:
-                self._delayed.discard((item.not_before_ms, item.id))
-            else:
-                self._ready.discard(_rank(item))
+            self._stop_waiting(item, now_ms)
+
+    def update(self, item: Item, now_ms: int) -> None:
+        """Replace an item in `items` by one with the same key, group and token. `now_ms`: see `discard`."""
+        old, self.items[item.id] = self.items[item.id], item
+        if not item.token and (not item.group or self._groups[item.group][0] == item.id):
+            self._stop_waiting(old, now_ms)
+            self._wait(item, now_ms)
+
+    def _stop_waiting(self, item: Item, now_ms: int) -> None:
+        if item.is_held:
+            self.behind -= 1
+        elif item.not_before_ms > now_ms:
+            self._delayed.discard((item.not_before_ms, item.id))
+        else:
+            self._ready.discard(_rank(item))
 
     def _leave_group(self, item: Item, now_ms: int) -> bool:
         """Remove the item from its group. If it was the first, the next item of the group becomes ready or delayed.
@@ -329,7 +345,9 @@ class QueueIndex:
     def _wait(self, item: Item, now_ms: int) -> None:
         if item.losses >= CRASHING_LOSSES:
             self.crashing.add(item.id)
-        if item.not_before_ms > now_ms:
+        if item.is_held:
+            self.behind += 1
+        elif item.not_before_ms > now_ms:
             self._delayed.push((item.not_before_ms, item.id))
         else:
             self._ready.push(_rank(item))

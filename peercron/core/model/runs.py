@@ -194,6 +194,8 @@ class Run:
     given_count: int = since(6, default=-1)
     #: For a later step: the `Flow.defaults` of its flow. None: the run is no later step, or no params are involved.
     inherited: tuple[tuple[str, str], ...] | None = since(6, default=None)
+    #: See `queries.signature_defaults`. None: those of its job.
+    signature_defaults: tuple[tuple[str, str], ...] | None = since(6, default=None)
 
     @property
     def is_pinned_shard(self) -> bool:

@@ -19,6 +19,7 @@ from peercron.core.model.runs import Run
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.revisions import find_revision, revisions_of
 from peercron.core.queries.runs import find_entry, find_run
+from peercron.core.queries.signature_defaults import signature_defaults
 from peercron.core.row_copies import replace
 from peercron.core.validation.params import flaw_of_run, names_of, only_declared
 
@@ -79,13 +80,15 @@ def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
     run, job = find_run(state, run_id), state.jobs.get(flow.job_uid)
     if run is not None and run.inherited is not None:  # the retry of a step whose own flow was dropped
         return replace(flow, defaults=run.inherited)
+    of_function = signature_defaults(state, job, run) if job is not None else ()
     if run is not None and run.params:
-        return replace(flow, defaults=tuple([pair for pair in run.params if pair not in flow.params]))
+        used = merged(of_function, run.params)
+        return replace(flow, defaults=tuple([pair for pair in used if pair not in flow.params]))
     if job is None:
         return flow
     known = run or find_entry(state, run_id)
     then = find_revision(state, job, known.revision_number) if known is not None else None
-    return replace(flow, defaults=(then or job).definition.params)
+    return replace(flow, defaults=merged(of_function, (then or job).definition.params))
 
 
 def params_of_step(state: ClusterState, flow: Flow, job: Job) -> RunParams:
@@ -140,7 +143,8 @@ def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | Non
     if run is not None:
         return RunParams(given_params(state, job, run), run.inherited)
     first = state.jobs[state.job_uids[first_job(state, job.key)]]
-    return RunParams(inherited=first.definition.params if first.uid != job.uid else None)
+    defaults = merged(signature_defaults(state, first, None), first.definition.params)
+    return RunParams(inherited=defaults if first.uid != job.uid else None)
 
 
 def _with_old_defaults(state: ClusterState, job: Job, run: Run) -> Params:

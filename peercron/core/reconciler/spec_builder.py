@@ -20,6 +20,7 @@ from peercron.core.queries.incoming_payloads import event_variables, payload_of,
 from peercron.core.queries.local_slots import local_slot
 from peercron.core.queries.queue_item_runs import with_item
 from peercron.core.queries.run_params import inherited_names
+from peercron.core.queries.signature_defaults import variables_for_report
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 
@@ -53,6 +54,7 @@ def build_spec(
         **({"PEERCRON_FIRST_RUN_ID": progress.first_run_id} if progress else {}),
         **(event_variables(payload) if payload else {}),
         **shard_env(run, definition),
+        **variables_for_report(state, run, definition),
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
     }
     if isinstance(task, ClassTask) and (inherited := inherited_names(state, run, definition)):

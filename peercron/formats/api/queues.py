@@ -164,7 +164,7 @@ class ItemView(ItemPayload):
 class PeekedItem(ItemView):
     """An item and its state.
 
-    state: "behind" means that the item waits for an earlier item of its group
+    state: "behind" means that the item waits for an earlier item of its group, or for the review of its backfill
     """
 
     state: ItemState

@@ -268,6 +268,26 @@ class RunRetryBody(JsonObject):
     failed: bool = False
 
 
+class DefaultsBody(JsonObject):
+    """The defaults in the signature of an attempt's Python function.
+
+    token: fencing token of the attempt
+    """
+
+    token: int
+    params: dict[str, str]
+
+
+@final
+class DefaultsTaken(TypedDict):
+    """Defaults that were saved.
+
+    run: id of the run or shard whose attempt reported them
+    """
+
+    run: str
+
+
 class CheckpointBody(JsonObject):
     """A checkpoint of an attempt.
 
@@ -496,6 +516,9 @@ READ_PAYLOAD: Final = Endpoint[NoQuery, NotJson](
 )
 CANCEL: Final = Endpoint[NoFields, RunView]("cancelRun", "POST", f"{_RUN}:cancel", Scope.RUN, status=202)
 RETRY: Final = Endpoint[RunRetryBody, RunView]("retryRun", "POST", f"{_RUN}:retry", Scope.RUN, status=202)
+REPORT_DEFAULTS: Final = Endpoint[NoQuery, DefaultsTaken](
+    "reportDefaults", "POST", f"{_RUN}:defaults", None, body=Content(DefaultsBody), of_run=True
+)
 SAVE_CHECKPOINT: Final = Endpoint[NoQuery, CheckpointTaken](
     "saveCheckpoint", "POST", f"{_RUN}:checkpoint", None, body=Content(CheckpointBody), of_run=True
 )

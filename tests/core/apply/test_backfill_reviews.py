@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from peercron.core.apply import apply
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import DeleteJob, MoveJob, PauseJob, PutJob
-from peercron.core.commands.message_queues import ReceiveItems, TakeItem
-from peercron.core.commands.runs import Backfill, CancelBackfill, RunJob
+from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems, TakeItem
+from peercron.core.commands.runs import Backfill, CancelBackfill, ReviewBackfill, RunJob
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.policies import Concurrency, Mode, Move, Overlap, Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
+from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.runs import find_run
 from peercron.core.queries.slot_outcomes import slots_before_joins, slots_of_join
 from peercron.core.reasons import words
@@ -198,3 +201,71 @@ def test_a_job_takes_no_item_of_a_backfill_between_an_edit_and_its_review():
     cluster.must(SetCalendar("closed", ("mon",)))
     apply(cluster.state, TakeItem(job(cluster.state, "a").uid), cluster.state.now_ms)
     assert ran(cluster) == [TUE, WED]
+
+
+def receive(cluster):
+    """Receive as a consumer outside the job. Return the slots of the items, with None for that of another sender."""
+    state = cluster.state
+    token = cluster.must(ReceiveItems("default", "q", 10, 60_000))
+    items = state.deliveries[token].items if token else ()
+    return [json.loads(state.items["default/q"][each].payload).get("slot") for each in items]
+
+
+def review(cluster):
+    for command in cluster.planner.plan(cluster.now_ms):
+        if isinstance(command, ReviewBackfill):
+            cluster.must(command)
+
+
+@pytest.mark.parametrize("overlap", [Overlap.FORBID, Overlap.ALLOW])
+@pytest.mark.parametrize(("closed", "first"), [("mon", TUE), ("tue", MON)])
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_another_consumer_gets_the_item_of_a_backfill_only_after_the_review(overlap, closed, first, is_restarted):
+    cluster = backfilling(**QUEUE, overlap=overlap)
+    cluster.must(SetCalendar("closed", (closed,)))
+    cluster.must(PutItem("default", "q", b"{}", priority=-5))
+    if is_restarted:
+        cluster.state.queue_indexes.clear()
+    assert receive(cluster) == [None]
+    index = queue_index(cluster.state, "default/q")
+    assert (index.ready, index.next_ms, index.behind) == (0, None, len(index.items) - 1)
+    review(cluster)
+    assert "default/q" in cluster.state.changed_queues
+    assert (receive(cluster)[0], index.behind) == (first, 0)
+
+
+@pytest.mark.parametrize(("closed", "first"), [("mon", TUE), ("tue", MON)])
+def test_an_item_that_returns_before_the_review_waits_for_it(closed, first):
+    cluster = backfilling(**QUEUE)
+    receive(cluster)
+    cluster.must(SetCalendar("closed", (closed,)))
+    cluster.must(NackItems(*cluster.state.deliveries))
+    assert receive(cluster) == []
+    review(cluster)
+    assert receive(cluster) == [first]
+
+
+def test_an_item_that_moves_to_another_queue_still_waits_for_the_review():
+    cluster = backfilling(**QUEUE | {"queue": "default/old"})
+    cluster.must(CLOSE_TUESDAY)
+    edit(cluster, queue="default/q")
+    assert receive(cluster) == []
+    review(cluster)
+    assert receive(cluster) == [MON]
+
+
+def test_a_dead_letter_waits_for_no_review():
+    cluster = backfilling(**QUEUE)
+    cluster.must(PutQueue("default", "q", 60_000, 1, "dead"))
+    receive(cluster)
+    cluster.must(CLOSE_TUESDAY)
+    cluster.must(NackItems(*cluster.state.deliveries))
+    assert queue_index(cluster.state, "default/dead").ready == 1
+
+
+def test_another_job_takes_no_item_of_a_backfill_before_the_review():
+    other = replace(scheduled("other", "0 1 * * *", **QUEUE), mode=Mode.SINGLE, trigger=ManualTrigger())
+    cluster = backfilling(other, **QUEUE)
+    cluster.must(SetCalendar("closed", ("mon",)))
+    apply(cluster.state, TakeItem(job(cluster.state, "other").uid), cluster.state.now_ms)
+    assert not cluster.state.deliveries

@@ -27,7 +27,7 @@ from peercron.core.commands.locks import AcquireLock
 from peercron.core.commands.members import Invite
 from peercron.core.commands.message_queues import CancelItem, PutItem, PutQueue, ReceiveItems, RescheduleItem
 from peercron.core.commands.pools import SetPool
-from peercron.core.commands.runs import Checkpoint, RunJob
+from peercron.core.commands.runs import Checkpoint, ReportDefaults, RunJob
 from peercron.core.commands.shared_state import IncrKey, PutKey
 from peercron.core.commands.size_limits import oversize
 from peercron.core.commands.tokens import CreateToken
@@ -51,6 +51,7 @@ SAMPLES: tuple[Any, ...] = (
     AcquireLock("default", "l", CLAIM),
     OpenClient("batch", 30_000),
     Checkpoint("none", 1, b"{}"),
+    ReportDefaults("none", 1, (("db", "prod"),)),
     RunJob("default/hello"),
     CallHook("default/hello"),
     StagePayload(0, 0, b"{}"),

@@ -53,7 +53,9 @@ def test_a_packed_run_is_unpacked_unchanged(name: tuple[str, int, bool], row: Ru
     newer += [row.shards, shards, row.barrier_by_ms, row.opened_ms, row.posted, row.payload_bytes, row.flow]
     newer += [row.absent, row.earlier, row.revision_number]
     newer += [row.is_repair, row.is_forced, row.origin, row.done_by, row.failed_on]
-    if row.inherited is not None:
+    if row.signature_defaults is not None:
+        newer += [row.given_count, row.inherited, row.signature_defaults]
+    elif row.inherited is not None:
         newer += [row.given_count, row.inherited]
     else:
         newer = _without_defaults(newer) if row.given_count == -1 else [*newer, row.given_count]

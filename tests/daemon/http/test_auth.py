@@ -147,7 +147,7 @@ async def test_a_scope_gives_access_to_its_routes_only(site: Site, scope: Scope)
         if wanted and wanted not in allowed((scope,)):
             assert code(answer) == (403, "forbidden"), route
             assert f"permission denied: this request needs scope {wanted}; token mine has" in answer.json["detail"]
-        elif route != "POST /v1/runs/{id}:checkpoint":  # this route needs the credential of a run
+        elif route not in ("POST /v1/runs/{id}:checkpoint", "POST /v1/runs/{id}:defaults"):  # only for a run
             assert answer.status not in (401, 403), (route, answer.text)
 
 

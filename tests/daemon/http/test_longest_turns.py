@@ -193,6 +193,8 @@ async def use_runs(walk: Walk) -> None:
     await walk.ask(f"GET /v1/runs/{run.id}/log/lines?line=0&before=1000")
     await walk.ask(f"GET /v1/runs/{run.id}/log/matches?text=line&line=50000&limit=1000")
     secret = run_credential(walk.site.node.credential_key, walk.site.node.settings.cluster, run.id, token)
+    defaults = {"token": token, "params": {"db": "prod"}}
+    await walk.ask(f"POST /v1/runs/{run.id}:defaults", defaults, Authorization=f"Bearer {secret}")
     await walk.ask(f"POST /v1/runs/{run.id}:checkpoint", {"token": token, "data": 1}, Authorization=f"Bearer {secret}")
     await walk.ask(f"POST /v1/runs/{run.id}:cancel")
     await walk.site.node.finish_attempt(run.id)

@@ -22,6 +22,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run
+from peercron.core.queries.admission import has_begun, is_unreviewed
 from peercron.core.queries.queue_item_runs import payload_of, posted_run, queue_index, slot_of_item, waits_in_queue
 from peercron.core.reasons import coded, stored
 from peercron.core.row_copies import replace
@@ -44,7 +45,19 @@ def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int =
     if item not in queue_index(state, key).items:
         return coded("item_done_before", key, item)
     note_on_run(state, key, queue_index(state, key).items[item], coded("item_waits", item, key))
+    update_hold(state, state.runs[run.id])
     return ""
+
+
+def update_hold(state: ClusterState, run: Run) -> None:
+    """Keep the run's item from all consumers while a review of its backfill may skip the run. Otherwise release it."""
+    if not (run.posted and run.is_repair):
+        return
+    index, is_held = queue_index(state, run.posted), is_unreviewed(state, run) and not has_begun(run)
+    item = index.items.get(index.keys.get(run.id, 0))
+    if item is not None and item.is_held != is_held:
+        index.update(replace(item, is_held=is_held), state.now_ms)
+        state.touch_queue(*run.posted.split("/"))
 
 
 def _drop_former_items(state: ClusterState, queue_key: str, repair: Run) -> None:

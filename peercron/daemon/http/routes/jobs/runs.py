@@ -1,4 +1,4 @@
-"""Routes of runs: list, read, cancel and retry them, and save the checkpoint of an attempt.
+"""Routes of runs: list, read, cancel and retry them, and save the checkpoint and the defaults of an attempt.
 
 The id of a run contains a slash. It may be sent as / or as %2F.
 """
@@ -14,7 +14,7 @@ import msgspec
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.runs import CancelRun, Checkpoint, RunJob
+from peercron.core.commands.runs import CancelRun, Checkpoint, ReportDefaults, RunJob
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
@@ -239,6 +239,22 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
         await prepare_retry(node_of(request), job, run["slot"], repair.origin)
     done = await commit(request, RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed))
     return _changed_run(state, str(done.value))
+
+
+@serves(api.REPORT_DEFAULTS)
+async def report_defaults(request: web.Request, _: NoQuery) -> api.DefaultsTaken:
+    """Save the defaults of an attempt's Python function for later steps.
+
+    A Python job sends this by itself. The header `Authorization` must have the attempt's PEERCRON_TOKEN.
+    """
+    body = (await read_fields(request, *api.DefaultsBody.__struct_fields__)).values
+    token, params = as_integer(body.get("token")), body.get("params")
+    if type(token) is not int or not isinstance(params, dict) or not all(type(each) is str for each in params.values()):
+        raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `params` (texts by name)")])
+    await catch_up_for_attempt(request)
+    run_id = authenticate_attempt(request, request.match_info["id"], token)
+    await commit(request, ReportDefaults(run_id, token, tuple(params.items())))
+    return {"run": run_id}
 
 
 @serves(api.SAVE_CHECKPOINT)

@@ -316,6 +316,20 @@ async def checkpoint(site: Site, run_id: str, token: int, data: object, secret: 
     return await site.ask("POST", url_of(run_id, ":checkpoint"), json={"token": token, "data": data}, headers=headers)
 
 
+@pytest.mark.parametrize(
+    ("params", "offset", "status"),
+    [({"db": "prod"}, 0, 200), ({"db": "prod"}, 1, 403), ({"db": 1}, 0, 422), ({"a b": ""}, 0, 422), ([], 0, 422)],
+)
+async def test_an_attempt_reports_only_its_own_valid_defaults(site: Site, params, offset: int, status: int) -> None:
+    await site.put_job()
+    run = await site.run_job()
+    token = run["attempts"][0]["token"]
+    secret = run_credential(site.node.credential_key, site.node.settings.cluster, run["id"], token)
+    body, headers = {"token": token + offset, "params": params}, {"Authorization": f"Bearer {secret}"}
+    assert (await site.ask("POST", url_of(run["id"], ":defaults"), json=body, headers=headers)).status == status
+    assert site.node.state.runs[run["id"]].signature_defaults == ((("db", "prod"),) if status == 200 else None)
+
+
 async def test_an_attempt_saves_a_checkpoint(site: Site) -> None:
     await site.put_job()
     run = await site.run_job()

@@ -1,0 +1,46 @@
+"""Records the defaults in the signature of a job's function; see `queries.signature_defaults`."""
+
+from __future__ import annotations
+
+from peercron.core.apply.attempts import live_attempt, stale_attempt
+from peercron.core.apply.declaration import applies
+from peercron.core.cluster_state import ClusterState
+from peercron.core.command_result import Done, Refusal, Refused, Verdict
+from peercron.core.commands.runs import ReportDefaults
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.params import Params, flaw
+from peercron.core.placement.missing_job_classes import target_of
+from peercron.core.queries.runs import live_runs
+from peercron.core.row_copies import replace
+
+
+@applies(ReportDefaults)
+def report_defaults(state: ClusterState, command: ReportDefaults) -> Verdict:
+    """Record the defaults for the attempt's run, and for its job if that still has the function."""
+    run, attempt = live_attempt(state, command.run_id, command.token)
+    if run is None or attempt is None:
+        return stale_attempt(state, command.run_id, command.token)
+    assert run.definition is not None, "a run has a definition from its first attempt on"
+    if problem := flaw(command.params, run.definition.task, state.level):
+        return Refused(state.index, Refusal.INVALID, problem)
+    whole, job = state.runs.get(run.parent, run), state.jobs.get(run.job_uid)
+    state.runs[whole.id] = replace(whole, signature_defaults=command.params)
+    if job is not None and target_of(job.definition) == target_of(run.definition) != "":
+        state.jobs[job.uid] = _with_defaults(state, job, command.params)
+    state.touch(run.job_uid)
+    return Done(state.index)
+
+
+def without_outdated_defaults(state: ClusterState, job: Job, before: Definition) -> Job:
+    """Return an edited job without the defaults of a function that it no longer has."""
+    return job if target_of(job.definition) == target_of(before) else _with_defaults(state, job, ())
+
+
+def _with_defaults(state: ClusterState, job: Job, params: Params) -> Job:
+    """Return the job with other defaults. The runs that have begun keep the earlier ones."""
+    if params == job.signature_defaults:
+        return job
+    for run in live_runs(state, job.uid):
+        if run.definition is not None and run.signature_defaults is None:
+            state.runs[run.id] = replace(run, signature_defaults=job.signature_defaults)
+    return replace(job, signature_defaults=params)

@@ -1,0 +1,17 @@
+"""How an attempt learns whether the cluster has its defaults; see `queries.signature_defaults`."""
+
+from __future__ import annotations
+
+import json
+from hashlib import blake2b
+from typing import Final
+
+#: The variable with the digest of the defaults that the cluster has. Without it, the attempt reports none.
+KNOWN_DEFAULTS: Final = "PEERCRON_KNOWN_DEFAULTS"
+#: This variable is set if other jobs run after the attempt's job.
+HAS_LATER_STEPS: Final = "PEERCRON_HAS_LATER_STEPS"
+
+
+def digest_of(params: tuple[tuple[str, str], ...]) -> str:
+    """Return a short text that is the same for the same params, in any order."""
+    return blake2b(json.dumps(sorted(params)).encode(), digest_size=16).hexdigest()

@@ -1,0 +1,41 @@
+"""The defaults in the signature of a job's function, which the later steps of its flows inherit.
+
+Only the process that runs the function knows them. Its attempt gets a digest of those that the cluster has, and
+reports its own if they differ. A job without later steps does so too: it may get one, and then a backfill.
+"""
+
+from __future__ import annotations
+
+from peercron.core import rules
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.params import Params
+from peercron.core.model.policies import Mode
+from peercron.core.model.runs import Run
+from peercron.core.model.task_kinds import ClassTask
+from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
+from peercron.core.queries.jobs_of_flow import first_job
+
+
+def signature_defaults(state: ClusterState, job: Job, run: Run | None) -> Params:
+    """Return the defaults that a run of the job passes on. None stands for a run that is gone."""
+    own = job.signature_defaults if run is None or run.signature_defaults is None else run.signature_defaults
+    return own if own and _passes_on(state, job, run) else ()
+
+
+def variables_for_report(state: ClusterState, run: Run, definition: Definition) -> dict[str, str]:
+    """Return the variables that ask an attempt for the defaults of its function, or {} if they are not needed."""
+    if state.level not in rules.GIVEN_PARAMS or not isinstance(definition.task, ClassTask):
+        return {}
+    job, whole = state.jobs.get(run.job_uid), state.runs.get(run.parent, run)
+    if job is None or definition.mode is Mode.SLICE or not _passes_on(state, job, whole):
+        return {}
+    known = {KNOWN_DEFAULTS: digest_of(signature_defaults(state, job, whole))}
+    return known | {HAS_LATER_STEPS: "1"} if job.key in state.followers else known
+
+
+def _passes_on(state: ClusterState, job: Job, run: Run | None) -> bool:
+    """Return False for a later step, and for a call. The arguments of a call are no params, but override defaults."""
+    if run is not None and job.definition.queue and not (run.manual or run.posted or run.is_repair):
+        return False
+    return not job.definition.after or first_job(state, job.key) == job.key

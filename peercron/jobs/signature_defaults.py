@@ -1,0 +1,113 @@
+"""Tells the cluster the defaults in a function's signature; see `core.queries.signature_defaults`.
+
+Params are readable for all who can read runs. So text is passed on only if it stands in the function's source file:
+any other text may be a secret from the environment or from a file.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import linecache
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import fields, is_dataclass
+from datetime import date, timedelta
+from enum import Enum
+from functools import cache
+from numbers import Number
+from pathlib import PurePath
+from typing import Any, NamedTuple, Protocol, runtime_checkable
+
+from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
+from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
+from peercron.errors import PeercronError
+from peercron.jobs.context import RunContext
+from peercron.system.serialization.json_conversion import to_param
+
+
+class Defaults(NamedTuple):
+    """The defaults of a function as params, and for each one that is left out, the reason."""
+
+    params: dict[str, str]
+    left_out: dict[str, str]
+
+
+@runtime_checkable
+class TakesDefaults(Protocol):
+    """A `Reach` whose cluster has flows."""
+
+    #: The attempt's variables.
+    variables: Mapping[str, str]
+
+    async def report_defaults(self, params: Mapping[str, str]) -> None:
+        """Store the defaults of the attempt's function. Raises PeercronError."""
+        ...
+
+
+async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> None:
+    """Report the defaults if the cluster asks for them and has others. If that fails, the function still runs."""
+    reach = context.reach
+    if not isinstance(reach, TakesDefaults) or KNOWN_DEFAULTS not in reach.variables:
+        return
+    (params, left_out), has_steps = read(), HAS_LATER_STEPS in reach.variables
+    for name, why in left_out.items():
+        if has_steps and name not in context.params:
+            advice = "to pass it on, give it in params="
+            context.log.info("later steps do not get the default of %s: %s; %s", name, why, advice)
+    if digest_of(tuple(params.items())) != reach.variables[KNOWN_DEFAULTS]:
+        try:
+            await reach.report_defaults(params)
+        except (PeercronError, OSError) as error:
+            if has_steps:
+                context.log.warning("later steps may not get the function's present defaults: %s", error)
+
+
+def defaults_of(function: Callable[..., Any], parameters: Iterable[inspect.Parameter]) -> Defaults:
+    """Return the defaults of these parameters of a function. None stands for no value, so it is no param."""
+    found, room, written = Defaults({}, {}), PARAMS_BYTES_MAX, cache(lambda: _texts_in_source(function))
+    for parameter in parameters:
+        name, value = parameter.name, parameter.default
+        if value is None or value is parameter.empty:
+            continue
+        try:
+            value = str(value) if isinstance(value, PurePath) else value
+            text, texts = to_param(value), set(_texts_in(value)) - {""}
+            size = len((name + text).encode())
+        except Exception:  # noqa: BLE001 - reading a value may run code of the job
+            found.left_out[name] = "it has no form as a param"
+            continue
+        if not name.isascii() or len(name) > NAME_LENGTH_MAX or name.upper() in map(str.upper, found.params):
+            found.left_out[name] = "a param cannot have this name"
+        elif size > room or len(found.params) == PARAMS_MAX:
+            found.left_out[name] = f"a run has at most {PARAMS_MAX} params, with {PARAMS_BYTES_MAX} bytes together"
+        elif not text.isprintable():  # an HTTP step sends its params as headers
+            found.left_out[name] = "it has a control character"
+        elif texts and not texts <= written():
+            found.left_out[name] = "its text is not written in the function's file, so it may be a secret"
+        else:
+            found.params[name] = text
+            room -= size
+    return found
+
+
+def _texts_in(value: object) -> Iterator[str]:
+    """Yield the parts of a value that could be secrets."""
+    if isinstance(value, Number | date | timedelta | Enum | None):
+        return
+    if is_dataclass(value):
+        value = [getattr(value, field.name) for field in fields(value)]
+    if isinstance(value, Mapping | list | tuple | set | frozenset):
+        for each in value.items() if isinstance(value, Mapping) else value:
+            yield from _texts_in(each)
+    else:
+        yield to_param(value)
+
+
+def _texts_in_source(function: Callable[..., Any]) -> set[str]:
+    """Return the string literals of the function's file. Empty: its source is not available."""
+    try:
+        own = inspect.unwrap(function)
+        tree = ast.parse("".join(linecache.getlines(own.__code__.co_filename, own.__globals__)))
+    except (AttributeError, SyntaxError, ValueError, RecursionError):
+        return set()
+    return {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}

@@ -1,0 +1,74 @@
+"""Which defaults of a signature become params of later steps."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+from datetime import date, timedelta
+from inspect import Parameter
+from pathlib import Path
+
+import pytest
+
+from peercron import job
+from peercron.core.limits import PARAMS_BYTES_MAX, PARAMS_MAX
+from peercron.errors import NoLeader
+from peercron.jobs.signature_defaults import defaults_of
+from peercron.testing import LocalCluster
+from peercron.testing.attempt import LocalAttempt
+
+SECRET = "terces-a"[::-1]
+
+
+@dataclass
+class Login:
+    password: str
+
+
+def read(**values):
+    return defaults_of(read, [Parameter(name, Parameter.KEYWORD_ONLY, default=each) for name, each in values.items()])
+
+
+def test_values_have_the_text_that_a_user_would_type():
+    found = read(a="", b=False, c=date(2026, 1, 2), d=timedelta(hours=1), e=Path("/srv"), f={"k": [1]}, g=None)
+    assert found == ({"a": "", "b": "false", "c": "2026-01-02", "d": "1h", "e": "/srv", "f": '{"k": [1]}'}, {})
+
+
+@pytest.mark.parametrize(
+    "value", [SECRET, [SECRET], {SECRET: 1}, Login(SECRET), object(), b"x", "a\nb", [0] * PARAMS_BYTES_MAX]
+)
+def test_a_secret_or_unfit_value_is_left_out_alone(value):
+    found = read(odd=value, db="prod")
+    assert (found.params, list(found.left_out)) == ({"db": "prod"}, ["odd"])
+
+
+def test_the_names_and_their_number_are_valid_for_params():
+    assert read(n=1, N=2, größe=3).params == {"n": "1"}
+    assert len(read(**{f"p{n}": n for n in range(PARAMS_MAX + 1)}).params) == PARAMS_MAX
+
+
+@job
+def export(db: str = "prod", key: str = SECRET) -> None:
+    assert (db, key) == ("prod", SECRET)
+
+
+@job(after=["export"])
+def load(ctx):
+    return dict(ctx.params)
+
+
+def test_a_secret_stays_out_of_the_cluster_and_the_run_says_so(caplog):
+    with caplog.at_level(logging.INFO), LocalCluster(export, load) as cluster:
+        assert cluster.flow("export").steps["load"].result == {"db": "prod"}
+        assert SECRET not in repr(cluster.state) + caplog.text
+    assert "do not get the default of key" in caplog.text
+
+
+def test_the_function_runs_although_its_report_fails(monkeypatch, caplog):
+    async def fail(*_):
+        raise NoLeader("no leader")
+
+    monkeypatch.setattr(LocalAttempt, "report_defaults", fail)
+    with LocalCluster(export, load) as cluster:
+        assert cluster.flow("export").steps["export"].state == "succeeded"
+    assert "no leader" in caplog.text
