@@ -230,6 +230,8 @@ RETURNING_JOBS: Final = from_level(6)
 REWINDS: Final = from_level(6)
 #: A script keeps the name of its file.
 SCRIPT_NAMES: Final = from_level(6)
+#: A run with many shards records which attempts were silent, and hosts tell whether a live output is whole.
+SILENT_ATTEMPTS: Final = from_level(6)
 #: The members compare their states.
 STATE_COMPARISONS: Final = from_level(6)
 #: The leader reports calls that no job takes, and calls that keep losing their process.

@@ -30,6 +30,8 @@ class AttemptRecord(NamedTuple):
     shepherd: tuple[int, int]
     command: tuple[int, int]
     grace_s: float
+    #: False: the shepherd is of release 0.5, and keeps no `outputs.writer_status`.
+    has_writer_status: bool = True
 
 
 def boot_id() -> str:
@@ -68,7 +70,8 @@ def read_record(path: Path) -> AttemptRecord | None:
     try:
         found = json.loads(path.read_bytes())
         shepherd, command = ((int(pid), int(start)) for pid, start in (found["shepherd"], found["command"]))
-        return AttemptRecord(str(found["mark"]), str(found["boot"]), shepherd, command, float(found["grace_s"]))
+        mark, boot, grace_s = str(found["mark"]), str(found["boot"]), float(found["grace_s"])
+        return AttemptRecord(mark, boot, shepherd, command, grace_s, has_writer_status="has_writer_status" in found)
     except (FileNotFoundError, ValueError, KeyError, TypeError):
         return None
 

@@ -258,6 +258,9 @@ class NodeApi:
         slices = self._node.slices
         return {"node": slices.name, "doubt": slices.clock_problem or None, "jobs": slices.view()}
 
+    def live_attempts(self) -> list[tuple[str, int]]:
+        return list(self._node.supervisor.running)
+
     def runs_here(self, run_id: str, token: int) -> bool:
         return (run_id, token) in self._node.supervisor.running
 

@@ -181,6 +181,10 @@ class NodePort(Protocol):
         """Return the output file of an attempt, or None if the attempt did not run here or the file was deleted."""
         ...
 
+    def live_attempts(self) -> Sequence[tuple[str, int]]:
+        """Return run id and token of each attempt that `runs_here`."""
+        ...
+
     def runs_here(self, run_id: str, token: int) -> bool:
         """Tell whether this attempt is alive on this node, even if the replicated state does not know it."""
         ...

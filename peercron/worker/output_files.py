@@ -6,6 +6,7 @@ import asyncio
 import logging
 import os
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -14,7 +15,7 @@ from peercron.core.model.policies import KEEP_AS_NODE
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.interfaces import Executor
 from peercron.execution.outputs.checksums import check_end, checked
-from peercron.execution.outputs.missing_files import is_writable
+from peercron.execution.outputs.missing_files import why_incomplete
 from peercron.execution.outputs.removals import may_be_removed
 from peercron.execution.outputs.retention import prune, remove_expired
 from peercron.execution.outputs.segments import TIMES_SUFFIX
@@ -35,27 +36,30 @@ READS_MAX: Final = 4
 
 
 async def read_piece(executor: Executor, folder: Path, request: ReadOutput) -> OutputPiece:
+    is_live = (request.run_id, request.token) in executor.running
     try:
         if (path := executor.log_path(request.run_id, request.token)) is not None:
             if request.true_offset is not None:
-                return await asyncio.to_thread(_read, path, request, request.true_offset)
-            has_ended = (request.run_id, request.token) not in executor.running
-            text = await asyncio.to_thread(short_form, path, has_ended=has_ended)
+                piece = await asyncio.to_thread(_read, path, request, request.true_offset)
+                if is_live and not request.true_offset and await asyncio.to_thread(why_incomplete, path):
+                    return replace(piece, may_be_lost=True)
+                return piece
+            text = await asyncio.to_thread(short_form, path, has_ended=not is_live)
             data = text[request.offset :][: min(request.bytes_max, OUTPUT_PIECE_BYTES_MAX)]
             return OutputPiece(request.number, data, len(text))
     except OSError as error:
         log.info("output_not_read", extra={"run": request.run_id, "reason": str(error)})
         return OutputPiece(request.number, b"", None, may_be_lost=True)
-    is_live = (request.run_id, request.token) in executor.running
     may_be_lost = await asyncio.to_thread(_may_have_written, folder, request, is_live=is_live)
     return OutputPiece(request.number, b"", None, may_be_lost=may_be_lost)
 
 
 def _may_have_written(folder: Path, request: ReadOutput, *, is_live: bool) -> bool:
     """Return False if an attempt without a file seems to be silent."""
-    if os.path.exists(folder / f"{file_stem(request.run_id, request.token)}.log{TIMES_SUFFIX}"):
-        return True
-    return not is_writable(folder) if is_live else may_be_removed(folder, request.run_id, request.token)
+    path = folder / f"{file_stem(request.run_id, request.token)}.log"
+    if is_live:
+        return bool(why_incomplete(path))
+    return os.path.exists(f"{path}{TIMES_SUFFIX}") or may_be_removed(folder, request.run_id, request.token)
 
 
 def _read(path: Path, request: ReadOutput, offset: int) -> OutputPiece:

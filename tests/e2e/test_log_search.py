@@ -136,6 +136,32 @@ def test_a_live_run_without_a_file_is_named_unless_it_is_silent(fleet, tmp_path,
     fleet.request("POST", f"/v1/runs/{run_id}:cancel", {})
 
 
+@pytest.mark.parametrize("workers", [[], ["web"]])
+def test_a_live_run_that_has_lost_its_rest_is_named_when_the_disk_works_again(fleet, tmp_path, workers):
+    shell = f"cd {tmp_path}; echo up; until [ -e go ]; do sleep .1; done; seq 400000; touch out; sleep 600"
+    fleet.add_job(name := f"recovered{len(workers)}", shell=shell, workers=workers)
+    run_id = fleet.start_run(name).replace("/", "%2F")
+    wait_for(lambda: fleet.request("GET", f"/v1/runs/{run_id}/log/lines")["lines"], "the line")
+    assert grep(fleet, "399999", name)[0] == 3
+    with no_file_can_be_created(fleet):
+        (tmp_path / "go").touch()
+        wait_for((tmp_path / "out").exists, "the output")
+    code, output = grep(fleet, "399999", name)
+    fleet.request("POST", f"/v1/runs/{run_id}:cancel", {})
+    assert (code, "could not write" in output) == (5, True), output
+
+
+@pytest.mark.parametrize("workers", [[], ["web"]])
+def test_a_part_whose_file_was_deleted_is_told_from_the_silent_ones(fleet, workers):
+    name, shell = f"deleted{len(workers)}", "[ $PEERCRON_SHARD_INDEX != 7 ] || echo needle"
+    run_id = run(fleet, name, shell=shell, workers=workers, **PARTS).replace("/", "%2F")
+    assert grep(fleet, "thread", name)[0] == 3
+    for file in fleet.folder.glob(f"*/output*/*{run_id}%23*"):
+        file.unlink()
+    code, output = grep(fleet, "needle", name)
+    assert (code, output.count("not searched: run")) == (5, 1), output
+
+
 def test_parts_that_their_worker_has_removed_are_named(fleet):
     from peercron.execution.outputs.retention import prune
 
@@ -153,3 +179,22 @@ def test_parts_on_a_worker_that_is_offline_are_named(fleet):
     code, output = grep(fleet, "needle", "away")
     assert (code, "worker two, which ran the attempt, is offline" in output) == (5, True), output
     assert [grep(fleet, text, "short")[0] for text in ("needle", "thread")] == [0, 3]
+
+
+@pytest.mark.timeout(180)
+def test_silent_runs_skipped_slots_restarts_and_a_new_node_leave_no_gap(tmp_path):
+    with fleet_in(tmp_path, 2, "--profile", "wan") as fleet:
+        for name, keys in {"silent": {"shell": "true"}, "loud": {"shell": "echo needle"}}.items():
+            run(fleet, name, workers=[], **keys, **PARTS)
+            fleet.add_job(name, workers=[], **keys)
+            for _ in range(RUNS_KEPT_PER_JOB + 2):
+                fleet.ended(fleet.start_run(name))
+        fleet.add_job("slow", shell="sleep 1.5", every="1s", overlap="forbid", workers=[])
+        wait_for(lambda: "skipped" in str(fleet.request("GET", "/v1/history?job=slow")), "a skipped slot")
+        (added := fleet.cluster.add_node()).spawn()
+        added.wait_ready()
+        for node in fleet.cluster.nodes:
+            node.stop()
+            node.spawn()
+            node.wait_ready()
+        assert grep(fleet, "thread", "*") == (3, "no output has this text\n")

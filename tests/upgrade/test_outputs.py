@@ -100,3 +100,31 @@ def test_each_release_finds_a_line_of_a_worker_once(tmp_path, environment_of):
         for node in cluster.nodes:
             _, found = node.request("GET", "/v1/logs?text=needle", headers=fleet._headers)
             assert (sorted(line["run"] for line in found["lines"]), found["unsearched"]) == (runs, [])
+
+
+@pytest.mark.timeout(300)
+def test_a_search_names_what_an_older_node_cannot_vouch_for(tmp_path, environment_of):
+    release = next(each for each in WITH_WHEEL if each.name == "0.5.0")
+    (tmp_path / "secret").write_text(SECRET)
+    cluster = Cluster(tmp_path, flags=("--secret-file", str(tmp_path / "secret"), "--profile", "wan"))
+    old, new, _ = cluster.nodes
+    old.command[:0] = ["env", *(f"{name}={value}" for name, value in environment_of(release).items())]
+    with ExitStack() as stack:
+        stack.callback(cluster.close)
+        cluster.start()
+        fleet = Fleet(cluster)
+        (tmp_path / "admin").write_text(fleet._headers["Authorization"].split()[1])
+
+        def grep(node, text):
+            at = ["--addr", f"{node.host}:{node.http_port}", "--token-file", str(tmp_path / "admin")]
+            done = subprocess.run([*PEERCRON, "logs", "grep", text, *at], capture_output=True, text=True, check=False)
+            return done.returncode, done.stdout.count(text)
+
+        fleet.add_job("say", shell="echo needle", nodes=[old.name], workers=[])
+        runs = [fleet.ended(fleet.start_run("say"))["id"] for _ in range(22)]
+        assert [grep(new, "needle"), grep(old, "needle"), grep(new, "thread")] == [(0, 22), (0, 22), (3, 0)]
+        name = runs[0].replace("/", "%2F")
+        wait_for(lambda: list(tmp_path.glob(f"*/output-copies/*{name}.log.gz")), "the copy", 60)
+        for file in tmp_path.glob(f"*/output*/*{name}.log*"):
+            file.unlink()
+        assert [grep(new, "thread"), grep(old, "thread")] == [(5, 0), (5, 0)]

@@ -162,6 +162,9 @@ def store_outcome(state: ClusterState, ended: Run) -> None:
     parent = state.runs[ended.parent]
     assert ended.finished_ms is not None, "an ended run has an end time"
     row = Shard(ended.shard, member_of_shard(ended), ended.state, ended.attempts, ended.finished_ms, ended.reason)
+    if parent.shards > SHARDS_SHOWN_MAX and state.level in rules.SILENT_ATTEMPTS:
+        marked = [each if each.output_tail else replace(each, had_no_tail=True) for each in row.attempts]
+        row = replace(row, attempts=tuple(marked))
     if parent.id in state.shard_counts and parent.shards > SHARDS_SHOWN_MAX:
         row = _with_one_result(state, parent, _with_first_tails(state, parent, row))
     _add_ended(state, parent.id, (row,))

@@ -79,6 +79,8 @@ class Attempt:
     scheduler: int = since(4, default=0)
     #: See `commands.runs.AttemptFinished`.
     retry_after_ms: int = since(6, default=0)
+    #: In a run with many shards: `output_tail` was reported empty, and not dropped. See `queries.written_outputs`.
+    had_no_tail: bool = since(6, default=False)
 
 
 @as_struct

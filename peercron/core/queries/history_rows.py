@@ -7,7 +7,6 @@ from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import find_error_line, shortened
-from peercron.core.limits import SHARDS_SHOWN_MAX
 from peercron.core.model.history_rows import HistoryRow, JobMove
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.queries.member_names_and_sessions import name_of
@@ -15,6 +14,7 @@ from peercron.core.queries.packed_runs import id_of_packed, unpack_entry, unpack
 from peercron.core.queries.repeated_runs import is_repeated
 from peercron.core.queries.runs import attempts_of, packed_since
 from peercron.core.queries.workers import worker_named
+from peercron.core.queries.written_outputs import count_outputs
 
 #: The error line of a run is shortened to this length.
 LAST_LINE_LENGTH_MAX: Final = 200
@@ -50,22 +50,8 @@ def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
         token=last.token if last is not None else 0,
         revision_number=run.revision_number,
         is_repeated=is_repeated(state, run) if len(tries) > 1 else None,
-        outputs=_count_outputs(run, tries),
+        outputs=count_outputs(run, tries),
     )
-
-
-def is_output_unwritten(attempt: Attempt) -> bool:
-    """Return whether the host has reported that it could not write all output of an attempt to its file."""
-    return "output lost: " in attempt.reason
-
-
-def _count_outputs(run: Run, tries: Sequence[Attempt]) -> int | None:
-    if run.shards > SHARDS_SHOWN_MAX:  # the state may have dropped the tails
-        return len(tries) if any(map(is_output_unwritten, tries)) else None
-    lost = [each for each in tries if each.state is AttemptState.LOST and not (each.output_tail or each.scheduler)]
-    if any(each.started_ms is None for each in lost):
-        return None
-    return len(lost) + sum([bool(each.output_tail) for each in tries])
 
 
 def row_of_entry(state: ClusterState, job_uid: str, job_key: str, entry: LedgerEntry, flow: str = "") -> HistoryRow:

@@ -1,4 +1,4 @@
-"""Finds signs that an attempt without a file was not silent, where no record of a removal tells."""
+"""Tells whether the files of a live attempt have all that it has written so far."""
 
 from __future__ import annotations
 
@@ -6,47 +6,43 @@ import os
 import tempfile
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-from peercron.core.model.policies import Keep
-from peercron.execution.constants import OUTPUT_FILES_MAX
-from peercron.execution.outputs.search import attempt_of
+from peercron.execution.attempt_records import read_record
+from peercron.execution.guardian.folders import guardian_folders
+from peercron.execution.outputs.segments import TIMES_SUFFIX, segment_path
+from peercron.execution.outputs.writer_status import written_segments
 
-#: A folder that uses this share of a limit may have been pruned.
-FULL_SHARE: Final = 0.75
-
-
-class FolderUse(NamedTuple):
-    """The state of a folder of outputs. Release 0.5 has recorded no removals, so they are inferred from this."""
-
-    #: The age limit of the node. 0: none.
-    keep_ms: int
-    is_full: bool
-    #: Uid of a job -> time of its oldest output.
-    oldest_ms: dict[str, int]
-
-    def may_have_removed(self, uid: str, limits: Keep, *, written_ms: int, now_ms: int) -> bool:
-        """Return whether a limit may have taken an output. A job loses its oldest first, and its last only by age."""
-        if 0 < (limits.output_ms or self.keep_ms) < now_ms - written_ms:
-            return True
-        return (self.is_full or limits.output_bytes_max > 0) and written_ms < self.oldest_ms.get(uid, 0)
+UNWRITTEN: Final = "the host could not write the output"
+OLDER_RELEASE: Final = "it is unknown whether the live output is whole, because an older release handles it"
+_DELETED: Final = "a file of the live output was deleted or emptied"
 
 
-def folder_use(folder: Path, *, keep_ms: int, bytes_max: int) -> FolderUse:
-    outputs, size, oldest_ms = 0, 0, dict[str, int]()
-    with suppress(OSError), os.scandir(folder) as entries:
-        for entry in entries:
-            with suppress(FileNotFoundError):
-                status, (token, run_id) = entry.stat(), attempt_of(entry.name)
-                size += status.st_size
-                if token >= 0:
-                    uid, at_ms = run_id.partition("/")[0], status.st_mtime_ns // 1_000_000
-                    outputs, oldest_ms[uid] = outputs + 1, min(at_ms, oldest_ms.get(uid, at_ms))
-    return FolderUse(keep_ms, outputs >= FULL_SHARE * OUTPUT_FILES_MAX or size >= FULL_SHARE * bytes_max, oldest_ms)
+def why_incomplete(path: Path) -> str:
+    """Return why a live output may lack something, or "". `path` is that of its first segment, which need not exist."""
+    try:
+        if (segments := written_segments(str(path))) is None:
+            return UNWRITTEN
+        if segments:
+            return "" if _has_data(str(path)) and _has_data(segment_path(str(path), segments - 1)) else _DELETED
+        for folder in guardian_folders(path.parent.parent):
+            record = read_record(folder / "attempts" / f"{path.stem}.json")
+            if record is not None and not record.has_writer_status:
+                return OLDER_RELEASE
+    except OSError as error:
+        return f"it is unknown whether the live output is whole: {error.strerror or error}"
+    # The writer has not begun, or has just ended.
+    has_failed = os.path.exists(f"{path}{TIMES_SUFFIX}") or not _is_writable(path.parent)
+    return f"{UNWRITTEN}, if there was any" if has_failed and not _has_data(str(path)) else ""
 
 
-def is_writable(folder: Path) -> bool:
-    """Return whether a new output could be written now."""
+def _has_data(path: str) -> bool:
+    with suppress(OSError):
+        return os.path.getsize(path) > 0
+    return False
+
+
+def _is_writable(folder: Path) -> bool:
     with suppress(OSError), tempfile.TemporaryFile(dir=folder, buffering=0) as file:
         return bool(file.write(b"\n"))
     return False

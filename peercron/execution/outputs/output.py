@@ -63,7 +63,7 @@ class Output:
                 self._writer.write(chunk, self._clock.wall_ms())
             except OSError as error:
                 self.error = error.strerror or "input/output error"
-        elif chunk:
+        if chunk and self.error:
             self._writer.mark_unwritten()
 
     def finish(self) -> None:
@@ -72,6 +72,7 @@ class Output:
             self._keep(self._stream.feed(b"", is_last=True))
             self._stream = None
         if self.error:
+            self._writer.mark_unwritten()
             self._writer.overwrite_end(f"{REST_IS_LOST}{self.error} ...\n".encode())
         self._writer.close()
 
@@ -137,6 +138,14 @@ def shorten_tail(tail: str, limit: int, *, has_failed: bool = False) -> str:
     before, rest = split_tail(tail)
     short = text_tail(rest.encode("utf-8", "replace"), before=before, limit=limit)
     return _with_error_line(short, tail, limit) if has_failed and split_tail(short)[0] else short
+
+
+def without_text(tail: str) -> str:
+    """Return a tail that only says how many bytes are missing. An empty one would mean a silent attempt."""
+    before, text = split_tail(tail)
+    return tail and _CUT_LINE.format(
+        before + len(text.replace("\N{REPLACEMENT CHARACTER}", "?").encode(errors="replace"))
+    )
 
 
 def _with_error_line(tail: str, output: str, limit: int) -> str:

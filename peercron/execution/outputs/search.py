@@ -56,12 +56,14 @@ def find_text(
     wanted: Callable[[str, int], bool],
     damaged: Callable[[str], None] = lambda _: None,
     searched: Callable[[Searched], None] = lambda _: None,
+    *,
+    earlier: Callable[[tuple[str, int]], None] = lambda _: None,
 ) -> Iterator[Match]:
     """Yield the lines that contain the text in any case, from the newest output to the oldest.
 
     Outputs that were last written before `since_s` are skipped. `wanted` gets run id and token of an attempt, and tells
     whether to search its output. `damaged` gets the name of each output whose rest cannot be searched. `searched` gets
-    each output after its last line.
+    each output after its last line. `earlier` gets run id and token of each wanted output that is too old.
     """
     written_s: dict[str, float] = {}
     with suppress(FileNotFoundError, NotADirectoryError), os.scandir(folder) as entries:
@@ -70,9 +72,12 @@ def find_text(
             if attempt_of(name)[0] >= 0:
                 with suppress(FileNotFoundError):  # the file was just removed
                     written_s[name] = max(written_s.get(name, 0.0), entry.stat().st_mtime)
-    for _, name in sorted(((at_s, name) for name, at_s in written_s.items() if at_s >= since_s), reverse=True):
+    for at_s, name in sorted(((at_s, name) for name, at_s in written_s.items()), reverse=True):
         token, run_id = attempt_of(name)
         if not wanted(run_id, token):
+            continue
+        if at_s < since_s:
+            earlier((run_id, token))
             continue
         finder, gap = LineFinder(text), ""
         try:

@@ -17,6 +17,7 @@ import re
 from typing import Final
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
+from peercron.execution.outputs.writer_status import WriterStatus
 from peercron.formats.outputs.pieces import TIME_BITS, TIME_RECORD, TIMES_BYTES_MAX
 
 TIMES_SUFFIX: Final = ".times"
@@ -90,6 +91,7 @@ class SegmentWriter:
         self._times: int | None = None
         self._last_ms = -1
         self._is_marked = False
+        self._status = WriterStatus(path)
         self._is_at_line_start = True
 
     def write(self, chunk: bytes, now_ms: int) -> None:
@@ -107,12 +109,15 @@ class SegmentWriter:
                 _write_all(self._times, TIME_RECORD.pack(inside << TIME_BITS | now_ms % (1 << TIME_BITS)))
                 self._last_ms = now_ms
             _write_all(self._data, part)
+            if not inside:
+                self._status.set_segments(number + 1)
             self._size += len(part)
             self._line_feeds += part.count(b"\n")
             self._is_at_line_start = part.endswith(b"\n")
 
     def mark_unwritten(self) -> None:
-        """Try to leave an empty file of times if no file could be created, so that the attempt does not seem silent."""
+        """Show that a write has failed. Without any file, try to leave an empty one of times, which stays."""
+        self._status.set_failed()
         if self._data is None and not self._is_marked:
             with contextlib.suppress(OSError):
                 os.close(_create(self._path + TIMES_SUFFIX))
@@ -127,6 +132,10 @@ class SegmentWriter:
                 os.write(self._data, note)
 
     def close(self) -> None:
+        self._close_segment()
+        self._status.close()
+
+    def _close_segment(self) -> None:
         for file in (self._data, self._times):
             if file is not None:
                 os.close(file)
@@ -141,7 +150,7 @@ class SegmentWriter:
         except OSError:
             os.close(times)
             raise
-        self.close()
+        self._close_segment()
         self._data, self._times = data, times
         if number - self._newest_max > 1:
             remove_segment(self._path, number - self._newest_max - 1)

@@ -129,6 +129,7 @@ class OutputPiece:
     offset: int | None = None
     times: bytes = b""
     #: Without a size: the worker cannot read the file, or has removed an output of this job that was at least as new.
+    #: At the start of a live output: its files may lack something.
     may_be_lost: bool = False
 
 

@@ -22,6 +22,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.struct_rows import as_struct
 from peercron.errors import NoLeader, PeerRejected, ProposalError
+from peercron.execution.outputs.output import without_text
 from peercron.formats.wire.codec import from_plain, to_plain
 from peercron.node.proposals import Submit
 
@@ -59,7 +60,7 @@ def lost(run_id: str, token: int, now_ms: int) -> AttemptFinished:
 
 async def send_report(report: LastReport, cluster: str, addresses: Sequence[str], ask: AskMember) -> None:
     """Deliver the report of this removed member to one of the others. Failures are only logged."""
-    bare = [replace(end, output_tail="", result="") for end in report.ends[DETAILED_MAX:]]
+    bare = [replace(end, output_tail=without_text(end.output_tail), result="") for end in report.ends[DETAILED_MAX:]]
     plain = to_plain(LastReport, replace(report, ends=(*report.ends[:DETAILED_MAX], *bare)))
     request, left, problem = (
         {"type": REQUEST, "cluster": cluster, "report": plain},

@@ -4,6 +4,7 @@ import pytest
 
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.queries.history_rows import row_of_run
+from peercron.execution import reasons
 from tests.core.builders import NOW, cluster
 
 
@@ -15,7 +16,11 @@ from tests.core.builders import NOW, cluster
         (0, "lost", {"started_ms": NOW}, 1),
         (0, "lost", {"started_ms": NOW, "scheduler": 1}, 0),
         (0, "lost", {}, None),
+        (0, "lost", {"reason": reasons.not_started(reasons.NODE_STOPPING)}, 0),
+        (0, "cancelled", {"reason": f"cancelled; {reasons.SUPERVISOR_KILLED}"}, None),
+        (0, "cancelled", {"reason": f"cancelled; {reasons.RUNNER_DIED}"}, None),
         (33, "succeeded", {}, None),
+        (33, "succeeded", {"had_no_tail": True}, 0),
         (33, "succeeded", {"reason": "output lost: No space left on device"}, 1),
     ],
 )

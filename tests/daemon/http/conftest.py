@@ -98,6 +98,9 @@ class FakeNode:
     def access(self) -> KnownTokens:
         return self.logged_tokens or KnownTokens(self.state.tokens, required=bool(self.state.tokens))
 
+    def live_attempts(self) -> list[tuple[str, int]]:
+        return list(self.running)
+
     def runs_here(self, run_id: str, token: int) -> bool:
         return (run_id, token) in self.running
 

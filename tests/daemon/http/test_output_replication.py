@@ -325,8 +325,8 @@ async def test_older_silent_runs_are_no_gap_even_if_their_host_is_offline(member
     assert await unsearched(members) == []
 
 
-@pytest.mark.parametrize(("is_full", "kept_s", "named"), [(True, 60, ["n1"]), (True, -60, []), (False, 60, [])])
-async def test_a_run_of_release_0_5_is_named_only_if_a_limit_may_have_taken_its_output(members, is_full, kept_s, named):
+@pytest.mark.parametrize(("is_full", "kept_s"), [(True, 60), (True, -60), (False, 60)])
+async def test_a_run_of_release_0_5_without_a_file_is_named_whatever_the_limits_are(members, is_full, kept_s):
     await members["n2"].get("/v1/history")
     await members["n1"].put_job("on-n1", nodes=["n1"])
     await forget_runs_of_n1(members)
@@ -339,7 +339,7 @@ async def test_a_run_of_release_0_5_is_named_only_if_a_limit_may_have_taken_its_
     (_, _, name), *_ = await members["n2"].node.history.ask(lambda db: db.execute("PRAGMA database_list").fetchall())
     with closing(sqlite3.connect(name, isolation_level=None)) as history:
         history.execute("UPDATE runs SET outputs = NULL")
-    assert await unsearched(members) == named
+    assert await unsearched(members) == ["n1"]
 
 
 def keep_copies(members, holders):

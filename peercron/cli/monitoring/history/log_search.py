@@ -58,20 +58,22 @@ def grep(text: str, since: str | None, job: str | None, count: int) -> int:
         Column("LINE", lambda row: plain_reason(row["line"]) if terminal_width(options) else row["line"], below=True),
         Column("RUN", lambda row: row["run"], wide=True),
     )
+    is_unknown = "gaps" not in answer and not answer["lines"]
+    is_incomplete = is_unknown or bool(answer["unsearched"])
     if answer["lines"] or not options.for_people:
         print_rows(options, answer["lines"], columns, name="run")
     else:
         options.found_nothing = True
-        print_line(
-            "not found, but not all was searched" if answer["unsearched"] else "no output has this text", err=True
-        )
+        print_line("not found, but not all was searched" if is_incomplete else "no output has this text", err=True)
     if answer["more"]:
         print_line("More lines match; print more with --count.", err=True)
     for gap in answer.get("gaps", ()):
         print_line(f"not searched: {_outputs_text(gap)}: {in_zone(gap['why'])}", err=True)
     for node in () if answer.get("gaps") else answer["unsearched"]:
         print_line(f"incomplete: the outputs of node {node} could not be searched", err=True)
-    return DEGRADED if answer["unsearched"] else OK if answer["lines"] else NOT_FOUND
+    if is_unknown:
+        print_line("the gaps of the search are unknown: the node runs an older release; ask an upgraded one", err=True)
+    return DEGRADED if is_incomplete else OK if answer["lines"] else NOT_FOUND
 
 
 def _outputs_text(gap: SearchGap) -> str:

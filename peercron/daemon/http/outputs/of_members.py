@@ -82,7 +82,7 @@ class Members:
             loss = await self._loss_in(response)
             return Answer(member, Absent(source), loss=loss, may_be_lost=MAY_BE_LOST in response.headers)
         if response.content_type == MEDIA_TYPE:
-            return Answer(member, self._framed(response), is_framed=True)
+            return Answer(member, self._framed(response), is_framed=True, may_be_lost=MAY_BE_LOST in response.headers)
         return Answer(member, self._of_short_form(member, response))
 
     async def ask_all(self, members: Iterable[Member], *, takes_copy: bool) -> Answer | None:

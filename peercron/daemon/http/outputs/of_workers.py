@@ -40,8 +40,8 @@ class WorkerOutput:
     async def open(self, offset: int) -> AsyncIterator[Piece] | Absent:
         """Return the pieces from `offset` to the present end. They raise OSError if the worker fails on the way."""
         first = await self._node.read_worker_output(*self._key, ShortFormReader(offset).position, offset)
+        self.may_be_lost = first is not None and first.may_be_lost
         if first is None or first.size is None:
-            self.may_be_lost = first is not None and first.may_be_lost
             return Absent.SOURCE if first is None else Absent.FILE
         return self._checked(offset, first)
 

@@ -192,13 +192,8 @@ class Opened:
 
     @property
     def may_be_lost(self) -> bool:
-        """True: no source has a file, but the worker of the attempt may have had one."""
-        return self.missing is not None and self._search.may_be_lost
-
-    @property
-    def seems_silent(self) -> bool:
-        """True: the worker of the attempt has no file, and no sign that it had one."""
-        return self.missing is not None and self._search.worker_lacks_file and not self._search.may_be_lost
+        """True: the worker of the attempt may have had output that no source has."""
+        return self._search.may_be_lost and (self.missing is not None or not self._search.worker_lacks_file)
 
     async def _pieces(self) -> AsyncGenerator[Piece, None]:
         async for part in self.parts:

@@ -12,6 +12,7 @@ from peercron.core.limits import SHARD_TAILS_KEPT, SHARDS_MAX
 from peercron.core.model.policies import Concurrency, Guarantee, MaxFailures, Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.placement.shard_actions import live_shards
+from peercron.core.queries.history_rows import row_of_run
 from peercron.core.reasons import words
 from peercron.jobs.class_keys import job_keys
 from peercron.views.json_rows import find_run_view
@@ -85,6 +86,15 @@ def test_a_run_at_the_limit_ends_and_keeps_few_tails():
         done(state, finished(shard, FAILED if shard.shard % 4 else AttemptState.SUCCEEDED, output_tail="x"))
     tails = [each.n for each in run_row(state, run_id).ended if each.attempts[-1].output_tail]
     assert tails == [n for n in range(SHARDS_MAX) if n % 4][:SHARD_TAILS_KEPT]
+
+
+@pytest.mark.parametrize(("level", "outputs"), [(5, None), (6, 1)])
+def test_a_large_run_records_its_silent_shards(level, outputs):
+    state, run_id = split("ab", 33, concurrency=Concurrency(per_job=4))
+    state.level = level
+    for n in range(33):
+        done(state, finished(working(state, run_id)[0], output_tail="x" * (n == 7)))
+    assert row_of_run(state, run_row(state, run_id)).outputs == outputs
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import chain, islice
@@ -13,9 +13,10 @@ from peercron.core.model.runs import Run
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.run_finder import RunFinder
 from peercron.core.queries.runs import find_entry
-from peercron.execution.outputs.missing_files import folder_use, is_writable
+from peercron.execution.outputs.missing_files import why_incomplete
 from peercron.execution.outputs.removals import ANY_JOB, read_removals
 from peercron.execution.outputs.search import Match, find_text
+from peercron.execution.process_attempts import file_stem
 from peercron.formats.api.history import FoundLine
 from peercron.node.port import NodePort
 from peercron.views.json_rows import instant
@@ -53,13 +54,25 @@ class Coverage(TypedDict):
     outputs: list[tuple[str, int, int, str]]
     #: Uid of a job -> time of its newest removed output, if that lies in the period.
     removed_ms: dict[str, int]
-    #: The fields of the `FolderUse` of its own outputs, and of its copies.
-    folders: list[tuple[int, bool, dict[str, int]]]
-    #: False: a live attempt without a file may have failed to create it.
-    is_writable: bool
+    #: Run id and token of the outputs that were last written before the period.
+    earlier: list[tuple[str, int]]
+    #: Run id and token of the live attempts whose files may lack something, and why.
+    incomplete: list[tuple[str, int, str]]
 
 
-def search_files(node: NodePort, sought: Sought, damaged: Callable[[str], None]) -> tuple[list[FoundLine], Coverage]:
+def live_attempts(node: NodePort) -> set[tuple[str, int]]:
+    """Return run id and token of the attempts that live on this node, according to the node or to the state."""
+    state = node.state
+    live = ((run.id, attempt) for run in state.runs.values() if (attempt := run.live_attempt) is not None)
+    return {
+        *node.live_attempts(),
+        *((id_, each.token) for id_, each in live if name_of(state, each.member) == node.name),
+    }
+
+
+def search_files(
+    node: NodePort, sought: Sought, live: Collection[tuple[str, int]], damaged: Callable[[str], None]
+) -> tuple[list[FoundLine], Coverage]:
     """Search the outputs of this node's attempts, and the copies that it keeps. Call this in a thread.
 
     A copy is searched only if the node that ran the attempt is offline, unknown or a worker. `damaged` gets the name of
@@ -67,9 +80,7 @@ def search_files(node: NodePort, sought: Sought, damaged: Callable[[str], None])
     """
     state, runs, settings = node.state, RunFinder(), node.settings
     own, copies = settings.data_dir / "output", settings.data_dir / "output-copies"
-    limits = {"keep_ms": settings.keep_output_ms, "bytes_max": settings.output_bytes_max}
-    uses = (folder_use(folder, **limits) for folder in (own, copies))
-    coverage = Coverage(outputs=[], removed_ms={}, folders=[*uses], is_writable=is_writable(own))
+    coverage = Coverage(outputs=[], removed_ms={}, earlier=[], incomplete=[])
 
     def is_wanted(run_id: str, _: int) -> bool:
         return sought.selects(run_id)
@@ -81,9 +92,10 @@ def search_files(node: NodePort, sought: Sought, damaged: Callable[[str], None])
         return member is None or not member.open
 
     text, since_s, searched = sought.text, sought.since_ms / 1_000, coverage["outputs"].append
+    earlier = coverage["earlier"].append
     found = chain(
-        ((match, node.name) for match in find_text(own, text, since_s, is_wanted, damaged, searched)),
-        ((match, "") for match in find_text(copies, text, since_s, is_lost, damaged, searched)),
+        ((match, node.name) for match in find_text(own, text, since_s, is_wanted, damaged, searched, earlier=earlier)),
+        ((match, "") for match in find_text(copies, text, since_s, is_lost, damaged, searched, earlier=earlier)),
     )
     lines = []
     for match, ran_on in islice(found, sought.lines_max):
@@ -92,6 +104,9 @@ def search_files(node: NodePort, sought: Sought, damaged: Callable[[str], None])
     for uid, removal in sorted([*read_removals(own).items(), *read_removals(copies).items()]):
         if removal.written_ms >= sought.since_ms and (uid == ANY_JOB or sought.selects(uid)):
             coverage["removed_ms"][uid] = removal.written_ms
+    for run_id, token in sorted(live):
+        if sought.selects(run_id) and (why := why_incomplete(own / f"{file_stem(run_id, token)}.log")):
+            coverage["incomplete"].append((run_id, token, why))
     return lines, coverage
 
 

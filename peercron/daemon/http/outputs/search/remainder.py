@@ -1,6 +1,8 @@
 """Searches the outputs that the files of the members do not cover, and names those that are out of reach.
 
-This node fetches them as `run logs` does. So a worker never learns the text, which may be a leaked password.
+Each attempt of the period needs a whole output or a record of its silence. Everything else is a gap.
+
+This node fetches the outputs as `run logs` does. So a worker never learns the text, which may be a leaked password.
 """
 
 from __future__ import annotations
@@ -17,21 +19,23 @@ from typing import Final
 import aiohttp
 from aiohttp import web
 
+from peercron.core import rules
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run
-from peercron.core.queries.counted_shards import is_one_of_many
-from peercron.core.queries.history_rows import is_output_unwritten
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_runs import outcome_and_times, unpack_run
 from peercron.core.queries.runs import run_of_shard
+from peercron.core.queries.written_outputs import OUTPUT_LOST, has_written
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.outputs.search.files import Coverage, Sought, line_view
 from peercron.daemon.http.outputs.search.gaps import Gaps
-from peercron.daemon.http.outputs.search.older_runs import OlderRuns
-from peercron.daemon.http.outputs.sources import Wanted, open_output
+from peercron.daemon.http.outputs.search.older_runs import UNKNOWN, OlderRuns
+from peercron.daemon.http.outputs.search.unknown_runs import UnknownRuns
+from peercron.daemon.http.outputs.sources import Opened, Wanted, open_output
 from peercron.daemon.http.outputs.stored import is_cut
 from peercron.errors import Refused
 from peercron.execution.outputs.holdings import attempt_ends_at
 from peercron.execution.outputs.line_blocks import folded
+from peercron.execution.outputs.missing_files import OLDER_RELEASE, UNWRITTEN
 from peercron.execution.outputs.output import split_tail
 from peercron.execution.outputs.search import DROPPED, LineFinder, Match, Searched
 from peercron.formats.api.history import FoundLine, SearchGap
@@ -47,7 +51,6 @@ REMAINDER_S: Final = 20.0
 READERS: Final = 8
 #: This many outputs can wait for their turn. The time would not suffice for more.
 UNREAD_MAX: Final = 20_000
-_UNWRITTEN: Final = "the host could not write the output"
 _TOO_MUCH: Final = "the search ran out of time; choose fewer jobs or a shorter period"
 
 
@@ -64,22 +67,26 @@ class Remainder:
         #: Ids of the runs whose attempts were compared with these files.
         self._compared: set[str] = set()
         self._unread: dict[tuple[str, int], Wanted] = {}
-        #: The live attempts that must have a file by now, or could not create one.
-        self._in_doubt: set[tuple[str, int]] = set()
+        #: The outputs that were last written before the period, and the live ones that a member calls incomplete.
+        self._earlier: set[tuple[str, int]] = set()
+        self._incomplete: set[tuple[str, int]] = set()
+        #: The live attempts whose host would not tell of a loss.
+        self._unvouched: set[tuple[str, int]] = set()
         self._lines: list[FoundLine] = []
         self._gaps = Gaps()
+        self._unknown = UnknownRuns(sought, self._gaps)
 
     async def search(self, coverages: Mapping[str, Coverage]) -> tuple[list[FoundLine], list[SearchGap]]:
         """Return further lines, and what stays unsearched. `coverages` are those of the members, by their names."""
         self._ends_s = self._request.app[CLOCK].monotonic() + REMAINDER_S
         await asyncio.to_thread(self._compare_with_state, coverages)
+        history = node_of(self._request).history
         try:
-            await node_of(self._request).history.ask(
-                partial(self._compare_with_history, OlderRuns(self._sought, coverages))
-            )
+            if not await history.flush():
+                await asyncio.to_thread(self._unknown.name_older, "this node has not written them to its history")
+            await history.ask(partial(self._compare_with_history, OlderRuns(self._sought, coverages)))
         except Refused as refused:
-            if refused.code != "not_found":
-                self._gaps.add(f"the older runs are unknown: {refused.message}")
+            await asyncio.to_thread(self._unknown.name_older, refused.message)
         waiting = iter(list(self._unread.values()))
         with suppress(TimeoutError):
             async with asyncio.timeout(self._left_s()), asyncio.TaskGroup() as readers:
@@ -104,6 +111,11 @@ class Remainder:
             for uid, written_ms in coverage["removed_ms"].items():
                 why = f"those up to {instant(written_ms)} were removed for a limit of age or size"
                 self._gaps.add(why, job=self._sought.job_of(uid), node=name)
+            self._earlier.update((run_id, token) for run_id, token in coverage["earlier"])
+            for run_id, token, why in coverage["incomplete"]:
+                self._incomplete.add((run_id, token))
+                self._gaps.add(why, job=self._sought.job_of(run_id), run=run_id, node=name, outputs=1)
+        self._unknown.name_slices()
         for run in self._runs():
             if self._left_s() <= 0:
                 self._gaps.add(_TOO_MUCH)
@@ -111,7 +123,7 @@ class Remainder:
             self._compared.add(run.id)
             for part in (run, *(run_of_shard(run, shard) for shard in run.ended)):
                 for attempt in part.attempts:
-                    self._compare(part, attempt, coverages.get(name_of(self._state, attempt.member)))
+                    self._compare(part, attempt, is_listed=name_of(self._state, attempt.member) in coverages)
         for file, name in self._files.values():
             if file.gap:
                 self._gaps.add(file.gap, job=self._sought.job_of(file.run_id), run=file.run_id, node=name, outputs=1)
@@ -125,25 +137,21 @@ class Remainder:
                 if outcome_and_times(packed)[2] >= sought.since_ms:
                     yield unpack_run(uid, sought.job_of(uid), packed)
 
-    def _compare(self, run: Run, attempt: Attempt, host: Coverage | None) -> None:
-        """Decide what is left to do for an attempt. `host`: the answer of its own host, if that is a member."""
-        wanted, is_listed = Wanted(run, attempt), host is not None
+    def _compare(self, run: Run, attempt: Attempt, *, is_listed: bool) -> None:
+        """Decide what is left to do for an attempt. `is_listed`: its own host has listed the files that it searched."""
         if attempt.finished_ms is not None and attempt.finished_ms < self._sought.since_ms:
             return
-        file, _ = self._files.pop((run.id, attempt.token), (None, ""))
-        tail, is_lost = split_tail(attempt.output_tail)[1], attempt.state is AttemptState.LOST
-        if not tail and is_output_unwritten(attempt) and (file is None or not file.end):
-            self._add_gap(wanted, _UNWRITTEN)
+        wanted, (file, _) = Wanted(run, attempt), self._files.pop((run.id, attempt.token), (None, ""))
+        tail, is_live = split_tail(attempt.output_tail)[1], attempt.state in LIVE_ATTEMPT_STATES
+        if is_live and is_listed and (file is None or (run.id, attempt.token) in self._incomplete):
+            return  # its host has asked the writer
+        if not tail and OUTPUT_LOST in attempt.reason:
+            self._add_gap(wanted, UNWRITTEN)
             if is_listed:
                 return
-        elif file is not None and file.end and not file.gap and attempt_ends_at(attempt, file.end) is not False:
+        elif _is_covered(run, attempt, file):
             return
-        elif host is not None and attempt.state in LIVE_ATTEMPT_STATES and (file or not host["is_writable"]):
-            self._in_doubt.add((run.id, attempt.token))
-        elif file is None and is_listed and not attempt.output_tail and not is_lost:  # it has written nothing
-            return
-        lacks_tail = attempt.state in LIVE_ATTEMPT_STATES or is_lost or (not tail and (file or is_one_of_many(run)))
-        if attempt.scheduler or not (lacks_tail or is_cut(attempt)):
+        if attempt.scheduler or (tail and attempt.state is not AttemptState.LOST and not is_cut(attempt)):
             if folded(self._sought.text) in folded(tail):
                 finder = LineFinder(self._sought.text)
                 self._add_lines(wanted, finder.feed(Piece(0, f"{tail}\n".encode(errors="replace"))))
@@ -152,7 +160,18 @@ class Remainder:
         elif file is not None and file.gap == DROPPED and is_listed:
             self._add_gap(wanted, DROPPED)
         else:
+            if is_live and not (is_listed or self._can_worker_vouch(attempt)):
+                self._unvouched.add((run.id, attempt.token))
             self._read_later(wanted)
+
+    def _can_worker_vouch(self, attempt: Attempt) -> bool:
+        """Return whether a worker has the attempt, and would tell of a loss. An older voter would not pass that on."""
+        worker = self._state.workers.get(attempt.member)
+        return (
+            worker is not None
+            and worker.info.level in rules.SILENT_ATTEMPTS
+            and self._state.level in rules.SILENT_ATTEMPTS
+        )
 
     def _read_later(self, wanted: Wanted) -> None:
         if len(self._unread) < UNREAD_MAX:
@@ -162,14 +181,16 @@ class Remainder:
 
     def _compare_with_history(self, older: OlderRuns, connection: sqlite3.Connection) -> None:
         """Fetch or name the outputs of older runs that no member has searched."""
-        files = Counter(
-            run_id.partition("#")[0] for (run_id, _), (file, _) in self._files.items() if file.end or file.gap
-        )
+        self._unknown.name_missing_rows(node_of(self._request).history, connection)
+        searched = {key for key, (file, _) in self._files.items() if file.end or file.gap}
+        files = Counter(run_id.partition("#")[0] for run_id, _ in searched)
+        earlier = Counter(run_id.partition("#")[0] for run_id, _ in self._earlier - searched)
         for row in runs_with_output(connection, self._period, set(filter(self._sought.selects, job_keys(connection)))):
             if self._left_s() <= 0:
                 self._gaps.add(_TOO_MUCH)
                 return
-            if row.run_id in self._compared or (lack := older.lack_of(row, files[row.run_id])) is None:
+            count = files[row.run_id] + (earlier[row.run_id] if row.attempts > 1 else 0)  # a single one is fetched
+            if row.run_id in self._compared or (lack := older.lack_of(row, count)) is None:
                 continue
             if lack.can_be_fetched:
                 self._read_later(Wanted(run_of_row(row), row=row))
@@ -194,8 +215,6 @@ class Remainder:
         """Search one output. Returns why that was not all of it, or ""."""
         finder, why = LineFinder(self._sought.text), ""
         async with open_output(self._request, wanted, 0) as opened:
-            if (row := wanted.row) is not None and not (row.outputs or row.last_line) and opened.seems_silent:
-                return ""
             async for part in opened.parts:
                 if isinstance(part, Note):
                     why = opened.missing.cause if opened.missing else "a part of the output is missing"
@@ -204,13 +223,20 @@ class Remainder:
                 self._add_lines(wanted, lines)
                 if not self._room():
                     return ""
-            if wanted.attempt is not None and wanted.attempt.state in LIVE_ATTEMPT_STATES:
-                if opened.may_be_lost or (opened.missing and (wanted.run.id, wanted.token) in self._in_doubt):
-                    why = why or f"{_UNWRITTEN}, if there was any"
-            elif opened.may_be_lost:
-                why = why or "the worker has removed the outputs of that time for a limit, or cannot read them"
         self._add_lines(wanted, finder.finish())
-        return why or finder.gap
+        if (row := wanted.row) is not None and not (row.outputs or row.last_line or finder.end):
+            return UNKNOWN
+        return why or finder.gap or self._doubt(wanted, opened, is_empty=not finder.end)
+
+    def _doubt(self, wanted: Wanted, opened: Opened, *, is_empty: bool) -> str:
+        """Return why an output that was read without a sign of a loss may still lack something, or ""."""
+        if wanted.attempt is not None and wanted.attempt.state in LIVE_ATTEMPT_STATES:
+            if opened.may_be_lost:
+                return "the worker could not write or keep all of the live output, or cannot tell"
+            return OLDER_RELEASE if (wanted.run.id, wanted.token) in self._unvouched else ""
+        if opened.may_be_lost:
+            return "the worker has removed the outputs of that time for a limit, or cannot read them"
+        return UNKNOWN if is_empty else ""
 
     def _add_lines(self, wanted: Wanted, lines: Iterable[str]) -> None:
         node = self._host_of(wanted)
@@ -223,3 +249,10 @@ class Remainder:
 
     def _host_of(self, wanted: Wanted) -> str:
         return name_of(self._state, wanted.attempt.member) if wanted.attempt else wanted.row.nodes if wanted.row else ""
+
+
+def _is_covered(run: Run, attempt: Attempt, file: Searched | None) -> bool:
+    """Return whether the searched file is all that an attempt has written."""
+    if file is None:
+        return has_written(run, attempt) is False
+    return file.end > 0 and not file.gap and attempt_ends_at(attempt, file.end) is not False

@@ -18,7 +18,7 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import start_ms
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, PEERS, node_of
 from peercron.daemon.http.outputs.found_lines import without_duplicates
-from peercron.daemon.http.outputs.search.files import Coverage, Sought, search_files
+from peercron.daemon.http.outputs.search.files import Coverage, Sought, live_attempts, search_files
 from peercron.daemon.http.outputs.search.remainder import Remainder
 from peercron.daemon.http.outputs.stored import FORWARDED
 from peercron.daemon.http.request_parameters import fresh_state
@@ -60,7 +60,7 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     others = [] if remainder is None else _others(node, state)
     asked = [asyncio.ensure_future(_ask(request, node, member, NODE_S)) for member in others]
     damaged: list[str] = []
-    own, coverage = await asyncio.to_thread(search_files, node, sought, damaged.append)
+    own, coverage = await asyncio.to_thread(search_files, node, sought, live_attempts(node), damaged.append)
     more = len(own) > limit
     if FORWARDED in request.headers and DROPS_DUPLICATES not in request.headers:
         left_s = began_s + COMPARISON_S - request.app[CLOCK].monotonic()

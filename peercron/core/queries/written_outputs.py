@@ -1,0 +1,35 @@
+"""Tells from the record of an attempt whether it has written output. A missing file proves nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from peercron.core.limits import SHARDS_SHOWN_MAX
+from peercron.core.model.runs import LIVE_ATTEMPT_STATES, LIVE_RUN_STATES, Attempt, AttemptState, Run
+
+#: A host puts these words into the reason of an attempt if it could not write all output to the file.
+OUTPUT_LOST: Final = "output lost: "
+#: These words say that the reader of the output has died, so the report has no tail.
+_READER_DIED: Final = "the peercron process that "
+
+
+def has_written(run: Run, attempt: Attempt) -> bool | None:
+    """Return whether an attempt of a run or a shard has written output, or must be assumed to. None: unknown."""
+    if attempt.output_tail or OUTPUT_LOST in attempt.reason:
+        return True
+    if attempt.scheduler:
+        return False
+    if attempt.state is AttemptState.LOST:
+        if attempt.reason.startswith("not started: "):
+            return False
+        return None if attempt.started_ms is None else True
+    may_be_dropped = run.shards > SHARDS_SHOWN_MAX and run.state not in LIVE_RUN_STATES and not attempt.had_no_tail
+    return None if may_be_dropped or attempt.state in LIVE_ATTEMPT_STATES or _READER_DIED in attempt.reason else False
+
+
+def count_outputs(run: Run, tries: Sequence[Attempt]) -> int | None:
+    """Return how many attempts are not known to be silent. None: unknown, so each may have written."""
+    written = [has_written(run, each) for each in tries]
+    is_unknown = set(written) == {None} if run.shards > SHARDS_SHOWN_MAX else None in written
+    return None if is_unknown else len(written) - written.count(False)
