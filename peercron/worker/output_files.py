@@ -41,9 +41,8 @@ async def read_piece(executor: Executor, folder: Path, request: ReadOutput) -> O
         if (path := executor.log_path(request.run_id, request.token)) is not None:
             if request.true_offset is not None:
                 piece = await asyncio.to_thread(_read, path, request, request.true_offset)
-                if is_live and not request.true_offset and await asyncio.to_thread(why_incomplete, path):
-                    return replace(piece, may_be_lost=True)
-                return piece
+                why = await asyncio.to_thread(why_incomplete, path) if is_live and not request.true_offset else ""
+                return replace(piece, may_be_lost=True) if why else piece
             text = await asyncio.to_thread(short_form, path, has_ended=not is_live)
             data = text[request.offset :][: min(request.bytes_max, OUTPUT_PIECE_BYTES_MAX)]
             return OutputPiece(request.number, data, len(text))
