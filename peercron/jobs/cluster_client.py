@@ -17,6 +17,7 @@ from peercron.clock import SystemClock
 from peercron.core.param_digests import HAS_LATER_STEPS
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.jobs.context import Facts, RunContext, payload_value
+from peercron.jobs.signature_defaults import TakesDefaults
 
 if TYPE_CHECKING:
     from peercron.client import Client, SyncClient
@@ -30,7 +31,7 @@ PAUSE_S_MIN: Final = 0.05
 PAUSE_S_MAX: Final = 1.0
 
 
-class ClusterClient:
+class ClusterClient(TakesDefaults):
     """Stores the checkpoints of one attempt, and creates the clients for its job class. See `jobs.context.Reach`.
 
     `environ` holds the attempt's PEERCRON_* variables. `ca` is the path of a CA file, or empty.

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ast
 import inspect
 import linecache
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import fields, is_dataclass
 from datetime import date, timedelta
@@ -16,7 +17,7 @@ from enum import Enum
 from functools import cache
 from numbers import Number
 from pathlib import PurePath
-from typing import Any, NamedTuple, Protocol, runtime_checkable
+from typing import Any, NamedTuple
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
 from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
@@ -32,16 +33,15 @@ class Defaults(NamedTuple):
     left_out: dict[str, str]
 
 
-@runtime_checkable
-class TakesDefaults(Protocol):
-    """A `Reach` whose cluster has flows."""
+class TakesDefaults(ABC):
+    """A `Reach` whose cluster has flows. It is no protocol, because a mock would fit one."""
 
     #: The attempt's variables.
     variables: Mapping[str, str]
 
+    @abstractmethod
     async def report_defaults(self, params: Mapping[str, str]) -> None:
         """Store the defaults of the attempt's function. Raises PeercronError."""
-        ...
 
 
 async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> None:

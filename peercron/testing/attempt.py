@@ -36,6 +36,7 @@ from peercron.jobs.error_scopes import own_error_scope
 from peercron.jobs.interrupts import is_from_signal
 from peercron.jobs.job_class import describe_error
 from peercron.jobs.retry_requests import retry_after_ms
+from peercron.jobs.signature_defaults import TakesDefaults
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.serialization.exception_json import class_path, exception_json
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
@@ -93,7 +94,7 @@ class AttemptEnd:
     retry_after_ms: int = 0
 
 
-class LocalAttempt:
+class LocalAttempt(TakesDefaults):
     """Runs a job class once. Also implements `jobs.context.Reach` for the class.
 
     `on_checkpoint` is called after each checkpoint, and `on_end` once at the end.

@@ -13,6 +13,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.placement.shard_actions import SHARED, shard_before
+from peercron.core.queries.admission import review_pending
 from peercron.core.queries.capacity import job_full, occupy, pool_full
 from peercron.core.queries.counted_shards import is_event
 from peercron.core.queries.locks import lock_taken
@@ -57,6 +58,7 @@ def _node_before(state: ClusterState, job: Job, run: Run) -> str:
 #: or "" if it finds none.
 HURDLES: tuple[Callable[[ClusterState, Job, Run], str], ...] = (
     start_delay,
+    review_pending,
     job_full,
     pool_full,
     lock_taken,

@@ -55,6 +55,7 @@ from peercron.core.planner.queue_item_runs import QueuePlanner
 from peercron.core.planner.slice_mode import SlicePlanner
 from peercron.core.planner.stalled_restores import RestorePlanner
 from peercron.core.planner.workers import WorkerPlanner
+from peercron.core.queries.admission import review_pending
 from peercron.core.queries.capacity import awaited_members, job_full, node_full, pool_full
 from peercron.core.queries.disconnected_attempts import waits_for_workers
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
@@ -443,6 +444,8 @@ class Planner:
         job = self._state.jobs[run.job_uid]
         if waits_for_workers(self._state, run.definition or job.definition):
             return False  # the end of the wait changes the roster
+        if review_pending(self._state, job, run):
+            return False  # the review unblocks the run
         in_pool_queue = run_id in self._state.pool_lines.get(job.definition.pool, ())
         if waiter_id_of(self._state, job, run) and lock_taken(self._state, job, run):
             return False  # the release of the lock unblocks the run

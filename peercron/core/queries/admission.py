@@ -195,6 +195,11 @@ def backfill_hold(state: ClusterState, job: Job, run: Run) -> str:
     return WAITS_FOR_REVIEW if is_unreviewed(state, run) and not is_under_way(run) else ""
 
 
+def review_pending(state: ClusterState, job: Job, run: Run) -> str:
+    """Return why a run that has already received its item must not start yet, or ""."""
+    return WAITS_FOR_REVIEW if run.delivery and is_unreviewed(state, run) and not has_begun(run) else ""
+
+
 def is_unreviewed(state: ClusterState, run: Run) -> bool:
     """Return whether the run is a slot of a backfill that the leader has not yet compared with the last edit."""
     row = state.backfills.get(backfill_of(run.id)) if run.is_repair else None

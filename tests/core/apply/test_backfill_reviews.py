@@ -10,7 +10,8 @@ from peercron.core.apply import apply
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import DeleteJob, MoveJob, PauseJob, PutJob
 from peercron.core.commands.message_queues import NackItems, PutItem, PutQueue, ReceiveItems, TakeItem
-from peercron.core.commands.runs import Backfill, CancelBackfill, ReviewBackfill, RunJob
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import Backfill, CancelBackfill, PlaceRun, ReviewBackfill, RunJob
 from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.policies import Concurrency, Mode, Move, Overlap, Require
 from peercron.core.model.runs import AttemptState
@@ -252,6 +253,20 @@ def test_an_item_that_moves_to_another_queue_still_waits_for_the_review():
     assert receive(cluster) == []
     review(cluster)
     assert receive(cluster) == [MON]
+
+
+@pytest.mark.parametrize(("closed", "slots"), [("mon", [TUE, WED]), ("tue", [MON, WED])])
+def test_a_run_that_has_its_item_and_waits_for_a_pool_does_not_start_before_the_review(closed, slots):
+    cluster = backfilling(**QUEUE)
+    cluster.must(SetPool("db", 1))
+    cluster.must(PutJob(scheduled("other", "0 5 * * *", pool="db")))
+    edit(cluster, pool="db")
+    other = cluster.must(RunJob("default/other"))
+    waiting = cluster.must(TakeItem(job(cluster.state, "a").uid))
+    cluster.must(SetCalendar("closed", (closed,)))
+    cluster.must(finished(cluster.state.runs[other]))
+    cluster.do(PlaceRun(waiting))
+    assert ran(cluster) == slots
 
 
 def test_a_dead_letter_waits_for_no_review():

@@ -36,6 +36,7 @@ STATE = "/v1/state/default/k"
 ROUTES_BY_SCOPE = {
     "": """
         GET /livez | GET /readyz | GET /openapi.json | POST /v1/hooks/{name} | POST /v1/runs/{id}:checkpoint
+        | POST /v1/runs/{id}:defaults
         | GET / | GET /ui/{file} | GET /ui/{folder}/{file} | GET /v1/workers:connect | GET /v1/authority
     """,
     "read": """
@@ -102,6 +103,8 @@ ROUTES_BY_SCOPE = {
         | GET /v1/relay | POST /v1/relay
     """,
 }
+#: These routes need the credential of a run.
+OF_RUN = ("POST /v1/runs/{id}:checkpoint", "POST /v1/runs/{id}:defaults")
 SCOPE_BY_ROUTE = {" ".join(key.split()): scope for scope, keys in ROUTES_BY_SCOPE.items() for key in keys.split("|")}
 
 
@@ -147,7 +150,7 @@ async def test_a_scope_gives_access_to_its_routes_only(site: Site, scope: Scope)
         if wanted and wanted not in allowed((scope,)):
             assert code(answer) == (403, "forbidden"), route
             assert f"permission denied: this request needs scope {wanted}; token mine has" in answer.json["detail"]
-        elif route not in ("POST /v1/runs/{id}:checkpoint", "POST /v1/runs/{id}:defaults"):  # only for a run
+        elif route not in OF_RUN:
             assert answer.status not in (401, 403), (route, answer.text)
 
 
@@ -160,14 +163,14 @@ async def test_without_a_valid_token_only_public_routes_work(site: Site, credent
         if wanted or "hooks" in route:
             assert code(answer) == (401, "unauthenticated"), route
             assert answer.headers["WWW-Authenticate"] == "Bearer"
-        elif "checkpoint" not in route and ":connect" not in route:
+        elif route not in OF_RUN and ":connect" not in route:
             assert answer.status == (404 if route == "GET /v1/authority" else 200), route  # this node has no TLS
 
 
 async def test_a_cluster_without_tokens_needs_no_token(site: Site) -> None:
     for credential in ("", "Bearer pcr_" + "0" * 40):
         for route in SCOPE_BY_ROUTE:
-            if "checkpoint" not in route:
+            if route not in OF_RUN:
                 answer = await ask(site, route, headers={"Authorization": credential} if credential else {})
                 assert answer.status not in (401, 403), route
 
