@@ -13,26 +13,60 @@ from peercron.system.shell.scripts import DEFAULT_INTERPRETER
 #: The rest of a longer line is not searched.
 LINE_CHARS_MAX: Final = 300
 _OWN_PATH: Final = r"\$\{?(?:0|BASH_SOURCE)\b"
+_OWN_FILE: Final = rf"(?:{_OWN_PATH}|__file__|__FILE__|__filename|argv\[0\]|\$PROGRAM_NAME)(?!\)\.(?:name|stem))"
+
+
+class _Search:
+    """Patterns, each under the texts of which a match has at least one.
+
+    A search for a text is many times faster than one for a pattern, and most scripts have few of these texts.
+    """
+
+    def __init__(self, patterns: dict[tuple[str, ...], str]) -> None:
+        self._patterns = {texts: re.compile(pattern) for texts, pattern in patterns.items()}
+
+    def line_in(self, code: str) -> int:
+        """Return the number of the first line that matches, or 0. Each line of `code` begins with a line end."""
+        likely = (pattern for texts, pattern in self._patterns.items() if any(text in code for text in texts))
+        return code.count("\n", 0, min((found.end() for each in likely if (found := each.search(code))), default=0))
+
+
 #: Matches the ways in which shells, Python, Perl, Ruby, PHP, Node.js and PowerShell find the folder of a script.
-_OWN_FOLDER: Final = re.compile(
-    r"(?:dirname|realpath|readlink|abs_?path|rel2abs|expand_path|Path)\b[^\n;|]{0,40}?"
-    rf"(?:{_OWN_PATH}|__file__|__FILE__|__filename|argv\[0\]|\$PROGRAM_NAME)(?!\)\.(?:name|stem))"
-    r"|\$\{(?:0|BASH_SOURCE(?:\[0\])?)(?:%|:[aAh])|\$\{?0\}?\.\w|sys\.path\[0\]|FindBin|__dir__\b(?!\()"
-    r"|__DIR__|__dirname|require_relative|import\.meta\.(?:url|dirname)|\$PSScriptRoot"
-    r"|require\(['\"]\.\.?/|from ['\"]\.\.?/"
+_OWN_FOLDER: Final = _Search(
+    {
+        ("dirname", "readlink", "rel2abs", "path", "Path"): (
+            rf"(?:dirname|realpath|readlink|abs_?path|rel2abs|expand_path|Path)\b[^\n;|]{{0,40}}?{_OWN_FILE}"
+        ),
+        ("$",): r"\$(?:\{(?:0|BASH_SOURCE(?:\[0\])?)(?:%|:[aAh])|\{?0\}?\.\w|PSScriptRoot)",
+        ("__",): r"__(?:dir__\b(?!\()|DIR__|dirname)",
+        ("sys.path", "FindBin", "import.meta"): r"sys\.path\[0\]|FindBin|import\.meta\.(?:url|dirname)",
+        ("require",): r"require(?:_relative|\(['\"]\.\.?/)",
+        ("./",): r"from ['\"]\.\.?/",
+    }
 )
 #: Matches a path that begins with a dot, and a file without a folder that a script includes, opens or writes.
-_RELATIVE_PATH: Final = re.compile(
-    r"[\s=\"'(]\.\.?/[\w.$]|= ?[\"']\.[\"']|\bfind \. |\$\(pwd\)|\$\{?PWD|getcwd\(|\.cwd\("
-    r"|\n(?:source|\.) +[\"']?[\w.]|(?:require|include)(?:_once)?[ (]{1,3}['\"][\w.-]+\.p(?:hp|l)\b"
-    r"|\b(?:open|Path|scandir|listdir)\([\"'][\w.-]+[/\"']|\btar -?[a-z]{1,6}f \w|\bmkdir (?:-p )?\w"
-    r"|\n(?!return|if|while|assert)[\w/][^\n\"'(=]* >>? ?[A-Za-z][\w./-]*(?=\n| 2>)"
+_RELATIVE_PATH: Final = _Search(
+    {
+        ("./",): r"[\s=\"'(]\.\.?/[\w.$]",
+        ("=",): r"= ?[\"']\.[\"']",
+        ("find . ",): r"\bfind \. ",
+        ("$",): r"\$(?:\(pwd\)|\{?PWD)",
+        ("cwd(",): r"(?:get|\.)cwd\(",
+        ("\n",): r"\n(?:source|\.) +[\"']?[\w.]",
+        (".php", ".pl"): r"(?:require|include)(?:_once)?[ (]{1,3}['\"][\w.-]+\.p(?:hp|l)\b",
+        ("open(", "Path(", "dir("): r"\b(?:open|Path|scandir|listdir)\([\"'][\w.-]+[/\"']",
+        ("tar ", "mkdir "): r"\b(?:tar -?[a-z]{1,6}f |mkdir (?:-p )?)\w",
+        (">",): r"\n(?!return|if|while|assert)[\w/][^\n\"'(=]* >>? ?[A-Za-z][\w./-]*(?=\n| 2>)",
+    }
 )
 _IMPORT: Final = re.compile(r"import ([\w., ]+)|from (\w+)[\w.]* import ")
-_OWN_LOCK: Final = re.compile(
-    rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|\d< ?\"?{_OWN_PATH}"
-    r"|pidof [^\n]{0,30}-x|flock[ (]{1,3}DATA"
-    r"|(?:pgrep|ps -C)(?: +-[a-eg-z]+){0,4} +[\"']?(?:\$\(basename|[\w-]+\.(?:sh|py|pl|rb)\b)"
+_OWN_LOCK: Final = _Search(
+    {
+        ("flock", "pgrep"): rf"(?:flock|pgrep)(?: +-[\w-]+){{0,4}} +\"?{_OWN_PATH}|flock[ (]{{1,3}}DATA",
+        ("<",): rf"<(?<=\d<) ?\"?{_OWN_PATH}",
+        ("pidof",): r"pidof [^\n]{0,30}-x",
+        ("pgrep", "ps -C"): r"(?:pgrep|ps -C)(?: +-[a-eg-z]+){0,4} +[\"']?(?:\$\(basename|[\w-]+\.(?:sh|py|pl|rb)\b)",
+    }
 )
 _INTERPRETERS: Final = {
     "py": "python3",
@@ -77,26 +111,26 @@ def _notes(script: str, *, name: str, has_cwd: bool) -> Iterator[str]:
             f"it has no #! line, so {DEFAULT_INTERPRETER} runs it, but it looks like a script for {interpreter}; "
             f"begin it with #!/usr/bin/env {interpreter}"
         )
-    if number := _line_of(_OWN_FOLDER, code):
+    if number := _OWN_FOLDER.line_in(code):
         yield (
             f"line {number} looks for files beside the script, but each run has a copy in a new, empty folder, and "
             "only the last runs keep what they write there; use absolute paths"
         )
-    elif not has_cwd and (number := _line_of(_RELATIVE_PATH, re.split(r"\b(?:cd|pushd|chdir)\b", code, maxsplit=1)[0])):
+    elif not has_cwd and (number := _RELATIVE_PATH.line_in(_before_cd(code))):
         yield (
             f"line {number} has a relative path, but a run starts in its user's home directory, and the files beside "
             "the script do not travel; set `cwd`, or use absolute paths"
         )
     if script.startswith("#!") and "python" in lines[0] and (module := _foreign_module(lines)):
         yield f"it imports {module}, which must be installed on the hosts: the files beside the script do not travel"
-    if number := _line_of(_OWN_LOCK, code):
+    if number := _OWN_LOCK.line_in(code):
         yield f"line {number} looks for other runs of its file, but each has its own copy; use `overlap` or `lock`"
 
 
-def _line_of(pattern: re.Pattern[str], code: str) -> int:
-    """Return the number of the first line that matches, or 0. Each line of `code` begins with a line end."""
-    found = pattern.search(code)
-    return code.count("\n", 0, found.end()) if found else 0
+def _before_cd(code: str) -> str:
+    """Return the code up to its first change of the working directory."""
+    words = "|".join(word for word in ("cd", "pushd", "chdir") if word in code)
+    return re.split(rf"\b(?:{words})\b", code, maxsplit=1)[0] if words else code
 
 
 def _foreign_module(lines: list[str]) -> str:
