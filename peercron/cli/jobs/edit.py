@@ -10,7 +10,7 @@ import click
 
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
-from peercron.cli.jobs.jobs_toml import apply_changes, note_misplaced_keys, plan_changes, print_changes
+from peercron.cli.jobs.jobs_toml import apply_changes, note_likely_slips, plan_changes, print_changes
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import print_line, print_message, short_name
 from peercron.cli.route_paths import job_path
@@ -107,8 +107,6 @@ def _edited(options: Options, key: str, texts: list[str]) -> tuple[dict[str, Any
 
     Returns the document and its planned changes. Both are empty if the user closes the editor without saving.
     """
-    from peercron.formats.jobspec.param_spellings import respelled_params
-
     while True:
         text = click.edit(texts[-1], extension=".toml")
         if text is None:  # the user has closed the editor without saving
@@ -116,9 +114,7 @@ def _edited(options: Options, key: str, texts: list[str]) -> tuple[dict[str, Any
         texts.append(text)
         try:
             document = tomllib.loads(text)
-            note_misplaced_keys([("edited text", text)])
-            for note in respelled_params(text):
-                print_line(f"note: {note}", err=True)
+            note_likely_slips([("edited text", text)])
             return document, _plan(options, key, document)
         except (tomllib.TOMLDecodeError, ConfigError) as error:
             print_line(f"not valid: {error}", err=True)

@@ -6,7 +6,6 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -58,19 +57,16 @@ def open_files(paths: Sequence[str], options: Options) -> FileSet:
     files = open_file_set(paths)
     for message in files.skipped if options.for_people else ():
         print_line(f"skipped {message}", err=True)
-    for note in files.spelling_notes() if options.for_people else ():
-        print_line(f"note: {note}", err=True)
-    note_misplaced_keys((file.name, file.text) for file in files.files)
+    note_likely_slips((file.name, file.text) for file in files.files)
     return files
 
 
-def note_misplaced_keys(texts: Iterable[tuple[str, str]]) -> None:
+def note_likely_slips(texts: Iterable[tuple[str, str]]) -> None:
     """Print the notes on job files, each given as (name, text). A node gets only their content."""
-    from peercron.formats.jobspec.misplaced_keys import NOTES_MAX, misplaced_keys
+    from peercron.formats.jobspec.likely_slips import notes_on_files
 
-    notes = (f"note: {name}:{each.line}: {each.note}" for name, text in texts for each in misplaced_keys(text))
-    for note in islice(notes, NOTES_MAX):
-        print_line(note, err=True)
+    for note in notes_on_files(texts):
+        print_line(f"note: {note}", err=True)
 
 
 @contextmanager

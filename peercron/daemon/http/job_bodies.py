@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -18,10 +19,10 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.jobs import TOML
 from peercron.formats.jobspec.jobs_toml import parse_jobs
-from peercron.formats.jobspec.misplaced_keys import misplaced_keys
+from peercron.formats.jobspec.likely_slips import likely_slips
 from peercron.formats.jobspec.parse import JobSpec, read_document
 from peercron.formats.jobspec.resources import RESOURCE_TABLES
-from peercron.system.text.decoding import TextError, decode_text, with_newlines
+from peercron.system.text.decoding import TextError, decode_text
 
 
 async def json_or_toml(request: web.Request) -> Any:
@@ -37,11 +38,13 @@ async def json_or_toml(request: web.Request) -> Any:
 
 
 async def notes_on_text(request: web.Request) -> dict[int, list[str]]:
-    """Return the notes on a valid body in TOML, by the position of their job."""
+    """Return the notes on a valid body, by the position of their job."""
     notes: dict[int, list[str]] = {}
-    if request.content_type == TOML:
-        body = await request.read()
-        for each in await asyncio.to_thread(lambda: misplaced_keys(with_newlines(decode_text(body)))):
+    body = await request.read()
+    if request.content_type != TOML and b"params" not in body:  # spares most requests the thread
+        return notes
+    with suppress(TextError):
+        for each in await asyncio.to_thread(lambda: likely_slips(decode_text(body))):
             notes.setdefault(each.job, []).append(f"line {each.line}: {each.note}")
     return notes
 

@@ -12,7 +12,7 @@ from peercron.core.model.resources import Resource
 from peercron.core.row_copies import replace
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.jobs_toml import open_jobs_file
-from peercron.formats.jobspec.misplaced_keys import misplaced_keys
+from peercron.formats.jobspec.likely_slips import notes_on_files
 from peercron.formats.jobspec.parse import JobsDocument, read_document
 from peercron.formats.jobspec.problem_locations import located
 
@@ -51,8 +51,8 @@ def seed_command(path: Path, note: Callable[[str], None] = lambda _: None) -> Ap
         document = read_document(jobs.document)
     except ConfigError as error:
         raise located(error, jobs) from None
-    for each in misplaced_keys(jobs.text):
-        note(f"{jobs.name}:{each.line}: {each.note}")
+    for each in notes_on_files([(jobs.name, jobs.text)]):
+        note(each)
     return replace(apply_command(document, prune=False), only_if_empty=True, moves=())
 
 

@@ -9,7 +9,6 @@ import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import Any, Final, NamedTuple
 from unicodedata import normalize
 
@@ -17,8 +16,7 @@ from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.directories import toml_files
 from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, open_jobs_file
-from peercron.formats.jobspec.param_spellings import respelled_params
-from peercron.formats.jobspec.problem_locations import EQUAL_SHOWN, PROBLEMS_SHOWN, Locator, summarized
+from peercron.formats.jobspec.problem_locations import EQUAL_SHOWN, Locator, summarized
 from peercron.formats.jobspec.scripts import SCRIPTS_BYTES_MAX, TOO_MANY_SCRIPTS, scripts_bytes
 
 #: Maximum number of files in one change. Together they may be as large as one file.
@@ -86,11 +84,6 @@ class FileSet:
     def located(self, error: ConfigError) -> ConfigError:
         """Return an error about `document` with files, lines and job names instead of key paths."""
         return summarized(error.problems, self._located)
-
-    def spelling_notes(self) -> list[Problem]:
-        """Return the first notes of `respelled_params`, with their files and lines."""
-        notes = (self.locator(file).located(note) for file in self.files for note in respelled_params(file.text))
-        return list(islice(notes, PROBLEMS_SHOWN))
 
     def locator(self, file: JobsFile) -> Locator:
         if file.name not in self._locators:

@@ -231,7 +231,7 @@ async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
         wanted = spec.definition
         command = MoveJob(key, wanted.namespace, wanted.name, revision, wanted, spec.paused, spec.status)
     await commit(request, command)
-    return _saved_job(request, f"{command.namespace}/{command.name}", new=False, status=200, located=True)
+    return await _saved_job(request, f"{command.namespace}/{command.name}", new=False, status=200, located=True)
 
 
 def _read_spec(request: web.Request, body: Any) -> JobSpec:
@@ -275,23 +275,25 @@ async def _put_job(
         notes = notes_on_namesake(spec.definition, owners_of_deleted_jobs(state, now_ms, spec.key))
     spec = status_for_level(state, spec, spec.key, now_ms)
     await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
-    reply = _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
-    if notes := [*(await notes_on_text(request)).get(0, ()), *notes]:
+    reply = await _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
+    if notes:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]
     return reply
 
 
-def _saved_job(request: web.Request, key: str, *, new: bool, status: int, located: bool) -> Reply[api.JobView]:
+async def _saved_job(request: web.Request, key: str, *, new: bool, status: int, located: bool) -> Reply[api.JobView]:
     """Return the response to a change of a definition. `located`: it has the header Location."""
     state = node_of(request).state
     job = find_job(state, key)
     view, about = job_view(state, job), preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
     if "in_words" in about:
         view["in_words"] = about["in_words"]
-    if notes := [*about.get("notes", ()), *notes_on_user(job.definition, node_of(request).status())]:
+    etag = revision_etag(job.revision)  # the job may change during the wait
+    slips = (await notes_on_text(request)).get(0, ())
+    if notes := [*slips, *about.get("notes", ()), *notes_on_user(job.definition, node_of(request).status())]:
         view["notes"] = notes
     location = {"Location": f"/v1/jobs/{quote(key, safe='')}"} if located else {}
-    return Reply(view, status=status, headers=revision_etag(job.revision) | location)
+    return Reply(view, status=status, headers=etag | location)
 
 
 @serves(api.DELETE)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -60,15 +60,12 @@ from peercron.formats.api import jobs_toml as api
 from peercron.formats.api.jobs_toml import TOML
 from peercron.formats.jobspec.commands import apply_command
 from peercron.formats.jobspec.jobs_toml import to_toml
-from peercron.formats.jobspec.param_spellings import respelled_params
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, document_steps
-from peercron.formats.jobspec.problem_locations import PROBLEMS_SHOWN
 from peercron.formats.jobspec.references import with_references_apart
 from peercron.formats.jobspec.render import render_head, render_job
 from peercron.formats.jobspec.resources import by_section, render_resource
 from peercron.formats.jobspec.statuses import render_status
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
-from peercron.system.text.decoding import decode_text
 from peercron.units import counted
 
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
@@ -101,7 +98,6 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
         raise Refused("unsupported", with_missing_members(state, words(detail)))
     await asyncio.sleep(0)
     answer: api.Plan = {"changes": await _changes(request, state, document, owned, command)}
-    await _note_spellings(request, document.specs, answer["changes"])
     if document.resources or kept:
         answer["resource_changes"] = await resource_changes(request, state, document.resources, command) + kept
     return answer
@@ -127,21 +123,7 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     _note_waiting_runs(state, job, spec, change)
     if notes := (await notes_on_text(request)).get(0):
         change["notes"] = [*notes, *change.get("notes", ())]
-    await _note_spellings(request, [spec], [change])
     return change
-
-
-async def _note_spellings(request: web.Request, specs: Sequence[JobSpec], changes: Sequence[api.Change]) -> None:
-    """Note the params of a TOML body that arrive in another spelling. The first job gets the notes of [defaults]."""
-    if request.content_type != TOML or not specs:
-        return
-    if notes := await asyncio.to_thread(respelled_params, decode_text(await request.read())):
-        by_key = {change["job"]: change for change in changes}
-        by_path = {f"jobs[{at}]": spec for at, spec in enumerate(specs)}
-        for note in notes[:PROBLEMS_SHOWN]:
-            entry, _, rest = str(note).partition(".")
-            change = by_key.get(by_path.get(entry, specs[0]).key, changes[0])
-            change.setdefault("notes", []).append(rest if entry in by_path else str(note))
 
 
 @serves(api.APPLY)
@@ -158,7 +140,6 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     document, command = await _for_cluster(request, state, document, query, is_file=is_file)
     await authorize_resources(request, command.resources)
     changes = await _changes(request, state, document, await _owned_jobs(state, document, query.prune), command)
-    await _note_spellings(request, document.specs, changes)
     of_resources = await resource_changes(request, state, document.resources, command) + kept
     done = await commit_job_file(request, command)
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
