@@ -110,8 +110,8 @@ _CLEAN_UP: Final = _any_of(r"(?:^|: )(?:rm|rmdir|kill|umount): ")
 _CLEAN_UP_CALL: Final = _any_of(r"\b(?:os\.remove|unlink|rmdir|rmtree|rollback|release)\(")
 _FRAME_LINES_MAX: Final = 8
 #: The path of a job's script differs in each attempt. With it, equal failures would have different lines.
-_SCRIPT_PATH: Final = _any_of(r"/tmp/peercron-script-[\w-]{1,40}/script", r"^/proc/\d{1,9}/fd/1\d\d(?=:)")  # noqa: S108
-_SCRIPT_FOLDER: Final = _any_of(r"(?:/var)?/tmp/peercron-run-[\w-]{1,40}/(?:bin/)?")
+_SCRIPT_PATH: Final = _any_of(r"/tmp/peercron-script-[\w-]{1,40}/script", r"^/proc/\d{1,9}/fd/\d{3,5}(?=:)")  # noqa: S108
+_SCRIPT_FOLDER: Final = _any_of(r"(?:/var/tmp|/tmp|/dev/shm)/peercron-run-[\w-]{1,40}/(?:bin/)?")
 
 
 def find_error_line(output: str) -> ErrorLine:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.execution.constants import PROCESS_NAMES_MAX, REASON_CHARS_MAX
-from peercron.system.shell.scripts import KEPT_FILES
+from peercron.system.shell.scripts import FOLDER_IN_MEMORY, KEPT_FILES
 
 APPLICATION_ENDED: Final = "its process of the application ended"
 APPLICATION_STOPPED: Final = "the application was stopped"
@@ -43,12 +43,16 @@ def ended_background(names: list[str]) -> str:
     return f'the node ended {_processes(names)} that outlived the command (background = "keep" prevents this)'
 
 
+def ended_late_writers(names: list[str]) -> str:
+    return f"the node ended {_processes(names)} that outlived the command until the attempt had to end"
+
+
 def kept_background(names: list[str]) -> str:
     return f"{_processes(names)} went on in the background when the command exited"
 
 
 def kept_files(folder: str) -> str:
-    return KEPT_FILES + folder
+    return KEPT_FILES + folder + " (in memory, at most until a reboot)" * folder.startswith(FOLDER_IN_MEMORY)
 
 
 def _processes(names: list[str]) -> str:

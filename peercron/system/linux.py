@@ -94,12 +94,12 @@ def set_oom_score(score: str) -> str | None:
         os.close(descriptor)
 
 
-def file_in_memory(content: bytes) -> int:
+def file_in_memory(content: bytes, name: str = "peercron-input") -> int:
     """Create an anonymous in-memory file that holds `content`, and return its descriptor.
 
     A command that gets it as standard input can reopen it as /dev/stdin, even if it runs as another user.
     """
-    descriptor = _memfd_create("peercron-input")
+    descriptor = _memfd_create(name)
     with open(descriptor, "wb", closefd=False) as file:
         file.write(content)
     os.lseek(descriptor, 0, os.SEEK_SET)

@@ -226,6 +226,8 @@ def test_a_script_has_its_name_on_a_worker_and_its_files_are_named(fleet, tmp_pa
     assert "note: script: line 1 looks for files beside" in once.stderr
     peercron(fleet, "job", "add", "dump", "--script", str(script))
     followed = peercron(fleet, "job", "run", "dump", "--follow")
+    run_id = followed.stderr.rpartition(": the files beside")[0].split()[-3]
+    assert peercron(fleet, "run", "show", run_id).stdout.count("kept for now in ") == 1
     fleet.request("DELETE", "/v1/jobs/dump")
     for result in (once, followed):
         folder = result.stderr.split("kept for now in ")[1].split()[0]

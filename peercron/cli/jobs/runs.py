@@ -31,6 +31,7 @@ from peercron.cli.output import (
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_parameters, run_path
 from peercron.cli.terminal.job_output import plain_output
+from peercron.system.shell.scripts import note_on_copy
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
 
@@ -189,7 +190,7 @@ def show(run_id: str) -> None:
         ("not before", in_zone(row["not_before"])),
         ("finished", in_zone(row["finished_at"])),
         ("checkpoint", counted(row["checkpoint_bytes"], "byte") if row.get("checkpoint_bytes") else ""),
-        *((f"attempt {attempt['n']}", _attempt(attempt)) for attempt in row["attempts"]),
+        *((f"attempt {attempt['n']}", _attempt(attempt, row["reason"])) for attempt in row["attempts"]),
         ("attempts", _old_attempts(row)),
         *_shard_lines(row),
         ("contenders", ", ".join(row.get("asked", ()))),
@@ -235,13 +236,15 @@ def _shard(shard: ShardView) -> str:
     return _attempt(shard["attempt"])
 
 
-def _attempt(attempt: AttemptView) -> str:
+def _attempt(attempt: AttemptView, run_reason: str = "") -> str:
+    """Describe an attempt, without the long note on its script if the reason of the run has that."""
+    parts = [part for part in attempt["reason"].split("; ") if not (note_on_copy(part) and part in run_reason)]
     code = f", exit {attempt['exit_code']}" if attempt["exit_code"] is not None else ""
     times = in_zone(" – ".join(filter(None, (attempt["started_at"], attempt["finished_at"]))))
     times = times.replace(f" {options_of().zone.name} – ", " – ")
     code += ", disconnected" if attempt.get("disconnected") else ""
     text = f"{attempt['state']} on {attempt['node']}{code}, token {attempt['token']}  {times}"
-    if why := "; ".join(filter(None, (attempt["reason"], attempt["note"]))):
+    if why := "; ".join(filter(None, (*parts, attempt["note"]))):
         text += f"  ({in_zone(why)})"
     if peak_bytes := attempt.get("peak_bytes"):  # release 0.2.0 does not measure it
         text += f"  CPU {short_duration(attempt['cpu_ms'] or 0)}, memory {bytes_text(peak_bytes)}"

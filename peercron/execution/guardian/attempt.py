@@ -15,6 +15,7 @@ from peercron.execution.constants import CONTAINER_END_S_MAX, REASON_CHARS_MAX
 from peercron.execution.guardian.protocol import Ended, Holds, Launch
 from peercron.execution.lease import Deadlines, attempt_deadlines, from_monotonic
 from peercron.execution.termination import KillBackoff
+from peercron.system.shell.scripts import NO_NAME
 
 SUCCEEDED, FAILED, TIMED_OUT, CANCELLED, LOST = "succeeded", "failed", "timed_out", "cancelled", "lost"
 #: This node cannot run the job, but another node may be able to. Either the job class is missing here, or the job
@@ -143,6 +144,8 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
         reason = "; ".join(filter(None, (reason, f"result dropped: {report['result_dropped']}")))
     if folder := report.get("kept_folder"):
         reason = reasons.with_warning(reason, reasons.kept_files(folder))
+    if report.get("is_script_unnamed") and not (report["failure"] or report["never_started"]):
+        reason = reasons.with_warning(reason, NO_NAME)
     reason = reasons.with_warning(reason, report.get("container_stays", ""))
     result = _result(attempt.key, attempt.started_ms, outcome, reason)
     result["deadline_passed"] = forced is not None and forced.deadline_passed

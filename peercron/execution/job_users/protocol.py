@@ -48,6 +48,8 @@ class Report(TypedDict, total=False):
     left_behind: str
     #: The folder with the files that a script has written beside itself.
     kept_folder: str
+    #: True: no folder took the copy of the script.
+    is_script_unnamed: bool
     result: str
     result_dropped: str
     cpu_ms: int

@@ -134,7 +134,7 @@ def _run_container(launch: Launch, mark: str, container: ContainerWatch, error_p
 
 def program_of(launch: Launch) -> list[str]:
     if "script" in launch and not launch["argv"]:
-        return program_for_script_in_memory(launch["script"])
+        return program_for_script_in_memory(launch["script"], name=launch.get("script_name", "script"))
     return launch["argv"] or ["/bin/sh", "-c", launch["shell"]]
 
 

@@ -1,7 +1,7 @@
 """The file from which an interpreter reads the script of an attempt.
 
 The node executes the interpreter, never the file, so a mount with `noexec` does no harm. The file has a real path if
-possible, because some interpreters, such as Node.js, resolve that path. On a full or read-only disk it is in memory.
+possible, because some interpreters, such as Node.js, resolve that path. If no folder takes it, it is in memory.
 """
 
 from __future__ import annotations
@@ -9,6 +9,8 @@ from __future__ import annotations
 import fcntl
 import os
 import re
+import resource
+from binascii import crc32
 from typing import Final
 
 from peercron.execution.guardian.protocol import Launch
@@ -19,6 +21,8 @@ from peercron.system.shell.scripts import interpreter_of
 
 #: A script in memory has at least this descriptor. Scripts redirect the low ones, and shells take those after 9.
 _DESCRIPTOR_MIN: Final = 100
+#: The kernel needs 8 bytes for each lower descriptor, in each process of the script.
+_DESCRIPTOR_MAX: Final = 16_383
 
 
 def write_script(launch: Launch, records: str) -> ScriptFolder | None:
@@ -65,9 +69,17 @@ def _unbuffered_interpreter(script: str) -> list[str]:
     return [program, "-u", *arguments] if ignores_variables else [program, *arguments]
 
 
-def program_for_script_in_memory(script: str) -> list[str]:
-    """Put the script into memory, and return the command that runs it. Call this as the job's user, before the exec."""
-    descriptor = fcntl.fcntl(linux.file_in_memory(script.encode()), fcntl.F_DUPFD, _DESCRIPTOR_MIN)
+def program_for_script_in_memory(script: str, *, name: str) -> list[str]:
+    """Put the script into memory, and return the command that runs it. Call this as the job's user, before the exec.
+
+    The path ends with the descriptor. That number stands for `name`, because scripts lock by `basename "$0"`.
+    `sh -c '. PATH' NAME` would give the name, but a script that runs only if it is not sourced would do nothing.
+    """
+    digest, (soft, hard) = crc32(name.encode()), resource.getrlimit(resource.RLIMIT_NOFILE)
+    number = _DESCRIPTOR_MIN + digest % max(1, min(hard - 1, _DESCRIPTOR_MAX) - _DESCRIPTOR_MIN)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _DESCRIPTOR_MAX + 1)), hard))
+    descriptor = fcntl.fcntl(linux.file_in_memory(script.encode(), str(digest)), fcntl.F_DUPFD, number)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     os.fchmod(descriptor, SCRIPT_MODE)
     # Unlike /dev/fd, this path also works in children that have closed their descriptors.
     return [*_unbuffered_interpreter(script), f"/proc/{os.readlink('/proc/self')}/fd/{descriptor}"]

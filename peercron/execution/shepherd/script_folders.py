@@ -21,8 +21,10 @@ from hashlib import blake2b
 from itertools import islice
 from typing import Final
 
+from peercron.system.shell.scripts import FOLDER_IN_MEMORY
+
 #: The first one that can be written is taken. /var/tmp is on a disk, and outlasts a reboot.
-PARENTS: Final = ("/var/tmp", "/tmp")  # noqa: S108 - the folders in them have random names
+PARENTS: Final = ("/var/tmp", "/tmp", FOLDER_IN_MEMORY)  # noqa: S108 - the folders in them have random names
 #: Kept folders of one job on a host, and their size together. The newest one stays, whatever its size is.
 KEPT_PER_JOB_MAX: Final = 10
 KEPT_BYTES_PER_JOB_MAX: Final = 1024**3

@@ -133,6 +133,8 @@ class Shepherd:
         self._script: ScriptFolder | None = None
         #: The folder with the files that the script has written beside itself. Empty: none.
         self._kept_folder = ""
+        #: True: no folder took the copy of the script.
+        self._is_script_unnamed = False
         self._output_pipe = -1
         self._output_open = False
 
@@ -205,6 +207,7 @@ class Shepherd:
             file.remove()
         if self._script:
             self._kept_folder = self._script.close(is_in_use=self._released)
+            self._is_script_unnamed = not self._script.script_path
         self._report_result()
         if self._released:
             if self._death_signal:
@@ -287,6 +290,7 @@ class Shepherd:
         self._selector.unregister(keeper.reports)
         self._released, self._left_behind = report.get("is_released", False), report.get("left_behind", "")
         self._kept_folder = report.get("kept_folder", "")
+        self._is_script_unnamed = report.get("is_script_unnamed", False)
         self._usage.add_run(report.get("cpu_ms", 0), report.get("peak_bytes", 0))
 
     def _read_references(self) -> bool:
@@ -556,9 +560,7 @@ class Shepherd:
 
     def _handle_guardian_message(self, message: dict[str, Any]) -> None:
         if "kill_at" in message:
-            self._kill_at = min(self._kill_at, message["kill_at"])
-            # If the forked child still waits to start the command, closing the pipe makes it exit at once.
-            self._start_pipe.close()
+            self._kill_by(message["kill_at"])
         elif "lost_after_s" in message:
             self._launch["lost_after_s"] = message["lost_after_s"]
         elif "go" in message:
@@ -617,8 +619,7 @@ class Shepherd:
     def _end_for_memory(self, instant: float) -> None:
         if self._status is None:  # a command that has exited keeps its own result
             self._failure = self._failure or (reasons.too_much_memory(self._launch["memory"]), None)
-        self._start_pipe.close()
-        self._kill_at = min(self._kill_at, instant)
+        self._kill_by(instant)
 
     def _left_behind_at(self) -> float:
         """Return when to look for processes that the exited command has left behind. inf: never."""
@@ -651,6 +652,14 @@ class Shepherd:
         """
         if self._status is None:
             self._end_reason = self._end_reason or reason
+        self._kill_by(kill_at)
+
+    def _kill_by(self, kill_at: float) -> None:
+        """Begin to end all processes. If the command has exited, the result names those that were still given time."""
+        if self._left_behind_at() < math.inf and not self._memory.has_killed():
+            names = list(map(host_processes.name_of, host_processes.descendants(os.getpid())))
+            self._left_behind = reasons.ended_late_writers(names) if names else ""
+        # If the forked child still waits to start the command, closing the pipe makes it exit at once.
         self._start_pipe.close()
         self._kill_at = min(self._kill_at, kill_at)
 
@@ -724,6 +733,7 @@ class Shepherd:
             "output_lost": self._output.error,
             "left_behind": self._left_behind,
             **({"kept_folder": self._kept_folder} if self._kept_folder else {}),
+            **({"is_script_unnamed": True} if self._is_script_unnamed else {}),
             "started_ms": self._started_ms if self._report_start_at < math.inf else None,
             "never_started": self._never_started,
             "idle": self._is_reusable(),

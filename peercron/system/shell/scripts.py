@@ -10,6 +10,10 @@ from peercron.system.text.decoding import with_newlines
 DEFAULT_INTERPRETER: Final = "/bin/sh"
 #: In the reason of an attempt, a folder follows these words.
 KEPT_FILES: Final = "the files beside the script are kept for now in "
+#: A part of the reason of an attempt. The number depends on the name.
+NO_NAME: Final = "the script ran under a number instead of its name: /var/tmp, /tmp and /dev/shm are full or read-only"
+#: Takes the copy of a script if no disk does.
+FOLDER_IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - the folders in it have random names
 _BLANKS: Final = re.compile(r"[ \t]+")
 #: Matches the options of env(1) that make it split the rest of the line itself, with quotes.
 _SPLITS_ITSELF: Final = re.compile(r"-[iv]*S|--split-string")
@@ -55,6 +59,6 @@ def script_summary(script: str) -> str:
     return f"script of {count} line{'s' * (count != 1)} for {' '.join(interpreter_of(script))}"
 
 
-def note_on_kept_files(reason: str) -> str:
-    """Return the part of an attempt's reason that says where its files are, or ""."""
-    return next((part for part in reason.split("; ") if part.startswith(KEPT_FILES)), "")
+def note_on_copy(reason: str) -> str:
+    """Return the part of an attempt's reason that says where the files of its script are, or that it had no name."""
+    return next((part for part in reason.split("; ") if part.startswith((KEPT_FILES, NO_NAME))), "")

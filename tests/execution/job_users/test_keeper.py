@@ -22,3 +22,13 @@ def test_a_process_has_outlived_its_command_unless_the_kernel_has_killed_both(mo
     keeper._settle_left_behind(5.0)
     assert keeper._is_ending
     assert ("left_behind" in keeper._report) != is_killed
+
+
+def test_an_order_to_end_names_the_processes_that_have_outlived_the_command(monkeypatch):
+    monkeypatch.setattr(host_processes, "child_exit_pipe", lambda: -1)
+    monkeypatch.setattr(host_processes, "descendants", lambda _: [host_processes.Process(8, 7, 0, alive=True)])
+    monkeypatch.setattr(host_processes, "name_of", lambda _: "tee")
+    keeper = Keeper(launch("k"), SimpleNamespace(as_user=nullcontext), None, None)
+    keeper._left_behind_at = 5.0
+    keeper._read_order(SimpleNamespace(recv=lambda _: b"!"))
+    assert "ended 1 process (tee)" in keeper._report["left_behind"]

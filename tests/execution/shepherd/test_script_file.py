@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -23,18 +24,18 @@ if __name__ == "__main__":
     child.start()
     child.join()
 """
-#: Runs a script on a node with a /tmp of its own. Arguments: the node's folder, the user and the script.
+#: Runs a script as three jobs, on a node with its own /tmp. Arguments: the node's folder, the user and the script.
 ON_A_NODE = """
-import asyncio, math, pathlib, sys
-from peercron.core.error_lines import find_error_line
+import asyncio, json, math, pathlib, sys
 from peercron.core.model.task_kinds import CommandTask
 from tests.execution.conftest import Harness
 async def main(folder, user, script):
     node = Harness(pathlib.Path(folder))
     await node.supervisor.start()
     node.supervisor.set_lease(math.inf, math.inf)
-    result = await node.run(CommandTask(script=script, user=user), payload=b"body")
-    print(result.output_tail + find_error_line(result.output_tail).text)
+    for job in ("db", "files", "db"):
+        result = await node.run(CommandTask(script=script, user=user), payload=b"body", job_key=f"shop/{job}")
+        print(json.dumps([result.output_tail, result.reason]))
     await node.close()
 asyncio.run(main(*sys.argv[1:]))
 """
@@ -90,11 +91,8 @@ async def test_the_error_line_is_the_same_in_each_attempt(node: Harness) -> None
         assert find_error_line(result.output_tail).text == line
 
 
-@pytest.mark.root
-@pytest.mark.parametrize(("options", "place"), [("noexec", "/var/tmp/"), ("ro", "/proc/"), ("full", "/proc/")])
-def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
-    tmp_path: Path, options: str, place: str
-) -> None:
+def run_on_disks(tmp_path: Path, script: str, *, options: str, has_shm: bool, user: str = "nobody") -> list[list[str]]:
+    """Return the output and the reason of each job of ON_A_NODE. Without `has_shm`, /dev/shm is like /tmp."""
     if os.geteuid() or subprocess.run(["unshare", "--mount", "true"], check=False).returncode:
         pytest.skip("needs root, to mount a small disk")
     # The folders that are in /tmp stay where they are, because the code under test may be in one.
@@ -103,19 +101,57 @@ def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
     steps = ["mount -t tmpfs -o size=64k,noexec tmpfs /mnt"]
     steps += [f"mkdir /mnt/{name} && mount --rbind /tmp/{name} /mnt/{name}" for name in kept]
     steps += {"ro": ["mount -o remount,ro /mnt"], "full": ["! cat /dev/zero > /mnt/junk"]}.get(options, [])
+    steps += ["mount -t tmpfs tmpfs /dev/shm" if has_shm else "mount --bind /mnt /dev/shm"]
     steps += ["mount --rbind /mnt /var/tmp", "mount --rbind /mnt /tmp", 'exec "$@"']
-    script = '#!/bin/bash\nexec 3<&0\necho "$0"; cat; echo; stat -L -c "%U %a" "$0"; head -n 1 "$0" 100<&-\nrsnyc\n'
-    program = [sys.executable, "-c", ON_A_NODE, str(tmp_path), "nobody", script]
+    program = [sys.executable, "-c", ON_A_NODE, str(tmp_path), user, script]
     command = ["unshare", "--mount", "sh", "-c", " && ".join(steps), "sh", *program]
     environment = os.environ | {"LC_ALL": "C", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
     done = subprocess.run(
         command, capture_output=True, text=True, check=False, timeout=90, cwd=Path(__file__).parents[3], env=environment
     )
     assert done.returncode == 0, done.stderr
-    path, *lines, _, error_line = done.stdout.splitlines()
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(
+    ("options", "place"),
+    [("noexec", "/var/tmp/"), ("ro", "/dev/shm/"), ("full", "/dev/shm/"), ("ro", "/proc/"), ("full", "/proc/")],
+)
+def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
+    tmp_path: Path, options: str, place: str
+) -> None:
+    script = '#!/bin/bash\nexec 3<&0\necho "$0"; cat; echo; stat -L -c "%U %a" "$0"; '
+    script += '(n=${0##*/}; [[ $n == db ]] || exec {n}<&-; head -n 1 "$0")\nrsnyc\n'
+    output, _ = run_on_disks(tmp_path, script, options=options, has_shm=place != "/proc/")[0]
+    path, *lines, _ = output.splitlines()
     assert path.startswith(place)
     assert lines == ["body", "nobody 500", "#!/bin/bash"]
-    assert error_line == f"{'script' if place == '/proc/' else 'job'}: line 4: rsnyc: command not found"
+    name = "script" if place == "/proc/" else "db"
+    assert find_error_line(output).text == f"{name}: line 4: rsnyc: command not found"
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("options", ["ro", "full"])
+def test_a_script_has_its_name_without_a_disk(tmp_path: Path, options: str) -> None:
+    results = run_on_disks(tmp_path, 'basename "$0"\n', options=options, has_shm=True, user="")
+    assert results == [["db\n", ""], ["files\n", ""], ["db\n", ""]]
+
+
+@pytest.mark.root
+def test_a_run_says_that_its_kept_files_are_in_memory(tmp_path: Path) -> None:
+    _, reason = run_on_disks(tmp_path, 'date > "$0.log"\n', options="full", has_shm=True)[0]
+    assert " in /dev/shm/peercron-run-" in reason
+    assert "until a reboot" in reason
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("options", ["ro", "full"])
+@pytest.mark.parametrize("path", ["$0", "$(readlink -f $0)"])
+def test_without_any_folder_jobs_have_different_names_and_say_so(tmp_path: Path, options: str, path: str) -> None:
+    db, files, db_again = run_on_disks(tmp_path, f'basename "{path}"\n', options=options, has_shm=False)
+    assert db_again[0] == db[0] != files[0]
+    assert db[1].startswith("the script ran under a number instead of its name")
 
 
 @pytest.mark.processes
@@ -165,3 +201,13 @@ async def test_a_filter_of_the_output_writes_all_its_lines(node: Harness, backgr
     script = '#!/bin/bash\nexec > >(while read l; do echo "$(date +%T) $l"; done)\nseq 301\n'
     result = await node.run(CommandTask(script=script, background=background))
     assert (result.output_tail.split()[-1], result.reason) == ("301", "")
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("background", Background)
+async def test_a_timeout_names_the_filter_that_it_ends(node: Harness, background: Background) -> None:
+    script = "#!/bin/bash\nexec > >(while echo more; do sleep 0.1; done)\n"
+    result = await node.run(CommandTask(script=script, background=background), timeout_ms=2_000)
+    assert result.outcome.value == "succeeded"
+    assert result.reason.startswith("the node ended")
+    assert "bash" in result.reason
