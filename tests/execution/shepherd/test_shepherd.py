@@ -78,6 +78,7 @@ def test_the_record_of_an_attempt_identifies_its_processes(start: Start) -> None
     record = json.loads(attempt.log_of("file")[0][1])
     assert len(record["mark"]) == 32
     assert record.pop("mark") == attempt.spawned["mark"]
+    assert record.pop("has_writer_status") is True
     assert record == {"boot": "boot", "shepherd": [1, 2], "command": [COMMAND, 3], "grace_s": 9}
 
 
