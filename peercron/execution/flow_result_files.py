@@ -11,13 +11,13 @@ import json
 import os
 import re
 import shutil
-import tempfile
 from contextlib import suppress
 from hashlib import blake2b
 from typing import Any, Final
 
 from peercron.core.limits import RESULT_BYTES_MAX
 from peercron.execution.guardian.protocol import Launch
+from peercron.execution.temporary_folders import PARENTS, create_folder, find_folders
 
 #: Maximum number of nested levels of lists and objects in a result.
 NESTING_MAX: Final = 100
@@ -25,24 +25,17 @@ TOO_DEEP: Final = f"it is nested more than {NESTING_MAX} levels deep"
 _NESTING: Final = (dict, list, tuple)
 
 
-#: Parent folder of the files. Every user can reach it; the node's own TMPDIR may be private.
-PARENT: Final = "/tmp"  # noqa: S108 - the folders in it have random names, and belong to the job's user
-
-
 def remove_left_files(records: str) -> None:
     """Remove the result files and each `AttemptFile` that attempts left behind because their shepherd was killed.
 
     `records` is the folder of this guardian's attempt records. Guardians with other folders may still run attempts.
     """
-    prefixes = _prefix(records), script_prefix(records)
-    with os.scandir(PARENT) as entries:
-        left = [entry.path for entry in entries if entry.name.startswith(prefixes)]
-    for path in left:
+    for path, _ in find_folders(PARENTS, _prefix(records), script_prefix(records)):
         shutil.rmtree(path, ignore_errors=True)
 
 
 def _prefix(records: str, content: str = "result") -> str:
-    """Return the name prefix of a guardian's folders. Guardians on one host share PARENT, so each has its own."""
+    """Return the name prefix of a guardian's folders. Guardians on one host share PARENTS, so each has its own."""
     return f"peercron-{content}-{blake2b(os.fsencode(records), digest_size=6).hexdigest()}-"
 
 
@@ -60,17 +53,7 @@ class StepResult:
     def __init__(self, launch: Launch, records: str) -> None:
         self._folder = ""
         if "results" in launch and not launch["worker"]:
-            self._folder = tempfile.mkdtemp(prefix=_prefix(records), dir=PARENT)
-            try:
-                self._write("results.json", launch["results"])
-                self._write("result", "")
-                if launch["user"]:
-                    # Ignore these errors here. Starting the command will fail with the same error, which is reported.
-                    with suppress(KeyError, PermissionError):
-                        _give(self._folder, launch["user"])
-            except OSError:
-                shutil.rmtree(self._folder, ignore_errors=True)
-                raise
+            self._folder = create_folder(PARENTS, _prefix(records), lambda folder: _write_files(folder, launch))
 
     @property
     def variables(self) -> dict[str, str]:
@@ -99,9 +82,15 @@ class StepResult:
         finally:
             shutil.rmtree(self._folder, ignore_errors=True)
 
-    def _write(self, name: str, text: str) -> None:
-        with open(os.path.join(self._folder, name), "x", encoding="utf-8") as file:
+
+def _write_files(folder: str, launch: Launch) -> None:
+    for name, text in (("results.json", launch["results"]), ("result", "")):
+        with open(os.path.join(folder, name), "x", encoding="utf-8") as file:
             file.write(text)
+    if launch["user"]:
+        # Ignore these errors here. Starting the command will fail with the same error, which is reported.
+        with suppress(KeyError, PermissionError):
+            _give(folder, launch["user"])
 
 
 def _give(folder: str, name: str) -> None:

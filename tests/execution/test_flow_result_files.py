@@ -16,13 +16,13 @@ from peercron.core.limits import RESULT_BYTES_MAX
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.execution.flow_result_files import (
-    PARENT,
     StepResult,
     _prefix,
     encode_result,
     parse_result,
     remove_left_files,
 )
+from peercron.execution.temporary_folders import PARENTS
 from tests.execution.conftest import Harness
 from tests.execution.guardian.guardian_in_manual_time import launch
 
@@ -86,7 +86,7 @@ async def test_the_result_files_belong_to_the_user_of_the_job_and_are_removed(no
 
 def left_folders(node: Harness) -> list[Path]:
     """Return the folders with files of this node's attempts."""
-    return list(Path(PARENT).glob(f"{_prefix(str(node.data_dir / 'output'))}*"))
+    return list(Path(PARENTS[0]).glob(f"{_prefix(str(node.data_dir / 'output'))}*"))
 
 
 @pytest.mark.processes
@@ -141,10 +141,10 @@ def test_files_that_cannot_be_written_leave_no_folder(tmp_path: Path, monkeypatc
     def fail(*_: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr(StepResult, "_write", fail)
+    monkeypatch.setattr("peercron.execution.flow_result_files._write_files", fail)
     with pytest.raises(OSError, match="No space left"):
         StepResult(launch("k", results="{}"), str(tmp_path))
-    assert list(Path(PARENT).glob(f"{_prefix(str(tmp_path))}*")) == []
+    assert [each for parent in PARENTS for each in Path(parent).glob(f"{_prefix(str(tmp_path))}*")] == []
 
 
 def test_a_result_may_be_nested_100_levels_deep() -> None:
@@ -195,7 +195,7 @@ def test_a_result_is_read_only_from_a_file_of_the_command(tmp_path: Path) -> Non
 
 def test_a_new_guardian_removes_the_files_of_killed_shepherds_of_its_node() -> None:
     own, other = (StepResult(launch("k", results="{}"), outputs) for outputs in ("/own", "/other"))
-    not_a_folder = Path(PARENT, f"{_prefix('/own')}{os.getpid()}")
+    not_a_folder = Path(PARENTS[0], f"{_prefix('/own')}{os.getpid()}")
     not_a_folder.touch()  # `remove_left_files` removes only folders: it must skip this file
     remove_left_files("/own")
     not_a_folder.unlink()

@@ -4,25 +4,25 @@ from __future__ import annotations
 
 import os
 import shutil
-import tempfile
+from contextlib import suppress
 
-from peercron.execution.flow_result_files import PARENT, script_prefix
+from peercron.execution.flow_result_files import script_prefix
+from peercron.execution.temporary_folders import PARENTS, create_folder
 
 
 class AttemptFile:
-    """Writes a text into a new folder of its own. `path` is empty if that fails, as on a full disk."""
+    """Writes a text into a new folder of its own. `path` is empty if no temporary folder has room."""
 
     def __init__(self, records: str, *, name: str, text: str, mode: int) -> None:
-        self.path = ""
-        try:
-            folder = tempfile.mkdtemp(prefix=script_prefix(records), dir=PARENT)
-            self.path = os.path.join(folder, name)
-            with open(self.path, "xb") as file:
+        def fill(folder: str) -> None:
+            with open(os.path.join(folder, name), "xb") as file:
                 file.write(text.encode())
                 os.fchmod(file.fileno(), mode)
             os.chmod(folder, 0o711)  # noqa: S103 - the job's user must reach the file
-        except OSError:
-            self.remove()
+
+        self.path = ""
+        with suppress(OSError):
+            self.path = os.path.join(create_folder(PARENTS, script_prefix(records), fill), name)
 
     def remove(self) -> None:
         if self.path:

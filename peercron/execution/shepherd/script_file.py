@@ -23,6 +23,8 @@ from peercron.system.shell.scripts import interpreter_of
 _DESCRIPTOR_MIN: Final = 100
 #: The kernel needs 8 bytes for each lower descriptor, in each process of the script.
 _DESCRIPTOR_MAX: Final = 16_383
+#: Ruby runs this line first, wherever it stands in a program.
+_RUBY_SYNC: Final = "BEGIN { $stdout.sync = true }\n"
 
 
 def write_script(launch: Launch, records: str) -> ScriptFolder | None:
@@ -44,7 +46,7 @@ def write_ruby_preamble(launch: Launch, records: str) -> AttemptFile | None:
     argv = launch["argv"]
     if "script" not in launch or not argv or _language(argv[0]) != "ruby":
         return None
-    file = AttemptFile(records, name="sync.rb", text="$stdout.sync = true\n", mode=0o444)
+    file = AttemptFile(records, name="sync.rb", text=_RUBY_SYNC, mode=0o444)
     if file.path:
         argv.insert(1, f"-r{file.path}")
     return file
@@ -75,6 +77,8 @@ def program_for_script_in_memory(script: str, *, name: str) -> list[str]:
     The path ends with the descriptor. That number stands for `name`, because scripts lock by `basename "$0"`.
     `sh -c '. PATH' NAME` would give the name, but a script that runs only if it is not sourced would do nothing.
     """
+    if _language(interpreter_of(script)[0]) == "ruby" and "\n__END__" not in script:  # data follow that mark
+        script += f"\n{_RUBY_SYNC}"
     digest, (soft, hard) = crc32(name.encode()), resource.getrlimit(resource.RLIMIT_NOFILE)
     number = _DESCRIPTOR_MIN + digest % max(1, min(hard - 1, _DESCRIPTOR_MAX) - _DESCRIPTOR_MIN)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _DESCRIPTOR_MAX + 1)), hard))

@@ -13,7 +13,6 @@ import os
 import pwd
 import shutil
 import stat
-import tempfile
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -21,6 +20,7 @@ from hashlib import blake2b
 from itertools import islice
 from typing import Final
 
+from peercron.execution.temporary_folders import create_folder, find_folders
 from peercron.system.shell.scripts import FOLDER_IN_MEMORY
 
 #: The first one that can be written is taken. /var/tmp is on a disk, and outlasts a reboot.
@@ -45,28 +45,13 @@ class ScriptFolder:
 
     def __init__(self, records: str, *, job: str, name: str, text: str, owner: str) -> None:
         self.script_path = self._path = ""
-        for parent in PARENTS:
-            try:
-                self._path = tempfile.mkdtemp(prefix=f"{_PREFIX}{_digest(records)}-{_digest(job)}-", dir=parent)
-                self.script_path = self._write(name, text, owner)
-            except (OSError, KeyError):  # the start of the command reports an unknown user
-                shutil.rmtree(self._path, ignore_errors=True)
-            else:
-                break
-
-    def _write(self, name: str, text: str, owner: str) -> str:
-        inner = os.path.join(self._path, _INNER)
-        path = os.path.join(inner, os.fsdecode(os.path.basename(name).encode()))
-        os.mkdir(inner)
-        with open(path, "xb") as file:
-            file.write(text.encode())
-        user = (pwd.getpwuid(int(owner)) if owner.isdigit() else pwd.getpwnam(owner)) if owner else None
-        # The outer folder opens last. Others may pass through it, because a script may call `su`.
-        for each, mode in ((path, SCRIPT_MODE), (inner, 0o711), (self._path, 0o711)):
-            os.chmod(each, mode)
-            if user is not None:
-                os.chown(each, user.pw_uid, -1)
-        return path
+        prefix = f"{_PREFIX}{_digest(records)}-{_digest(job)}-"
+        name = os.fsdecode(os.path.basename(name).encode())
+        with suppress(OSError, KeyError):  # the start of the command reports an unknown user
+            self._path = create_folder(
+                PARENTS, prefix, lambda folder: _write(folder, name=name, text=text, owner=owner)
+            )
+            self.script_path = os.path.join(self._path, _INNER, name)
 
     def close(self, *, is_in_use: bool = False) -> str:
         """Remove the folder and return "", or keep it and return its path. `is_in_use`: processes of the job go on."""
@@ -84,9 +69,22 @@ class ScriptFolder:
 
 def settle_left_folders(records: str) -> None:
     """Remove or keep the folders of a guardian's attempts whose shepherd was killed. These still have the script."""
-    for path, status in _folders(f"{_PREFIX}{_digest(records)}-"):
+    for path, status in find_folders(PARENTS, f"{_PREFIX}{_digest(records)}-"):
         if not status.st_mode & stat.S_ISVTX:
             _settle(path, files_min=2)
+
+
+def _write(folder: str, *, name: str, text: str, owner: str) -> None:
+    inner, path = os.path.join(folder, _INNER), os.path.join(folder, _INNER, name)
+    os.mkdir(inner)
+    with open(path, "xb") as file:
+        file.write(text.encode())
+    user = (pwd.getpwuid(int(owner)) if owner.isdigit() else pwd.getpwnam(owner)) if owner else None
+    # The outer folder opens last. Others may pass through it, because a script may call `su`.
+    for each, mode in ((path, SCRIPT_MODE), (inner, 0o711), (folder, 0o711)):
+        os.chmod(each, mode)
+        if user is not None:
+            os.chown(each, user.pw_uid, -1)
 
 
 def _settle(path: str, *, files_min: int) -> bool:
@@ -105,7 +103,7 @@ def _remove_oldest(newest: str, uid: int) -> None:
     """Bring the kept folders of a user within the limits. The last folder of each job goes last."""
     kept = [
         (status.st_mtime_ns, path)
-        for path, status in _folders(_PREFIX)
+        for path, status in find_folders(PARENTS, _PREFIX)
         if status.st_uid == uid and status.st_mode & stat.S_ISVTX and path != newest
     ]
     own, size = _job_of(newest), _measure(newest)[1]
@@ -154,17 +152,6 @@ def _remove(path: str) -> None:
                 os.chmod(inner, 0o700)
     with suppress(RecursionError):
         shutil.rmtree(path, ignore_errors=True)
-
-
-def _folders(prefix: str) -> list[tuple[str, os.stat_result]]:
-    found = []
-    for parent in {os.path.realpath(each): each for each in reversed(PARENTS)}.values():  # one may link to the other
-        with suppress(OSError), os.scandir(parent) as entries:
-            for entry in entries:
-                if entry.name.startswith(prefix) and entry.is_dir(follow_symlinks=False):
-                    with suppress(FileNotFoundError):  # its attempt has just ended
-                        found.append((entry.path, entry.stat(follow_symlinks=False)))
-    return found
 
 
 @contextmanager

@@ -67,7 +67,7 @@ def test_without_a_copy_the_job_starts_with_the_original(ca, monkeypatch, flaw):
     if flaw == "no file":
         ca.unlink()
     else:
-        monkeypatch.setattr(attempt_file, "PARENT", str(ca.parent / "missing"))
+        monkeypatch.setattr(attempt_file, "PARENTS", [str(ca.parent / "missing")])
     attempt = launch("k", variables={"PEERCRON_CACERT": str(ca)}, user="ann")
     read_authorities(attempt)
     write_authorities(attempt, str(ca.parent))

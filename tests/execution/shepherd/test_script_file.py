@@ -34,7 +34,8 @@ async def main(folder, user, script):
     await node.supervisor.start()
     node.supervisor.set_lease(math.inf, math.inf)
     for job in ("db", "files", "db"):
-        result = await node.run(CommandTask(script=script, user=user), payload=b"body", job_key=f"shop/{job}")
+        task, results = CommandTask(script=script, user=user), '{"a":1}' if "PEERCRON_RESULT" in script else None
+        result = await node.run(task, payload=b"body", job_key=f"shop/{job}", results=results)
         print(json.dumps([result.output_tail, result.reason]))
     await node.close()
 asyncio.run(main(*sys.argv[1:]))
@@ -136,6 +137,21 @@ def test_another_user_runs_a_script_whatever_the_temporary_directory_is_like(
 def test_a_script_has_its_name_without_a_disk(tmp_path: Path, options: str) -> None:
     results = run_on_disks(tmp_path, 'basename "$0"\n', options=options, has_shm=True, user="")
     assert results == [["db\n", ""], ["files\n", ""], ["db\n", ""]]
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("options", ["ro", "full"])
+def test_a_step_of_a_flow_runs_without_a_disk(tmp_path: Path, options: str) -> None:
+    script = 'cat "$PEERCRON_RESULTS" && echo rows=5 > "$PEERCRON_RESULT"\n'
+    assert run_on_disks(tmp_path, script, options=options, has_shm=True)[0] == ['{"a":1}', ""]
+
+
+@pytest.mark.root
+@pytest.mark.skipif(not shutil.which("ruby"), reason="needs ruby")
+@pytest.mark.parametrize("has_shm", [True, False])
+def test_ruby_prints_at_once_without_a_disk(tmp_path: Path, has_shm: bool) -> None:
+    script = "#!/usr/bin/env ruby\nputs __LINE__\nexit!"
+    assert run_on_disks(tmp_path, script, options="full", has_shm=has_shm)[0][0] == "2\n"
 
 
 @pytest.mark.root
