@@ -181,6 +181,17 @@ def test_parts_on_a_worker_that_is_offline_are_named(fleet):
     assert [grep(fleet, text, "short")[0] for text in ("needle", "thread")] == [0, 3]
 
 
+def test_a_silent_attempt_that_ends_with_the_stop_of_its_host_is_no_gap(fleet):
+    wait_connected(worker := fleet.spawn("three"))
+    mark = fleet.folder / "started"
+    fleet.add_job("stopped", shell=f"touch {mark}; sleep 600", nodes=["three"], guarantee="at_most_once")
+    run_id = fleet.start_run("stopped")
+    wait_for(mark.exists, "the start")
+    worker.stop()
+    assert fleet.ended(run_id)["state"] == "lost"
+    assert grep(fleet, "thread", "stopped") == (3, "no output has this text\n")
+
+
 @pytest.mark.timeout(180)
 def test_silent_runs_skipped_slots_restarts_and_a_new_node_leave_no_gap(tmp_path):
     with fleet_in(tmp_path, 2, "--profile", "wan") as fleet:

@@ -12,6 +12,8 @@ from peercron.core.model.runs import LIVE_ATTEMPT_STATES, LIVE_RUN_STATES, Attem
 OUTPUT_LOST: Final = "output lost: "
 #: These words say that the reader of the output has died, so the report has no tail.
 _READER_DIED: Final = "the peercron process that "
+#: If this is the whole reason, the host has ended the attempt itself, and has reported its tail.
+_HOST_STOPPED: Final = "the node was stopped"
 
 
 def has_written(run: Run, attempt: Attempt) -> bool | None:
@@ -20,7 +22,7 @@ def has_written(run: Run, attempt: Attempt) -> bool | None:
         return True
     if attempt.scheduler:
         return False
-    if attempt.state is AttemptState.LOST:
+    if attempt.state is AttemptState.LOST and attempt.reason != _HOST_STOPPED:
         if attempt.reason.startswith("not started: "):
             return False
         return None if attempt.started_ms is None else True

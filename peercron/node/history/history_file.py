@@ -69,6 +69,11 @@ _IS_FOUND: Final = (
     " AND (excluded.outcome, -excluded.token) < (outcome, -token)"
 )
 _REPLACES: Final = f"attempts = 0 OR {_IS_RERUN} OR {_IS_FOUND}"
+#: True if the file has the same end from the ledger, of a run that has no start time because its program never started.
+_COMPLETES_UNSTARTED: Final = (
+    "started_ms IS NULL AND outputs IS NULL AND excluded.outputs IS NOT NULL"
+    " AND attempts > 0 AND (excluded.outcome, excluded.token) = (outcome, token)"
+)
 #: Adds a run. If the run is already in the file, only its missing details are added. A row that came from the ledger
 #: lacks such details, for example the start time and the exit code. A run also replaces a row without attempts: after a
 #: recovery, the cluster counts slots as missed that another member has seen run.
@@ -85,7 +90,8 @@ ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms,
   token = CASE WHEN {_REPLACES} THEN excluded.token ELSE token END,
   revision_number = CASE WHEN {_REPLACES} THEN excluded.revision_number ELSE revision_number END,
   attempts = CASE WHEN {_REPLACES} THEN excluded.attempts ELSE attempts END
-WHERE (started_ms IS NULL OR {_IS_RERUN} OR {_IS_FOUND}) AND excluded.started_ms IS NOT NULL
+WHERE ((started_ms IS NULL OR {_IS_RERUN} OR {_IS_FOUND}) AND excluded.started_ms IS NOT NULL)
+  OR ({_COMPLETES_UNSTARTED})
 """  # noqa: S608
 
 

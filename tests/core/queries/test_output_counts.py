@@ -5,6 +5,7 @@ import pytest
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.queries.history_rows import row_of_run
 from peercron.execution import reasons
+from peercron.node.membership import last_reports
 from tests.core.builders import NOW, cluster
 
 
@@ -16,6 +17,10 @@ from tests.core.builders import NOW, cluster
         (0, "lost", {"started_ms": NOW}, 1),
         (0, "lost", {"started_ms": NOW, "scheduler": 1}, 0),
         (0, "lost", {}, None),
+        (0, "lost", {"started_ms": NOW, "reason": reasons.NODE_STOPPED}, 0),
+        (33, "lost", {"started_ms": NOW, "reason": reasons.NODE_STOPPED}, None),
+        (0, "lost", {"started_ms": NOW, "reason": f"{reasons.NODE_STOPPED}; {reasons.SUPERVISOR_KILLED}"}, 1),
+        (0, "lost", {"started_ms": NOW, "reason": last_reports.REASON}, 1),
         (0, "lost", {"reason": reasons.not_started(reasons.NODE_STOPPING)}, 0),
         (0, "cancelled", {"reason": f"cancelled; {reasons.SUPERVISOR_KILLED}"}, None),
         (0, "cancelled", {"reason": f"cancelled; {reasons.RUNNER_DIED}"}, None),

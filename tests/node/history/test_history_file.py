@@ -70,6 +70,14 @@ def test_an_incomplete_row_from_the_ledger_is_replaced_by_the_complete_one(tmp_p
     assert newest(file) == [row(MONDAY)]
 
 
+def test_a_run_whose_program_never_started_gets_its_details_too(tmp_path: Path) -> None:
+    file, bare = open_file(tmp_path), row(MONDAY, outcome="failed", started_ms=None, exit_code=None, token=7)
+    whole = replace(bare, exit_code=127, outputs=0)
+    for part in (bare, replace(whole, token=6, exit_code=126), whole, bare):
+        file.add([part])
+    assert newest(file) == [whole]
+
+
 def test_pages_have_every_run_once_in_the_order_in_which_the_runs_ended(tmp_path: Path) -> None:
     file = open_file(tmp_path)
     # Many of these runs end at the same instant.
