@@ -17,13 +17,16 @@ from enum import Enum
 from functools import cache
 from numbers import Number
 from pathlib import PurePath
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_BYTES_MAX, PARAMS_MAX
+from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
 from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
 from peercron.errors import PeercronError
 from peercron.jobs.context import RunContext
 from peercron.system.serialization.json_conversion import to_param
+
+#: An HTTP step sends its params as headers, and many web servers refuse more than 8 KiB of those.
+DEFAULTS_BYTES_MAX: Final = 4 * 1024
 
 
 class Defaults(NamedTuple):
@@ -64,7 +67,7 @@ async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> 
 
 def defaults_of(function: Callable[..., Any], parameters: Iterable[inspect.Parameter]) -> Defaults:
     """Return the defaults of these parameters of a function. None stands for no value, so it is no param."""
-    found, room, written = Defaults({}, {}), PARAMS_BYTES_MAX, cache(lambda: _texts_in_source(function))
+    found, room, written = Defaults({}, {}), DEFAULTS_BYTES_MAX, cache(lambda: _texts_in_source(function))
     for parameter in parameters:
         name, value = parameter.name, parameter.default
         if value is None or value is parameter.empty:
@@ -79,7 +82,7 @@ def defaults_of(function: Callable[..., Any], parameters: Iterable[inspect.Param
         if not name.isascii() or len(name) > NAME_LENGTH_MAX or name.upper() in map(str.upper, found.params):
             found.left_out[name] = "a param cannot have this name"
         elif size > room or len(found.params) == PARAMS_MAX:
-            found.left_out[name] = f"a run has at most {PARAMS_MAX} params, with {PARAMS_BYTES_MAX} bytes together"
+            found.left_out[name] = f"at most {PARAMS_MAX} are passed on, with {DEFAULTS_BYTES_MAX} bytes together"
         elif not text.isprintable():  # an HTTP step sends its params as headers
             found.left_out[name] = "it has a control character"
         elif texts and not texts <= written():

@@ -42,6 +42,11 @@ def test_a_secret_or_unfit_value_is_left_out_alone(value):
     assert (found.params, list(found.left_out)) == ({"db": "prod"}, ["odd"])
 
 
+def test_the_defaults_fit_into_the_headers_that_web_servers_accept():
+    found = read(long=[0] * 3_000, first=[0] * 1_000, second=[0] * 1_000, db="prod")
+    assert (list(found.params), list(found.left_out)) == (["first", "db"], ["long", "second"])
+
+
 def test_the_names_and_their_number_are_valid_for_params():
     assert read(n=1, N=2, größe=3).params == {"n": "1"}
     assert len(read(**{f"p{n}": n for n in range(PARAMS_MAX + 1)}).params) == PARAMS_MAX

@@ -8,6 +8,7 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.runs import Backfill, ReportDefaults, RunJob
+from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
@@ -117,3 +118,9 @@ def test_a_stale_or_invalid_report_is_refused():
 
 def test_level_5_asks_for_no_defaults():
     assert Cluster(FIRST, LATER, level=5).after(RunJob(FIRST.key)) == [None]
+
+
+@pytest.mark.parametrize(("typed", "dbs"), [((), [None]), (OWN, [None]), ((("bd", "own"),), [])])
+def test_a_step_that_declares_other_params_runs_without_those_of_the_signature(typed, dbs):
+    cluster = Cluster(FIRST, replace(LATER, declared_params=(DeclaredParam("day"),)))
+    assert cluster.after(RunJob(FIRST.key, typed)) == dbs
