@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.execution.constants import PROCESS_NAMES_MAX, REASON_CHARS_MAX
-from peercron.system.shell.scripts import FOLDER_IN_MEMORY, KEPT_FILES
+from peercron.system.shell.scripts import ENDED_PROCESSES, FOLDER_IN_MEMORY, KEPT_FILES
 
 APPLICATION_ENDED: Final = "its process of the application ended"
 APPLICATION_STOPPED: Final = "the application was stopped"
@@ -40,11 +40,11 @@ def not_started(reason: str) -> str:
 
 
 def ended_background(names: list[str]) -> str:
-    return f'the node ended {_processes(names)} that outlived the command (background = "keep" prevents this)'
+    return f'{ENDED_PROCESSES}{_processes(names)} that outlived the command (background = "keep" prevents this)'
 
 
 def ended_late_writers(names: list[str]) -> str:
-    return f"the node ended {_processes(names)} that outlived the command until the attempt had to end"
+    return f"{ENDED_PROCESSES}{_processes(names)} that outlived the command until its timeout or a stop"
 
 
 def kept_background(names: list[str]) -> str:

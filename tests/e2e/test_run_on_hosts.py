@@ -233,3 +233,12 @@ def test_a_script_has_its_name_on_a_worker_and_its_files_are_named(fleet, tmp_pa
         folder = result.stderr.split("kept for now in ")[1].split()[0]
         assert Path(folder, "bin/name").read_text() == "dump.sh\n"
         shutil.rmtree(folder)
+
+
+def test_a_run_that_succeeds_says_that_its_other_processes_were_ended(fleet, tmp_path):
+    (script := tmp_path / "late.sh").write_text("sleep 600 &\n")
+    once = peercron(fleet, *ON_WEB, "--where", 'name == "w1"', "--script", str(script))
+    peercron(fleet, "job", "add", "late", "--script", str(script))
+    followed = peercron(fleet, "job", "run", "late", "--follow")
+    fleet.request("DELETE", "/v1/jobs/late")
+    assert ["the node ended 1 process" in result.stderr for result in (once, followed)] == [True, True]

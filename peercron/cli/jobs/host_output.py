@@ -17,7 +17,7 @@ from peercron.cli.route_paths import run_path
 from peercron.cli.terminal.job_output import plain_output, plain_reason
 from peercron.client.outputs import OutputReader, Patience, read_output, text_of
 from peercron.errors import NoLeader, PeercronError, Unreachable
-from peercron.system.shell.scripts import note_on_copy
+from peercron.system.shell.scripts import warnings_in
 
 if TYPE_CHECKING:
     from peercron.formats.api.runs import RunView, ShardView
@@ -88,7 +88,7 @@ class HostOutput:
         self._states[shard["id"]] = shard["state"]
         if self._options.output in ("table", "wide"):
             _print_lines(node, output)
-            if attempt and shard["state"] == "succeeded" and (note := note_on_copy(attempt["reason"])):
+            if attempt and shard["state"] == "succeeded" and (note := warnings_in(attempt["reason"])):
                 print_line(f"{node}: {note}", err=True)
             output = b""
         row = {"id": shard["id"], "node": node, "state": shard["state"], "reason": shard["reason"]}
