@@ -13,6 +13,7 @@ from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.names import short_name
 from peercron.core.queries.deleted_jobs import returning_job
 from peercron.core.queries.file_pauses import is_paused_by_hand, present_pause
+from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.runs import live_runs
 from peercron.formats.api.jobs_toml import Change
 from peercron.formats.jobspec.parse import JobSpec
@@ -51,12 +52,22 @@ def notes_on_file_job(
         yield f"its pause by hand{f' ({details})' if details else ''} stays as it is; {cure}"
     elif job is not None and job.paused and job.pause_source is None and spec.paused is None and not job.paused_by:
         yield f"it stays paused; `paused = false` or `peercron job resume {short_name(spec.key)}` ends that"
+    elif change.get("next") and change.get("fields", {}).keys().isdisjoint(("paused", "pause")):
+        yield from _notes_on_pause(job, spec, now_ms)
     for key in spec.moved_from:
         if key in state.job_uids and key != change.get("moved_from"):
             owner = state.jobs[state.job_uids[key]].definition.owner
             whose = f"belongs to the owner {owner}" if owner else "has no owner"
             cure = "remove the key" if job is not None else "to move it, first change only its owner"
             yield f"moved_from: job {short_name(key)} {whose}, and is not moved; {cure}"
+
+
+def _notes_on_pause(job: Job | None, spec: JobSpec, now_ms: int) -> list[str]:
+    """Return a note if the file pauses a job whose next slots are shown."""
+    is_paused = bool(spec.paused)
+    if spec.status is not None and spec.status.pause is not None:
+        is_paused = (job is not None and job.paused) or pause_after(job, spec.status.pause, now_ms) is not None
+    return ["the job is paused, so no slot runs until the pause ends"] if is_paused else []
 
 
 def owners_of_deleted_jobs(state: ClusterState, now_ms: int, only_key: str = "") -> dict[str, str]:

@@ -334,6 +334,24 @@ FILE = (
 )
 
 
+@pytest.mark.parametrize(
+    ("keys", "is_paused"),
+    [
+        ("paused = false", False),
+        ("paused = true", True),
+        ('paused = true\npause.by = "hand"', True),
+        ("paused = true\npause.until = 2027-03-01T00:00:00Z", True),
+        ("paused = true\npause.until = 2020-01-01T00:00:00Z", False),
+    ],
+)
+def test_apply_says_that_the_next_slots_of_a_paused_job_do_not_run(shell, tmp_path, keys, is_paused):
+    for every in ("1h", "2h"):
+        (path := tmp_path / "jobs.toml").write_text(f'[[jobs]]\nname = "a"\nevery = "{every}"\nshell = "x"\n{keys}\n')
+        assert ("the job is paused" in shell.ok("apply", "-f", str(path))) is is_paused
+        assert ("paused" in shell.ok("job", "list")) is is_paused
+    assert "paused" not in shell.ok("plan", "-f", str(path))
+
+
 def test_apply_makes_the_changes_that_plan_shows(shell: Shell, tmp_path: Path) -> None:
     path = tmp_path / "jobs.toml"
     path.write_text(f'owner = "ops"\n{FILE}')
