@@ -68,7 +68,7 @@ def _counts(row: BackfillView) -> str:
 
 @backfill.command()
 @click.argument("backfill_id", metavar="ID")
-@click.option("--wait", is_flag=True, help="Report the progress until the end. Exit with 1 unless all slots succeed.")
+@click.option("--wait", is_flag=True, help="Report the progress until the end. Exit with 1 unless it succeeds.")
 @common()
 def show(backfill_id: str, wait: bool) -> int:
     """Show how far each slot of a backfill has come.

@@ -397,7 +397,7 @@ def backfill(name: str, from_: GivenTime, to: GivenTime, dry_run: bool, force: b
 
 def _print_notes_of_backfill(options: Options, row: Backfilled) -> None:
     if count := len(row.get("partly_done", ())):
-        print_message(options, f"in {count} of them, only the steps without a success run")
+        print_message(options, f"partly done: {counted(count, 'slot')}; steps that have succeeded are not repeated")
     for each in row.get("same_day", ()):
         slot, other = options.zone.word(each["slot"]), options.zone.word(each["succeeded_slot"])
         print_message(options, f"warning: the day of {slot} already had a success, for {other} (run {each['run']})")
