@@ -12,6 +12,6 @@ KNOWN_DEFAULTS: Final = "PEERCRON_KNOWN_DEFAULTS"
 HAS_LATER_STEPS: Final = "PEERCRON_HAS_LATER_STEPS"
 
 
-def digest_of(params: tuple[tuple[str, str], ...]) -> str:
-    """Return a short text that is the same for the same params, in any order."""
-    return blake2b(json.dumps(sorted(params)).encode(), digest_size=16).hexdigest()
+def digest_of(params: tuple[tuple[str, str], ...], other_names: tuple[str, ...] = ()) -> str:
+    """Return a short text that is the same for the same params and names, in any order."""
+    return blake2b(json.dumps([sorted(params), sorted(other_names)]).encode(), digest_size=16).hexdigest()

@@ -66,9 +66,9 @@ class ClusterClient(TakesDefaults):
         body = f'{{"token":{self._token},"data":{data}}}'.encode()
         await self._post_with_retries(f"{self._run_path}:checkpoint", body, self._retry_s)
 
-    async def report_defaults(self, params: Mapping[str, str]) -> None:
+    async def report_defaults(self, params: Mapping[str, str], other_names: tuple[str, ...]) -> None:
         """Store the defaults of the attempt's function. Only a job with later steps waits for a leader."""
-        body = json.dumps({"token": self._token, "params": params}).encode()
+        body = json.dumps({"token": self._token, "params": params, "other_names": other_names}).encode()
         retry_s = RETRY_S if HAS_LATER_STEPS in self.variables else 0
         await self._post_with_retries(f"{self._run_path}:defaults", body, retry_s)
 

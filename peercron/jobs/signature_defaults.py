@@ -9,8 +9,9 @@ from __future__ import annotations
 import ast
 import inspect
 import linecache
+import os
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import fields, is_dataclass
 from datetime import date, timedelta
 from enum import Enum
@@ -27,6 +28,8 @@ from peercron.system.serialization.json_conversion import to_param
 
 #: An HTTP step sends its params as headers, and many web servers refuse more than 8 KiB of those.
 DEFAULTS_BYTES_MAX: Final = 4 * 1024
+#: A smaller number may equal a variable by chance.
+SECRET_NUMBER_MIN: Final = 1_000
 
 
 class Defaults(NamedTuple):
@@ -34,6 +37,8 @@ class Defaults(NamedTuple):
 
     params: dict[str, str]
     left_out: dict[str, str]
+    #: The parameters that are not in `params`. A step that does not declare one knows by this that it is no typo.
+    other_names: tuple[str, ...] = ()
 
 
 class TakesDefaults(ABC):
@@ -43,7 +48,7 @@ class TakesDefaults(ABC):
     variables: Mapping[str, str]
 
     @abstractmethod
-    async def report_defaults(self, params: Mapping[str, str]) -> None:
+    async def report_defaults(self, params: Mapping[str, str], other_names: tuple[str, ...]) -> None:
         """Store the defaults of the attempt's function. Raises PeercronError."""
 
 
@@ -52,20 +57,20 @@ async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> 
     reach = context.reach
     if not isinstance(reach, TakesDefaults) or KNOWN_DEFAULTS not in reach.variables:
         return
-    (params, left_out), has_steps = read(), HAS_LATER_STEPS in reach.variables
+    (params, left_out, other_names), has_steps = read(), HAS_LATER_STEPS in reach.variables
     for name, why in left_out.items():
         if has_steps and name not in context.params:
             advice = "to pass it on, give it in params="
             context.log.info("later steps do not get the default of %s: %s; %s", name, why, advice)
-    if digest_of(tuple(params.items())) != reach.variables[KNOWN_DEFAULTS]:
+    if digest_of(tuple(params.items()), other_names) != reach.variables[KNOWN_DEFAULTS]:
         try:
-            await reach.report_defaults(params)
+            await reach.report_defaults(params, other_names)
         except (PeercronError, OSError) as error:
             if has_steps:
                 context.log.warning("later steps may not get the function's present defaults: %s", error)
 
 
-def defaults_of(function: Callable[..., Any], parameters: Iterable[inspect.Parameter]) -> Defaults:
+def defaults_of(function: Callable[..., Any], parameters: Collection[inspect.Parameter]) -> Defaults:
     """Return the defaults of these parameters of a function. None stands for no value, so it is no param."""
     found, room, written = Defaults({}, {}), DEFAULTS_BYTES_MAX, cache(lambda: _texts_in_source(function))
     for parameter in parameters:
@@ -79,7 +84,7 @@ def defaults_of(function: Callable[..., Any], parameters: Iterable[inspect.Param
         except Exception:  # noqa: BLE001 - reading a value may run code of the job
             found.left_out[name] = "it has no form as a param"
             continue
-        if not name.isascii() or len(name) > NAME_LENGTH_MAX or name.upper() in map(str.upper, found.params):
+        if not _can_name_param(name) or name.upper() in map(str.upper, found.params):
             found.left_out[name] = "a param cannot have this name"
         elif size > room or len(found.params) == PARAMS_MAX:
             found.left_out[name] = f"at most {PARAMS_MAX} are passed on, with {DEFAULTS_BYTES_MAX} bytes together"
@@ -90,12 +95,24 @@ def defaults_of(function: Callable[..., Any], parameters: Iterable[inspect.Param
         else:
             found.params[name] = text
             room -= size
-    return found
+    named = [each.name for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
+    others = {name.upper(): name for name in named if _can_name_param(name) and name not in found.params}
+    return found._replace(other_names=tuple(others.values())[:PARAMS_MAX])
+
+
+def _can_name_param(name: str) -> bool:
+    return name.isascii() and len(name) <= NAME_LENGTH_MAX
+
+
+def _is_long_number_in_environment(value: object) -> bool:
+    """Return whether a value may come from `int(os.environ["PIN"])`. Other numbers are often computed, as 60 * 60."""
+    own = (text.strip().lstrip("0") for name, text in os.environ.items() if not name.startswith("PEERCRON_"))
+    return type(value) is int and value >= SECRET_NUMBER_MIN and str(value) in own
 
 
 def _texts_in(value: object) -> Iterator[str]:
     """Yield the parts of a value that could be secrets."""
-    if isinstance(value, Number | date | timedelta | Enum | None):
+    if isinstance(value, Number | date | timedelta | Enum | None) and not _is_long_number_in_environment(value):
         return
     if is_dataclass(value):
         value = [getattr(value, field.name) for field in fields(value)]
@@ -107,10 +124,11 @@ def _texts_in(value: object) -> Iterator[str]:
 
 
 def _texts_in_source(function: Callable[..., Any]) -> set[str]:
-    """Return the string literals of the function's file. Empty: its source is not available."""
+    """Return the literals of the function's file as text. Empty: its source is not available."""
     try:
         own = inspect.unwrap(function)
         tree = ast.parse("".join(linecache.getlines(own.__code__.co_filename, own.__globals__)))
+        literals = [node.value for node in ast.walk(tree) if isinstance(node, ast.Constant)]
+        return {str(each) for each in literals if isinstance(each, str | int)}
     except (AttributeError, SyntaxError, ValueError, RecursionError):
         return set()
-    return {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}

@@ -177,9 +177,9 @@ class LocalAttempt(TakesDefaults):
         self._on_checkpoint(self)
         await asyncio.sleep(0)  # if the node has crashed in `on_checkpoint`, the job is cancelled here
 
-    async def report_defaults(self, params: Mapping[str, str]) -> None:
+    async def report_defaults(self, params: Mapping[str, str], other_names: tuple[str, ...]) -> None:
         """Store the defaults of the function; see `jobs.signature_defaults`."""
-        self._cluster.do(ReportDefaults(self.run_id, self.facts.token, tuple(params.items())))
+        self._cluster.do(ReportDefaults(self.run_id, self.facts.token, tuple(params.items()), other_names))
 
     def _wait(self, work: Coroutine[Any, Any, Any]) -> Any:
         assert self._loop is not None, "call `start` first"

@@ -31,7 +31,7 @@ def read(**values):
 
 def test_values_have_the_text_that_a_user_would_type():
     found = read(a="", b=False, c=date(2026, 1, 2), d=timedelta(hours=1), e=Path("/srv"), f={"k": [1]}, g=None)
-    assert found == ({"a": "", "b": "false", "c": "2026-01-02", "d": "1h", "e": "/srv", "f": '{"k": [1]}'}, {})
+    assert found == ({"a": "", "b": "false", "c": "2026-01-02", "d": "1h", "e": "/srv", "f": '{"k": [1]}'}, {}, ("g",))
 
 
 @pytest.mark.parametrize(
@@ -42,6 +42,13 @@ def test_a_secret_or_unfit_value_is_left_out_alone(value):
     assert (found.params, list(found.left_out)) == ({"db": "prod"}, ["odd"])
 
 
+def test_a_number_from_the_environment_may_be_a_secret_too(monkeypatch):
+    for name, value in {"PIN": 13**4, "PORT": 5432, "SHLVL": 3**2, "PEERCRON_FENCING_TOKEN": 60 * 60}.items():
+        monkeypatch.setenv(name, str(value))
+    found = read(pin=13**4, port=5432, tries=3**2, wait_s=60 * 60)
+    assert (list(found.params), list(found.left_out)) == (["port", "tries", "wait_s"], ["pin"])
+
+
 def test_the_defaults_fit_into_the_headers_that_web_servers_accept():
     found = read(long=[0] * 3_000, first=[0] * 1_000, second=[0] * 1_000, db="prod")
     assert (list(found.params), list(found.left_out)) == (["first", "db"], ["long", "second"])
@@ -50,6 +57,8 @@ def test_the_defaults_fit_into_the_headers_that_web_servers_accept():
 def test_the_names_and_their_number_are_valid_for_params():
     assert read(n=1, N=2, größe=3).params == {"n": "1"}
     assert len(read(**{f"p{n}": n for n in range(PARAMS_MAX + 1)}).params) == PARAMS_MAX
+    assert read(n=None, N=None, größe=None).other_names == ("N",)
+    assert len(read(**{f"p{n}": None for n in range(PARAMS_MAX + 1)}).other_names) == PARAMS_MAX
 
 
 @job

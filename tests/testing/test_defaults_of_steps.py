@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from peercron import job
+from peercron.core.model.params import DeclaredParam
+from peercron.core.row_copies import replace
 from peercron.testing import LocalCluster
 
 
@@ -65,3 +67,22 @@ def test_a_later_step_gets_the_defaults_in_the_signature_of_the_first_job(given)
             assert steps["load"].result == {"db": "prod", "pages": [1, 2], "fails": True}
             assert "fails" in given or steps["export"].result == {"pages": "(1, 2)"}
         assert [each.revision for each in cluster.state.jobs.values()] == revisions
+
+
+@job
+def fetch(day: str, limit: int | None = None) -> None:
+    pass
+
+
+@job(after=["fetch"])
+def mail() -> None:
+    pass
+
+
+@pytest.mark.parametrize(("name", "state"), [("limit", "succeeded"), ("too", "failed")])
+def test_a_step_with_declared_params_ignores_only_the_parameters_of_the_first_function(name, state) -> None:
+    with LocalCluster(fetch, mail) as cluster:
+        step = cluster.state.jobs[cluster.state.job_uids["default/mail"]]
+        declared = replace(step.definition, declared_params=(DeclaredParam("to"),))  # as only a file can
+        cluster.state.jobs[step.uid] = replace(step, definition=declared)
+        assert cluster.flow("fetch", day="mon", **{name: 5}).steps["mail"].state == state

@@ -21,26 +21,27 @@ def report_defaults(state: ClusterState, command: ReportDefaults) -> Verdict:
     if run is None or attempt is None:
         return stale_attempt(state, command.run_id, command.token)
     assert run.definition is not None, "a run has a definition from its first attempt on"
-    if problem := flaw(command.params, run.definition.task, state.level):
+    task, others = run.definition.task, tuple([(name, "") for name in command.other_names])
+    if problem := flaw(command.params, task, state.level) or flaw(others, task, state.level):
         return Refused(state.index, Refusal.INVALID, problem)
     whole, job = state.runs.get(run.parent, run), state.jobs.get(run.job_uid)
     state.runs[whole.id] = replace(whole, signature_defaults=command.params)
     if job is not None and target_of(job.definition) == target_of(run.definition) != "":
-        state.jobs[job.uid] = _with_defaults(state, job, command.params)
+        state.jobs[job.uid] = _with_defaults(state, job, command.params, command.other_names)
     state.touch(run.job_uid)
     return Done(state.index)
 
 
 def without_outdated_defaults(state: ClusterState, job: Job, before: Definition) -> Job:
     """Return an edited job without the defaults of a function that it no longer has."""
-    return job if target_of(job.definition) == target_of(before) else _with_defaults(state, job, ())
+    return job if target_of(job.definition) == target_of(before) else _with_defaults(state, job, (), ())
 
 
-def _with_defaults(state: ClusterState, job: Job, params: Params) -> Job:
+def _with_defaults(state: ClusterState, job: Job, params: Params, other_names: tuple[str, ...]) -> Job:
     """Return the job with other defaults. The runs that have begun keep the earlier ones."""
-    if params == job.signature_defaults:
+    if (params, other_names) == (job.signature_defaults, job.signature_names):
         return job
     for run in live_runs(state, job.uid):
         if run.definition is not None and run.signature_defaults is None:
             state.runs[run.id] = replace(run, signature_defaults=job.signature_defaults)
-    return replace(job, signature_defaults=params)
+    return replace(job, signature_defaults=params, signature_names=other_names)

@@ -193,13 +193,15 @@ class AttemptFinished(Command):
     retry_after_ms: int = since(6, default=0)
 
 
-@command("report_defaults", since=6, is_data=True, bounds=PARAMS)
+@command("report_defaults", since=6, is_data=True, bounds=PARAMS | {"other_names": PARAMS["params"]})
 class ReportDefaults(Command):
     """Report the defaults in the signature of the function that a live attempt is about to call."""
 
     run_id: str
     token: int
     params: tuple[tuple[str, str], ...]
+    #: The parameters that pass on no default.
+    other_names: tuple[str, ...] = ()
 
 
 @command("checkpoint", since=2, is_data=True, bounds={"data": Bound(CHECKPOINT_BYTES_MAX, "bytes")})

@@ -232,6 +232,8 @@ class Job:
     returned_ms: int = since(6, default=0)
     #: As an attempt has last reported them; see `queries.signature_defaults`. They are no part of a revision.
     signature_defaults: tuple[tuple[str, str], ...] = since(6, default=())
+    #: The other parameters of that signature.
+    signature_names: tuple[str, ...] = since(6, default=())
 
     @property
     def key(self) -> str:

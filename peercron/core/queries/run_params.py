@@ -107,7 +107,8 @@ def _given_to_step(state: ClusterState, flow: Flow, job: Job) -> Params:
     first, own = state.jobs.get(flow.job_uid), only_declared(job.definition, flow.params)
     if first is None or own == flow.params:
         return own
-    names = [*names_of(first.definition), *dict(signature_defaults(state, first, find_run(state, flow.id)))]
+    defaults = signature_defaults(state, first, find_run(state, flow.id))
+    names = [*names_of(first.definition), *dict(defaults), *first.signature_names]
     of_first = set(map(variable, names)) if first.uid != job.uid else set()
     return tuple([pair for pair in flow.params if pair in own or variable(pair[0]) not in of_first])
 

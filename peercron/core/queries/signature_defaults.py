@@ -30,7 +30,7 @@ def variables_for_report(state: ClusterState, run: Run, definition: Definition) 
     job, whole = state.jobs.get(run.job_uid), state.runs.get(run.parent, run)
     if job is None or definition.mode is Mode.SLICE or not _passes_on(state, job, whole):
         return {}
-    known = {KNOWN_DEFAULTS: digest_of(signature_defaults(state, job, whole))}
+    known = {KNOWN_DEFAULTS: digest_of(signature_defaults(state, job, whole), job.signature_names)}
     return known | {HAS_LATER_STEPS: "1"} if job.key in state.followers else known
 
 

@@ -272,10 +272,12 @@ class DefaultsBody(JsonObject):
     """The defaults in the signature of an attempt's Python function.
 
     token: fencing token of the attempt
+    other_names: the parameters that pass on no default
     """
 
     token: int
     params: dict[str, str]
+    other_names: tuple[str, ...] = ()
 
 
 @final

@@ -51,7 +51,7 @@ SAMPLES: tuple[Any, ...] = (
     AcquireLock("default", "l", CLAIM),
     OpenClient("batch", 30_000),
     Checkpoint("none", 1, b"{}"),
-    ReportDefaults("none", 1, (("db", "prod"),)),
+    ReportDefaults("none", 1, (("db", "prod"),), ("day",)),
     RunJob("default/hello"),
     CallHook("default/hello"),
     StagePayload(0, 0, b"{}"),

@@ -453,5 +453,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     RecordSuccesses((Success("12/2000", 2_000), Success("13/e9", 2_500, "12/m7"))),
     PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(script="date\n", script_name="a.sh"))),
     ReviewBackfill("12/m17", 21, ((1, "left out"),)),
-    ReportDefaults("12/2000", 77, (("db", "prod"),)),
+    ReportDefaults("12/2000", 77, (("db", "prod"),), ("day",)),
 )

@@ -251,9 +251,12 @@ async def report_defaults(request: web.Request, _: NoQuery) -> api.DefaultsTaken
     token, params = as_integer(body.get("token")), body.get("params")
     if type(token) is not int or not isinstance(params, dict) or not all(type(each) is str for each in params.values()):
         raise ConfigError([Problem("", "must be an object with `token` (a whole number) and `params` (texts by name)")])
+    names = body.get("other_names", [])
+    if not isinstance(names, list) or not all(type(each) is str for each in names):
+        raise ConfigError([Problem("other_names", "must be a list of texts")])
     await catch_up_for_attempt(request)
     run_id = authenticate_attempt(request, request.match_info["id"], token)
-    await commit(request, ReportDefaults(run_id, token, tuple(params.items())))
+    await commit(request, ReportDefaults(run_id, token, tuple(params.items()), tuple(names)))
     return {"run": run_id}
 
 
