@@ -100,10 +100,11 @@ class SurvivingMember:
         if not exists(path / IDENTITY) and not is_being_replaced(path):
             raise DataDirError(f"{path} is not the data directory of a member: it has no identity.json")
         self._data_dir = DataDir(path)
+        self._log_disk: FolderDisk | None = None
         try:
             finish_replacement(path)
             self._identity = self._member()
-            disk = self._disk()
+            self._log_disk = disk = self._disk()
             self._journal = open_journal(disk, self._identity)
             self._replica = self._open(SnapshotStore(disk))
         except DAMAGE as error:
@@ -151,6 +152,8 @@ class SurvivingMember:
         journal.flush()
 
     def close(self) -> None:
+        if self._log_disk is not None:
+            self._log_disk.close()
         restore_owner(self._data_dir.path)
         self._data_dir.close()
 

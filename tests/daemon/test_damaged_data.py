@@ -40,6 +40,7 @@ from peercron.system.config.service_steps import Installation, service_steps
 from peercron.system.config.settings import Settings, load
 from peercron.system.config.timeouts import PROFILES
 from tests.daemon.test_recovery import content, recover
+from tests.open_resources import AFTER_TEST
 from tests.sim.simulated_disk import Crash
 
 A, B, C = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"
@@ -54,6 +55,7 @@ class Member:
         with closing(DataDir(path)) as data:
             data.next_session(data.identify("peercron", A, peers, lambda: "cafe"))
         self.disk = FolderDisk(path / "log")
+        AFTER_TEST.callback(self.disk.close)
         self.journal = Journal(self.disk, founding(self.configuration))
         self.journal.setCurrentTerm(1, A)
         self.machine.configured(self.configuration)

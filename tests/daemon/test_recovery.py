@@ -31,6 +31,7 @@ from peercron.formats.wire.untyped_msgpack import pack
 from peercron.node.data_dir import DataDir, cluster_name
 from peercron.node.state_machine import StateMachine
 from peercron.system.config.timeouts import PROFILES
+from tests.open_resources import AFTER_TEST
 
 PEERS = ("a:1", "b:1", "c:1")
 SEATS = tuple(Seat(peer, peer[0], peer) for peer in PEERS)
@@ -63,6 +64,7 @@ def restarted(path: Path, machine: StateMachine | None = None) -> tuple[Replica,
     """Start the member, and let 20 s pass without any other member."""
     machine = machine or StateMachine("a:1")
     disk = FolderDisk(path / "log")
+    AFTER_TEST.callback(disk.close)
     replica = Replica("a:1", LogStorage(Journal(disk), SnapshotStore(disk)), machine, LAN, random.Random(1), 100.0)
     for turn in range(20):
         replica.step(101.0 + turn, 1_000)
@@ -201,3 +203,10 @@ def test_the_confirmed_name_founds_the_new_cluster(survivor: Path) -> None:
     found = SurvivingMember(survivor)
     assert found.findings.recoveries == 1
     found.close()
+
+
+def test_a_closed_survivor_has_no_file_of_its_log_open(survivor: Path) -> None:
+    found = SurvivingMember(survivor)
+    found.force_new_cluster()
+    found.close()
+    assert [each for each in Path("/proc/self/fd").iterdir() if each.resolve().is_relative_to(survivor)] == []

@@ -23,6 +23,7 @@ from peercron.core.queries.runs import entries_of, recent_runs
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.state_machine import StateMachine
 from tests.consensus.replica_harness import Timing
+from tests.open_resources import AFTER_TEST
 
 FOLDER = Path(__file__).parent / "fixtures"
 #: The releases that have a fixture, the oldest first.
@@ -65,6 +66,7 @@ class Member:
     def __init__(self, folder: Path, now_s: float) -> None:
         self.id = str(json.loads((folder / "identity.json").read_text())["member"])
         disk = FolderDisk(folder / "log", durable=False)
+        AFTER_TEST.callback(disk.close)
         self.machine = StateMachine(self.id)
         self.journal = Journal(disk)
         #: (first, last) index of the journal before anything is added.
