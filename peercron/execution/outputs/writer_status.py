@@ -15,9 +15,16 @@ import zlib
 from contextlib import suppress
 from typing import Final
 
-if sys.platform == "linux":
+try:
     import fcntl
+except ImportError:  # applications import this module on every system
+    _HAS_LOCKS = False
+else:
+    _HAS_LOCKS = sys.platform == "linux"
 
+#: A Python that was built for an old C library lacks these names. The numbers are the same on all processors.
+_F_OFD_GETLK: Final = 36
+_F_OFD_SETLK: Final = 37
 #: The fields of `struct flock`: type, whence, start, length and pid.
 _LOCK: Final = struct.Struct("hhqqi4x")
 _RANGE_BYTES: Final = 1 << 30
@@ -42,22 +49,22 @@ class WriterStatus:
             self._folder = None
 
     def _hold(self, *, start: int, length: int) -> None:
-        if sys.platform == "linux":
+        if _HAS_LOCKS:
             with suppress(OSError):
                 if self._folder is None:
                     self._folder = _open_data_dir(self._path)
                 lock = _LOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, _range_of(self._path) + start, length, 0)
-                fcntl.fcntl(self._folder, fcntl.F_OFD_SETLK, lock)
+                fcntl.fcntl(self._folder, _F_OFD_SETLK, lock)
 
 
 def written_segments(path: str) -> int | None:
     """Return how many segments the writer of an output has begun. None: it has failed. Raises OSError."""
-    if sys.platform != "linux":
+    if not _HAS_LOCKS:
         raise OSError(errno.ENOTSUP, os.strerror(errno.ENOTSUP))
     folder, first = _open_data_dir(path), _range_of(path)
     try:
         asked = _LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, first, _RANGE_BYTES, 0)
-        kind, _, start, length, _ = _LOCK.unpack(fcntl.fcntl(folder, fcntl.F_OFD_GETLK, asked))
+        kind, _, start, length, _ = _LOCK.unpack(fcntl.fcntl(folder, _F_OFD_GETLK, asked))
     finally:
         os.close(folder)
     return 0 if kind == fcntl.F_UNLCK else None if start == first else int(length)  # the kernel joins the two locks
