@@ -28,6 +28,7 @@ from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Recovery, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
+from peercron.core.model.rates import Rate
 from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.revisions import Revision
 from peercron.core.model.rewinds import Rewind
@@ -333,6 +334,10 @@ class ClusterState:
     returnable_weight: int = since(6, default=0)
     #: `resource_key` -> owner of the calendar, pool or channel (absent: it has none).
     resource_owners: dict[str, str] = since(6, default_factory=dict)
+    #: Pool -> its rate (absent: it has none).
+    pool_rates: dict[str, Rate] = since(6, default_factory=dict)
+    #: Pool with a rate -> consecutive number -> when a start was recorded, oldest first. See `queries.pool_rates`.
+    pool_starts: dict[str, dict[int, int]] = since(6, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

@@ -174,6 +174,9 @@ SCHEDULE_DATE_MS_MAX = 221_845_392_000_000 - 1
 EXIT_CODE_MAX = 255
 POOLS_MAX = 1_000
 POOL_SIZE_MAX = 100_000
+#: The largest number of starts in the rate of a pool, and its longest period.
+RATE_COUNT_MAX = 10_000
+RATE_PERIOD_MS_MAX = 86_400_000
 #: Maximum number of access tokens, and the longest lifetime (ten years) of a token that expires.
 TOKENS_MAX = 1_000
 TOKEN_MS_MAX = 3_660 * 24 * 3_600_000
@@ -420,6 +423,9 @@ PERMITS_MAX = 10_000
 LOCK_DELAY_MS = 500
 #: Longest lock delay that a client can choose.
 LOCK_DELAY_MS_MAX = 3_600_000
+#: With `lock_per`: the length of the digest that replaces a value, and the longest name that leaves room for it.
+LOCK_DIGEST_LENGTH = 32
+LOCK_PREFIX_LENGTH_MAX = NAME_LENGTH_MAX - len(".") - LOCK_DIGEST_LENGTH
 #: Deadlock detection gives up after it has examined this many waits, so it may miss a deadlock. The requests in such a
 #: deadlock wait until they time out.
 DEADLOCK_WAITS_MAX = 20_000

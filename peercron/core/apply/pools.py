@@ -10,13 +10,14 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.limits import POOLS_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.rates import NO_RATE, Rate, format_rate
 from peercron.core.model.resources import DeclaredPool, resource_key
 from peercron.core.model.runs import Run
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
 from peercron.core.queries.capacity import job_full, pool_full, pool_use
 from peercron.core.queries.retries import start_delay
-from peercron.core.validation.resources import flaw_of_size
+from peercron.core.validation.resources import flaw_of_rate, flaw_of_size
 
 
 @applies(SetPool)
@@ -27,17 +28,22 @@ def set_pool(state: ClusterState, command: SetPool) -> Verdict:
     exists = command.name in state.pools
     if refused := refusal_of_existence(state, "pool", command.name, if_exists=command.if_exists, exists=exists):
         return refused
-    if problem := flaw_of_size(command.size):
+    rate = None if command.rate == NO_RATE else command.rate or state.pool_rates.get(command.name)
+    if problem := flaw_of_size(command.size) or flaw_of_rate(rate):
         return Refused(state.index, Refusal.INVALID, problem)
     if command.name not in state.pools and len(state.pools) >= POOLS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_pools", POOLS_MAX)
-    store_pool(state, command.name, command.size)
+    store_pool(state, command.name, command.size, rate)
     return Done(state.index, command.size)
 
 
-def store_pool(state: ClusterState, name: str, size: int) -> None:
+def store_pool(state: ClusterState, name: str, size: int, rate: Rate | None) -> None:
     state.pools[name] = size
-    state.record_event("pool", "set", name, size=size)
+    if rate is None:
+        state.pool_rates.pop(name, None)
+    else:
+        state.pool_rates[name] = rate
+    state.record_event("pool", "set", name, size=size, **({"rate": format_rate(rate)} if rate else {}))
     notify_pool_queue(state, name)
 
 
@@ -50,6 +56,7 @@ def delete_pool(state: ClusterState, command: DeletePool) -> Verdict:
     if user is not None:
         return refuse(state.index, Refusal.CONFLICT, "pool_in_use", user, command.name)
     del state.pools[command.name]
+    state.pool_rates.pop(command.name, None)
     state.resource_owners.pop(resource_key(DeclaredPool, command.name), None)
     state.record_event("pool", "deleted", command.name)
     return Done(state.index, command.name)

@@ -51,7 +51,7 @@ def store_resources(state: ClusterState, resources: Sequence[Resource], *, only_
         if isinstance(resource, DeclaredCalendar):
             calendars[resource.name] = resource.rules
         elif isinstance(resource, DeclaredPool):
-            store_pool(state, resource.name, resource.size)
+            store_pool(state, resource.name, resource.size, resource.rate)
         else:
             store_channel(state, resource)
     store_calendars(state, calendars)

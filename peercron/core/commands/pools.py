@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import NAME, Command, command
+from peercron.core.model.rates import Rate
 from peercron.core.stored_format import since
 
 
@@ -17,6 +18,8 @@ class SetPool(Command):
     size: int
     #: Refuse the command (conflict) unless the pool exists (True) or is new (False). None: do not check.
     if_exists: bool | None = since(4, default=None)
+    #: None: the pool keeps its rate. NO_RATE removes it.
+    rate: Rate | None = since(6, default=None)
 
 
 @command("delete_pool", since=2)

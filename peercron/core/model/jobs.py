@@ -22,6 +22,7 @@ from peercron.core.model.policies import (
     Expect,
     Failback,
     FlowPolicy,
+    ForEach,
     Guarantee,
     Keep,
     Losers,
@@ -141,6 +142,12 @@ class Definition:
     keep_result_ms: int | None = since(4, default=None)
     #: All params that the job accepts. Empty: it accepts any.
     declared_params: tuple[DeclaredParam, ...] = since(5, default=())
+    #: Name of the param whose value extends the name of `lock`; see `queries.locks.lock_of`. Empty: none.
+    lock_per: str = since(6, default="")
+    #: Runs with a higher priority come first in the queue of the pool.
+    priority: int = since(6, default=0)
+    #: Mode parallel: as `shards`, but with one shard for each element of a list.
+    for_each: ForEach | None = since(6, default=None)
 
     @property
     def key(self) -> str:

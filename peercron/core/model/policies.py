@@ -225,6 +225,18 @@ class MaxFailures:
         return f"{self.value}%" if self.percent else str(self.value)
 
 
+@dataclass(frozen=True, slots=True)
+class ForEach:
+    """The list in an earlier step's result that has one element for each shard of a run."""
+
+    #: Key of a job in `after`.
+    step: str
+    #: Name of the list in that job's result.
+    result: str
+    #: Name of the param in which a shard gets its element.
+    param: str
+
+
 class Quorum(StrEnum):
     """How many shards of a parallel run must succeed."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.rates import Rate
 from peercron.core.model.task_kinds import Reference
 from peercron.core.stored_format import since, tagged
 from peercron.core.struct_rows import as_struct
@@ -24,6 +25,8 @@ class DeclaredPool:
     name: str
     size: int
     owner: str = since(6, default="")
+    #: None: the pool has no rate.
+    rate: Rate | None = since(6, default=None)
 
 
 @tagged("declared_channel", since=5)

@@ -198,6 +198,8 @@ class Run:
     inherited: tuple[tuple[str, str], ...] | None = since(6, default=None)
     #: See `queries.signature_defaults`. None: those of its job.
     signature_defaults: tuple[tuple[str, str], ...] | None = since(6, default=None)
+    #: With `for_each`: the element of each shard, by its number, as the text of a param. None: there is no such list.
+    elements: tuple[str, ...] | None = since(6, default=None)
 
     @property
     def is_pinned_shard(self) -> bool:

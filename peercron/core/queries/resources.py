@@ -11,7 +11,7 @@ def all_resources(state: ClusterState) -> list[Resource]:
     """Return the calendars, then the pools, then the channels, each in order of name."""
     found: list[Resource] = [
         *(DeclaredCalendar(name, state.calendars[name]) for name in sorted(state.calendars)),
-        *(DeclaredPool(name, state.pools[name]) for name in sorted(state.pools)),
+        *(_pool(state, name) for name in sorted(state.pools)),
         *(_channel(state, name) for name in sorted(state.channels)),
     ]
     return [replace(each, owner=owner_of(state, each)) for each in found]
@@ -28,11 +28,15 @@ def present_resource(state: ClusterState, wanted: Resource) -> Resource | None:
     if isinstance(wanted, DeclaredCalendar):
         return DeclaredCalendar(name, state.calendars[name], owner) if name in state.calendars else None
     if isinstance(wanted, DeclaredPool):
-        return DeclaredPool(name, state.pools[name], owner) if name in state.pools else None
+        return _pool(state, name, owner) if name in state.pools else None
     if name not in state.channels:
         return None
     cluster = None if wanted.cluster is None else name in state.cluster_alerts
     return replace(_channel(state, name), cluster=cluster, owner=owner)
+
+
+def _pool(state: ClusterState, name: str, owner: str = "") -> DeclaredPool:
+    return DeclaredPool(name, state.pools[name], owner, state.pool_rates.get(name))
 
 
 def _channel(state: ClusterState, name: str) -> DeclaredChannel:

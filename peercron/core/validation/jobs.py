@@ -32,12 +32,14 @@ from peercron.core.limits import (
     KEEP_RESULT_MS_MAX,
     LEDGER_KEPT_PER_JOB,
     LIVE_RUNS_PER_JOB_MAX,
+    LOCK_PREFIX_LENGTH_MAX,
     LOST_AFTER_MS_MAX,
     MEMBERS_MAX,
     MEMORY_BYTES_MAX,
     MISFIRE_REPLAY_MAX,
     NAME_LENGTH_MAX,
     OWNER_LENGTH_MAX,
+    PRIORITY_MAX,
     PROCESSES_MAX_MAX,
     RETRIES_MAX,
     SCHEDULE_DATE_MS_MAX,
@@ -53,7 +55,7 @@ from peercron.core.model.policies import SIDE_BY_SIDE, Guarantee, Keep, Mode, On
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger, Trigger, dates_of
 from peercron.core.names import is_valid_job_name, is_valid_name
-from peercron.core.portable_text import is_printable
+from peercron.core.portable_text import is_printable, quoted
 from peercron.core.queries.queue_item_runs import flaw_of_queue
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
@@ -186,6 +188,8 @@ def _flaw_of_policies(definition: Definition, level: int) -> str:
         or flaw_of_queue(definition, level)
         or flaw_of_calendars(definition)
         or _flaw_of_concurrency(definition)
+        or _flaw_of_priority(definition)
+        or _flaw_of_lock_per(definition)
         or _flaw_of_retry(definition, level)
         or _flaw_of_exit_codes(definition)
         or flaw_of_checks(definition.checks, level)
@@ -248,6 +252,31 @@ def _flaw_of_concurrency(definition: Definition) -> str:
     ):
         return coded("invalid_lock_name", definition.lock[:NAME_LENGTH_MAX])
     return ""
+
+
+def _flaw_of_priority(definition: Definition) -> str:
+    if not definition.priority:
+        return ""
+    if definition.mode is Mode.SLICE:
+        return coded("not_in_slices", "priority")
+    if abs(definition.priority) > PRIORITY_MAX:
+        return coded("number_range", "priority", -PRIORITY_MAX, PRIORITY_MAX)
+    return "" if definition.pool else coded("allowed_only_with", "priority", "pool")
+
+
+def _flaw_of_lock_per(definition: Definition) -> str:
+    name = definition.lock_per
+    if not name:
+        return ""
+    if not definition.lock:
+        return coded("allowed_only_with", "lock_per", "lock")
+    if len(definition.lock.partition("/")[2]) > LOCK_PREFIX_LENGTH_MAX:
+        return coded("lock_per_long_name", LOCK_PREFIX_LENGTH_MAX)
+    required = [each.name for each in definition.declared_params if each.required]
+    of_element = [definition.for_each.param] if definition.for_each else []
+    if name in (*dict(definition.params), *required, *of_element):
+        return ""
+    return coded("lock_per_unset", quoted(name[:NAME_LENGTH_MAX], rules.NEWEST))
 
 
 def _flaw_of_dependencies(definition: Definition, level: int) -> str:

@@ -5,7 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from peercron.core import rules
-from peercron.core.limits import CALENDAR_RULES_MAX, CHANNEL_TARGET_LENGTH_MAX, NAME_LENGTH_MAX, POOL_SIZE_MAX
+from peercron.core.limits import (
+    CALENDAR_RULES_MAX,
+    CHANNEL_TARGET_LENGTH_MAX,
+    NAME_LENGTH_MAX,
+    POOL_SIZE_MAX,
+    RATE_COUNT_MAX,
+    RATE_PERIOD_MS_MAX,
+)
+from peercron.core.model.rates import Rate
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
@@ -22,7 +30,7 @@ def flaw_of_resource(resource: Resource, level: int = rules.NEWEST) -> str:
     if isinstance(resource, DeclaredCalendar):
         return flaw_of_rules(resource.rules, level)
     if isinstance(resource, DeclaredPool):
-        return flaw_of_size(resource.size)
+        return flaw_of_size(resource.size) or flaw_of_rate(resource.rate)
     return flaw_of_address(resource, level) or flaw_of_delivery(resource, level)
 
 
@@ -35,6 +43,12 @@ def flaw_of_rules(days: Sequence[str], level: int) -> str:
 
 def flaw_of_size(size: int) -> str:
     return "" if 0 <= size <= POOL_SIZE_MAX else coded("pool_size_range", POOL_SIZE_MAX)
+
+
+def flaw_of_rate(rate: Rate | None) -> str:
+    if rate is None or (1 <= rate.count <= RATE_COUNT_MAX and 1 <= rate.period_ms <= RATE_PERIOD_MS_MAX):
+        return ""
+    return coded("rate_range", RATE_COUNT_MAX)
 
 
 def flaw_of_address(channel: DeclaredChannel, level: int) -> str:

@@ -126,6 +126,7 @@ from peercron.core.model.joins import Pairing
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.params import DeclaredParam
+from peercron.core.model.rates import Rate
 from peercron.core.model.repairs import Success
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
@@ -446,6 +447,7 @@ COMMANDS: tuple[commands.Command, ...] = (
     AttemptFinished("12/2000", 77, AttemptState.FAILED, 2_500, 1, "RetryLater", retry_after_ms=90_000),
     PutJob(CALL, minds_owner=True),
     ApplyJobs((), resources=(DeclaredPool("db", 3, "ops"),), is_file=True, take_over=True),
+    SetPool("api", 10, rate=Rate(14, 1_000)),
     AdoptJobs("f1", 3, is_file=True, take_over=True),
     PutJob(CALL, paused=True, status=JobStatus(is_paused_by_hand=True)),
     MoveCalls("default", "mail", "default/send-mail"),

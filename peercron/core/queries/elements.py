@@ -1,0 +1,15 @@
+"""Runs of a job with `for_each`: they have one shard for each element of a list."""
+
+from __future__ import annotations
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.params import Params, merged
+from peercron.core.model.runs import Run
+
+
+def params_with_element(state: ClusterState, run: Run) -> Params:
+    """Return the params of a live run. Those of a shard include its element."""
+    parent = state.runs.get(run.parent)
+    if parent is None or not parent.elements or run.definition is None or run.definition.for_each is None:
+        return run.params
+    return merged(run.params, ((run.definition.for_each.param, parent.elements[run.shard]),))
