@@ -67,6 +67,9 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
         or (isinstance(value, list | tuple) and all(isinstance(each, str) for each in value))
     ),
     "max_failures": lambda value: type(value) is int or (isinstance(value, str) and value.endswith("%")),
+    "priority": lambda value: isinstance(value, int) and not isinstance(value, bool),
+    "lock_per": lambda value: isinstance(value, str),
+    "for_each": lambda value: isinstance(value, dict) and not {"step", "result", "param"}.isdisjoint(value),
 }
 #: Further values of LATER_KEYS that count as keywords of a decorator, which has no attributes of its own.
 _LATER_KEYWORDS: Final[dict[str, Callable[[Any], bool]]] = {
@@ -97,8 +100,16 @@ _FORMS: Final = {
     "shards": "a whole number",
     "workers": 'a list of groups of workers; concurrency={"per_node": 4} sets the runs at a time',
     "max_failures": 'a whole number, or like "10%"',
+    "priority": "a whole number",
+    "lock_per": "the name of a param",
+    "for_each": 'like {"step": "list", "result": "files", "param": "file"}',
 }
 _PARALLEL_KEYS: Final = ("max_failures", "shards")
+#: Key -> the key without which it has no effect, and what to write then.
+_NEEDED_KEYS: Final = {
+    "priority": ("pool", f'it needs pool="NAME"; or {ADVICE["at_front"]}'),
+    "lock_per": ("lock", 'it needs lock="NAME"'),
+}
 _KEYS: Final = tuple(JobKeys.__annotations__)
 #: A name that is this similar to a key is refused as its typo. A less similar one only gets a hint.
 TYPO_SIMILARITY, HINT_SIMILARITY = 0.85, 0.8
@@ -152,9 +163,15 @@ def _why_no_effect(kind: type[Job], name: str) -> str:
     if _is_set(kind, name):
         is_idle = kind.in_process is True and name in (*OWN_PROCESS_KEYS, "env_file")
         return "it needs a process of the job's own; leave out in_process=True" if is_idle else ""
-    if name in _PARALLEL_KEYS and getattr(kind, "mode", None) != "parallel":
+    return _unmet_need(kind, name) or (f"it must be {_FORMS[name]}" if name in _FORMS else "")
+
+
+def _unmet_need(kind: type[Job], key: str) -> str:
+    """Return which other key the job must have for this one to take effect, or "" if it lacks none."""
+    if key in _PARALLEL_KEYS and getattr(kind, "mode", None) != "parallel" and not _is_set(kind, "for_each"):
         return 'it needs mode="parallel"'
-    return f"it must be {_FORMS[name]}" if name in _FORMS else ""
+    needed, advice = _NEEDED_KEYS.get(key, ("", ""))
+    return advice if needed and not (_is_set(kind, needed) and getattr(kind, needed)) else ""
 
 
 def _is_set(kind: type[Job], key: str) -> bool:
@@ -162,7 +179,8 @@ def _is_set(kind: type[Job], key: str) -> bool:
     value, is_keyword = getattr(kind, key, None), key in _keywords(kind)
     if value is None or (not is_keyword and _is_method(inspect.getattr_static(kind, key, None))):
         return False
-    if key in _PARALLEL_KEYS and getattr(kind, "mode", None) != "parallel":
+    # An older class may have a number `priority`, such as that of the mails that its methods send.
+    if _unmet_need(kind, key) or (key == "priority" and key not in _meant_as_keys(kind)):
         return False
     if key not in LATER_KEYS or LATER_KEYS[key](value):
         return True

@@ -25,6 +25,12 @@ class ConcurrencyKeys(TypedDict, total=False):
     per_job: int
 
 
+class ForEachKeys(TypedDict):
+    step: str
+    result: str
+    param: str
+
+
 class OnceKeys(TypedDict, total=False):
     """All of `JobKeys` but `at`, which is a parameter of `once`."""
 
@@ -83,7 +89,9 @@ class OnceKeys(TypedDict, total=False):
     mailfrom: str
     concurrency: ConcurrencyKeys
     pool: str
+    priority: int
     lock: str
+    lock_per: str
     queue: str
     calendar: Table
     where: str
@@ -93,6 +101,7 @@ class OnceKeys(TypedDict, total=False):
     sync: bool
     quorum: str
     shards: int
+    for_each: ForEachKeys
     max_failures: int | str
     paused: bool
 

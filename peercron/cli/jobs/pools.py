@@ -19,6 +19,7 @@ _COLUMNS: tuple[Column[Pool], ...] = (
     Column("SIZE", lambda row: str(row["size"])),
     Column("USED", lambda row: str(row["used"])),
     Column("WAITING", lambda row: str(len(row["waiting"])), priority=1),
+    Column("RATE", lambda row: row.get("rate", "–")),
     Column("NEXT", lambda row: row["waiting"][0] if row["waiting"] else "–", wide=True),
 )
 pool = table_group(
@@ -32,11 +33,17 @@ pool = table_group(
 @pool.command("set")
 @named("name")
 @click.argument("size", type=click.IntRange(0))
+@click.option(
+    "--rate",
+    metavar="RATE",
+    help="How many attempts may start in any period, like 14/s or 100/15m. `none` removes the rate. Default: no change.",
+)
 @common()
-def set_pool(name: str, size: int) -> None:
-    """Create a pool, or change its size. With size 0 no run of the pool starts."""
+def set_pool(name: str, size: int, rate: str | None) -> None:
+    """Create a pool, or change its size or rate. With size 0 no run of the pool starts."""
     from peercron.formats.api import pools_and_calendars as api
 
-    options, body = options_of(), api.PoolBody(size)
+    options, body = options_of(), api.PoolBody(size, rate)
     row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
-    print_record(options, row, [("pool", f"{name}: {row['used']} of {row['size']} used")])
+    limit = f", rate {row['rate']}" if "rate" in row else ""
+    print_record(options, row, [("pool", f"{name}: {row['used']} of {row['size']} used{limit}")])

@@ -5,12 +5,14 @@ from typing import Annotated, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.limits import CALENDAR_RULES_MAX, POOL_SIZE_MAX
+from peercron.core.model.rates import RATE_FORM, parse_rate
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.calendars import WEEKDAYS
 from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
-from peercron.formats.api.field_types import DATE, MONTH_DAY, Count, JsonObject, must_be
+from peercron.formats.api.field_types import DATE, MONTH_DAY, Count, JsonObject, must_be, parsed_by
 
 _Size = Annotated[int, Meta(ge=0, le=POOL_SIZE_MAX, description="0: nothing runs")]
+_Rate = Annotated[str, Meta(pattern="^(none|[0-9]{1,5}/[0-9a-z.]+)$", examples=["14/s"])]
 _Day = Annotated[str, Meta(pattern=rf"^({DATE}(\.\.{DATE})?|{MONTH_DAY}|{'|'.join(WEEKDAYS)})$")]
 _Days = Annotated[
     list[_Day],
@@ -30,10 +32,21 @@ def _is_list_of_texts(given: object) -> bool:
     return isinstance(given, list) and all(isinstance(day, str) for day in given)
 
 
-class PoolBody(JsonObject):
-    """How many attempts of the pool's jobs may run at the same time."""
+def _checked_rate(given: object) -> str:
+    if not isinstance(given, str):
+        raise ValueError(f'must be {RATE_FORM}, or "none"')
+    parse_rate(given)
+    return given
+
+
+class PoolBody(JsonObject, omit_defaults=True):
+    """How many attempts of the pool's jobs may run at the same time, and how many may start in any period.
+
+    rate: like 14/s or 100/15m; none: remove the rate; missing: the pool keeps its rate
+    """
 
     size: Annotated[_Size, must_be(f"a whole number from 0 (nothing runs) to {POOL_SIZE_MAX}", _is_size)]
+    rate: Annotated[_Rate, parsed_by(_checked_rate)] | None = None
 
 
 class Pool(TypedDict):
@@ -41,12 +54,14 @@ class Pool(TypedDict):
 
     used: number of its live attempts
     waiting: ids of the runs that wait for the pool, the next one first
+    rate: how many attempts may start in any period; missing: any number
     """
 
     name: str
     size: _Size
     used: Count
     waiting: list[str]
+    rate: NotRequired[_Rate]
 
 
 class PoolList(TypedDict):

@@ -20,6 +20,11 @@ _SAME_VALUES = ("failback", "losers", "count", "order", "sync", "quorum", "shard
 _SHARE = re.compile(r"([0-9]{1,3}) ?%")
 
 
+def with_implied_mode(table: dict[str, object]) -> dict[str, object]:
+    """Return the table of a job with the mode that its `for_each` implies, unless it names a mode itself."""
+    return table if table.get("for_each") is None else {"mode": Mode.PARALLEL.value} | table
+
+
 def read_mode(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
     """Return the fields of the definition that describe the mode."""
     for key, mode in MODE_KEYS.items():

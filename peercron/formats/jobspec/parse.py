@@ -21,7 +21,7 @@ from peercron.core.validation.jobs import flaw
 from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.health_checks import read_checks
-from peercron.formats.jobspec.modes import read_mode
+from peercron.formats.jobspec.modes import read_mode, with_implied_mode
 from peercron.formats.jobspec.moved_from import read_moved_from
 from peercron.formats.jobspec.params import overridden, without_required
 from peercron.formats.jobspec.policies import read_policies
@@ -164,7 +164,7 @@ def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool =
     if not isinstance(table, dict):
         raise ConfigError([Problem(path, "must be a table")])
     problems = _Problems(path)
-    job, problems.found = convert(table, JobTable, path)
+    job, problems.found = convert(with_implied_mode(table), JobTable, path)
     if job is None:
         raise ConfigError(problems.found)
     definition, status = _definition(job, owner, problems), read_status(job, problems)
@@ -287,6 +287,7 @@ def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
     if not found and isinstance(defaults, dict):
         # Check the values here, once. Otherwise each job would report the same problem.
         job = {"name": "x", "schedule": "0 0 * * *", "shell": "x"} | _mode_that_allows(defaults) | defaults
+        job |= {"pool": "x"} if "priority" in defaults and not defaults.get("pool") else {}
         job |= {"params": without_required(defaults["params"])} if "params" in defaults else {}
         try:
             read_job(job, path="defaults")
@@ -308,6 +309,7 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
     """Return the table of a job, completed with the defaults that are allowed for this kind of job."""
     if not isinstance(table, dict):
         return table
+    table = with_implied_mode(table)
     schedule = table.get("schedule", EVERY_PREFIX)
     skipped = {"dst"} if isinstance(schedule, str) and schedule.lower().startswith(EVERY_PREFIX) else set()
     skipped |= {"timezone", "jitter", "calendar"} if not set(TIME_KEYS) & table.keys() else set()
@@ -317,6 +319,8 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
     mode = respelled("mode", mode, Mode) if mode else Mode.SINGLE
     # `flow` is a setting for the first job of a flow, so a job with `after` does not get it from [defaults].
     skipped |= {"flow"} if "after" in table else set()
+    has_pool = table.get("pool", defaults.get("pool"))
+    skipped |= {"priority"} if not has_pool or mode == Mode.SLICE else set()
     skipped |= {key for key, needed in DEFAULTS_OF_MODE.items() if mode != needed}
     skipped |= {key for key, tasks in KEYS_OF_TASKS.items() if not set(tasks) & table.keys()}
     skipped |= defaults.keys() - FIELDS_OF_APPLICATION_JOBS if "application" in table else set()

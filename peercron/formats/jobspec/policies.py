@@ -8,7 +8,7 @@ from unicodedata import normalize
 from peercron.core import limits
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Definition
-from peercron.core.model.policies import Backoff, Concurrency, Expect, FlowPolicy, Keep, Misfire, Notify, Retry
+from peercron.core.model.policies import Backoff, Concurrency, Expect, FlowPolicy, ForEach, Keep, Misfire, Notify, Retry
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
 from peercron.formats.jobspec.exit_codes import read_exit_codes, render_exit_codes
 from peercron.formats.jobspec.params import read_job_params, render_params
@@ -32,7 +32,8 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
         "misfire": _misfire(table, add_problem),
         "retry": _retry(table.retry, add_problem),
         "jitter_ms": _jitter_ms(table, add_problem),
-        "after": tuple(normalize("NFC", name if "/" in name else f"{table.namespace}/{name}") for name in table.after),
+        "after": tuple(_job_key(table, name) for name in table.after),
+        "for_each": _for_each(table),
         "require": table.require or DEFAULTS.require,
         "flow": FlowPolicy(table.flow.overlap, duration_ms("flow.within", table.flow.within, add_problem)),
         "notify": Notify(
@@ -52,7 +53,9 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
         "mailfrom": table.mailfrom or "",
         "concurrency": Concurrency(table.concurrency.per_node or int(bool(table.queue)), table.concurrency.per_job),
         "pool": table.pool or "",
+        "priority": table.priority,
         "lock": _lock(table.lock or ""),
+        "lock_per": table.lock_per or "",
         "queue": _queue(table),
         "include": table.calendar.include,
         "exclude": table.calendar.exclude,
@@ -69,6 +72,9 @@ def render_policies(definition: Definition) -> dict[str, Any]:
         table["misfire"] = misfire
     if definition.after:
         table["after"] = [key.removeprefix(f"{definition.namespace}/") for key in definition.after]
+    if (each := definition.for_each) is not None:
+        step = each.step.removeprefix(f"{definition.namespace}/")
+        table["for_each"] = {"step": step, "result": each.result, "param": each.param}
     if definition.require is not DEFAULTS.require:
         table["require"] = definition.require.value
     if flow := _render_flow(definition.flow):
@@ -85,8 +91,7 @@ def render_policies(definition: Definition) -> dict[str, Any]:
     maxima = {key: most for key in ("per_node", "per_job") if (most := getattr(definition.concurrency, key))}
     table |= {"concurrency": maxima} if maxima else {}
     table |= _render_calendars(definition) | render_exit_codes(definition.exit_codes)
-    table |= {"pool": definition.pool} if definition.pool else {}
-    table |= {"lock": definition.lock} if definition.lock else {}
+    table |= {key: value for key in ("pool", "priority", "lock", "lock_per") if (value := getattr(definition, key))}
     if definition.queue:
         table["queue"] = definition.queue.removeprefix(f"{definition.namespace}/")
     table |= render_params(definition)
@@ -101,6 +106,16 @@ def _render_calendars(definition: Definition) -> dict[str, Any]:
     table: dict[str, Any] = {key: list(names) for key in ("include", "exclude") if (names := getattr(definition, key))}
     table |= {"move": definition.move.value} if definition.move is not None else {}
     return {"calendar": table} if table else {}
+
+
+def _job_key(table: JobTable, name: str) -> str:
+    """Return the key of another job. A name without a namespace belongs to the namespace of this job."""
+    return normalize("NFC", name if "/" in name else f"{table.namespace}/{name}")
+
+
+def _for_each(table: JobTable) -> ForEach | None:
+    given = table.for_each
+    return None if given is None else ForEach(_job_key(table, given.step), given.result, given.param)
 
 
 def _queue(table: JobTable) -> str:

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 
 from peercron.core import limits
 from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.rates import NO_RATE, Rate, format_rate, parse_rate
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
@@ -56,6 +57,9 @@ class PoolEntry(Table):
         int,
         Key("how many attempts may run at a time; 0: none", limits={"minimum": 0, "maximum": limits.POOL_SIZE_MAX}),
     ]
+    rate: Annotated[
+        str | None, Key("how many attempts may start in any period, like `14/s` or `100/15m`; missing: any number")
+    ] = None
     if_missing: _IfMissing = False
     owner: _Owner = None
 
@@ -143,7 +147,7 @@ def _read_resource(table: object, kind: type[Table], path: str, owner: str) -> R
     if isinstance(entry, CalendarEntry):
         resource = DeclaredCalendar(entry.name, entry.days)
     elif isinstance(entry, PoolEntry):
-        resource = DeclaredPool(entry.name, entry.size)
+        resource = DeclaredPool(entry.name, entry.size, rate=_read_rate(entry.rate, add_problem))
     elif isinstance(entry, ChannelEntry):
         resource = read_channel(entry, add_problem)
     if isinstance(own := table.get("owner"), str) and len(owner := own) > limits.NAME_LENGTH_MAX:
@@ -154,6 +158,15 @@ def _read_resource(table: object, kind: type[Table], path: str, owner: str) -> R
     if problems:
         raise ConfigError(problems)
     return replace(resource, owner=owner)
+
+
+def _read_rate(text: str | None, add_problem: AddProblem) -> Rate | None:
+    try:
+        rate = NO_RATE if text is None else parse_rate(text)
+    except ValueError as error:
+        add_problem("rate", str(error))
+        return None
+    return None if rate == NO_RATE else rate
 
 
 def read_channel(entry: ChannelEntry, add_problem: AddProblem) -> DeclaredChannel:
@@ -211,7 +224,8 @@ def _render_settings(resource: Resource) -> dict[str, Any]:
     if isinstance(resource, DeclaredCalendar):
         return {"name": resource.name, "days": list(resource.rules)}
     if isinstance(resource, DeclaredPool):
-        return {"name": resource.name, "size": resource.size}
+        rate = {"rate": format_rate(resource.rate)} if resource.rate else {}
+        return {"name": resource.name, "size": resource.size} | rate
     table: dict[str, Any] = {"name": resource.name, "kind": str(resource.kind)}
     table |= {key: text for key in _CHANNEL_TEXTS if (text := getattr(resource, key))}
     table |= {"token": render_reference(resource.token)} if resource.token is not None else {}

@@ -34,6 +34,7 @@ from peercron.core.model.policies import (
     Require,
     RetryOn,
 )
+from peercron.core.model.rates import RATE_FORM
 from peercron.core.model.task_kinds import Background
 from peercron.core.model.triggers import DstGap, DstOverlap
 from peercron.errors import Problem
@@ -152,6 +153,14 @@ class ExitCodesTable(Table):
 class ConcurrencyTable(Table):
     per_node: Annotated[int, Key("attempts of the job at a time on one node", limits={"minimum": 0})] = 0
     per_job: Annotated[int, Key("attempts of the job at a time on all nodes", limits={"minimum": 0})] = 0
+
+
+class ForEachTable(Table):
+    """The list in an earlier step's result. A run has one part for each of its elements."""
+
+    step: Annotated[str, Key("the job whose result has the list; it must be in `after`")]
+    result: Annotated[str, Key("the name of the list in that result")]
+    param: Annotated[str, Key("the param in which each part gets its element")]
 
 
 class TcpTable(Table):
@@ -611,9 +620,19 @@ class JobTable(Table):
         default_factory=ConcurrencyTable
     )
     pool: Annotated[str | None, Key("the pool that limits how many attempts run at the same time")] = None
+    priority: Annotated[
+        int,
+        Key(
+            "with `pool`: runs with a higher priority get their place first",
+            limits={"minimum": -limits.PRIORITY_MAX, "maximum": limits.PRIORITY_MAX},
+        ),
+    ] = 0
     lock: Annotated[str | None, Key("lock that each attempt holds; a run waits for it", form="name_in_namespace")] = (
         None
     )
+    lock_per: Annotated[
+        str | None, Key("with `lock`: a param; each of its values has its own lock, LOCK.VALUE", in_defaults=False)
+    ] = None
     queue: Annotated[
         str | None,
         Key(
@@ -667,6 +686,14 @@ class JobTable(Table):
         Key(
             "in mode parallel: split each run into this many parts, which any node may take",
             limits={"minimum": 1, "maximum": limits.SHARDS_MAX},
+            mode=Mode.PARALLEL,
+            in_defaults=False,
+        ),
+    ] = None
+    for_each: Annotated[
+        ForEachTable | None,
+        Key(
+            "split each run into one part for each element of an earlier step's result; implies mode parallel",
             mode=Mode.PARALLEL,
             in_defaults=False,
         ),
@@ -818,6 +845,10 @@ def _message(text: str, key: str, value: object, table: type[Table]) -> str:
         return f'must be a table: {{include = ["{value:.80}"]}} or {{exclude = ["{value:.80}"]}}'
     if key == "concurrency" and isinstance(value, int):
         return f"must be a table: {{per_node = {value}}} or {{per_job = {value}}}"
+    if key == "for_each":
+        return 'must be a table like {step = "list", result = "files", param = "file"}'
+    if key == "rate":
+        return f"must be {RATE_FORM}"
     if found := _WRONG_TYPE.fullmatch(text):
         accepted = [_TYPE_NAMES.get(name, name) for name in found[1].split(" | ") if name != "null"]
         return f"must be {' or '.join(accepted)}; got {_TYPE_NAMES.get(found[2], found[2])}"

@@ -40,6 +40,10 @@ _SYNONYMS = {
     "not_before": ("start_date", "start", "starts", "first_date", "from", "valid_from", "start_at", "start_time"),
     "not_after": ("end_date", "end", "ends", "last_date", "until", "valid_until", "end_at", "end_time", "expires"),
     "exit_codes = {success = [24]}": ("success_codes", "success_exit_codes", "success_exit_status", "ok_codes"),
+    "priority": ("priority_weight", "prio"),
+    "for_each": ("foreach", "expand", "with_items", "with_param", "fan_out"),
+    "lock_per": ("lock_key", "lock_by", "concurrency_key"),
+    "pool, and give that pool a rate": ("rate", "rate_limit", "throttle"),
     "tags": ("labels", "label", "tag"),
     "description": ("comment", "notes", "summary", "desc"),
 }  # fmt: skip

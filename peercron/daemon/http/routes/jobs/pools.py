@@ -6,6 +6,7 @@ from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.pools import DeletePool, SetPool
+from peercron.core.model.rates import format_rate, parse_rate
 from peercron.core.queries.capacity import pool_use
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
@@ -20,7 +21,10 @@ from peercron.formats.api.endpoint import NoQuery
 def pool_view(state: ClusterState, name: str) -> api.Pool:
     """Return the JSON of a pool: its size, how many places are taken, and the waiting runs, the next one first."""
     queue = list(state.pool_lines.get(name, ()))
-    return {"name": name, "size": state.pools[name], "used": pool_use(state, name), "waiting": queue}
+    view: api.Pool = {"name": name, "size": state.pools[name], "used": pool_use(state, name), "waiting": queue}
+    if rate := state.pool_rates.get(name):
+        view["rate"] = format_rate(rate)
+    return view
 
 
 @serves(api.LIST_POOLS)
@@ -41,9 +45,10 @@ async def get_pool(request: web.Request, _: NoQuery) -> api.Pool:
 
 @serves(api.PUT_POOL)
 async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
-    """Create a pool or change its size."""
+    """Create a pool, or change its size or rate."""
     name = request.match_info["name"]
-    await commit(request, SetPool(name, body.size, expected_existence(request, "pool")))
+    rate = None if body.rate is None else parse_rate(body.rate)
+    await commit(request, SetPool(name, body.size, expected_existence(request, "pool"), rate))
     return pool_view(node_of(request).state, name)
 
 
