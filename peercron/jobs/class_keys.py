@@ -18,7 +18,7 @@ from typing import Any, Final
 from peercron.errors import ConfigError, Problem
 from peercron.jobs.foreign_keys import ADVICE, advice_for
 from peercron.jobs.job_class import OWN_PROCESS_KEYS, Job, name_of
-from peercron.jobs.keys import JobKeys
+from peercron.jobs.keys import UNASKED_KEYS, JobKeys
 from peercron.system.serialization.json_conversion import definition_json
 
 #: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
@@ -124,6 +124,7 @@ def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
         from peercron.formats.jobspec.schema import JOB_KEYS
 
         keys = JOB_KEYS
+    keys = (*keys, *UNASKED_KEYS)
     path = f"{kind.__module__}:{kind.__qualname__}"
     typos = [(name, key) for name in _meant_as_keys(kind) if (key := _misspelt_key(name))]
     problems = [Problem(path, f"unknown key {name}; did you mean {key}?") for name, key in typos]

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, timedelta
-from typing import TypedDict
+from typing import Final, TypedDict
 
 Span = str | timedelta
 Names = str | Sequence[str]
 Table = Mapping[str, object]
+#: A node does not ask an attached application for these keys: one of release 0.5.0 would send any attribute of such
+#: a name. An application sends them unasked, so that a node of that release refuses them instead of ignoring them.
+UNASKED_KEYS: Final = ("priority", "lock_per", "for_each")
 
 
 class RetryKeys(TypedDict, total=False):

@@ -7,7 +7,8 @@ order of the members.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import json
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from heapq import heappop, heappush, merge
 from itertools import takewhile
@@ -28,6 +29,7 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, MemberInfo
+from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.runs import NO_RUN_STATES, Attempt, AttemptState, LedgerEntry, Run
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.workers import Worker
@@ -55,6 +57,8 @@ from peercron.core.schedule.slots import slots_after
 
 #: Number of workers in each group of a simulated jobs.toml.
 SIMULATED_WORKERS = 3
+#: The list of a job with `for_each` that has not had one yet.
+SIMULATED_ELEMENTS = ("1", "2", "3")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,9 +78,9 @@ def simulated_cluster(
     nodes: tuple[str, ...],
     now_ms: int,
     calendars: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
-    pools: Mapping[str, int] = MappingProxyType({}),
+    pools: Iterable[DeclaredPool] = (),
 ) -> ClusterState:
-    """Return the state of a cluster with these nodes, calendars (name -> rules), pools (name -> size) and jobs.
+    """Return the state of a cluster with these nodes, calendars (name -> rules), pools and jobs.
 
     All health checks of the jobs have passed.
 
@@ -88,7 +92,7 @@ def simulated_cluster(
         apply(state, OpenSession(MemberInfo(name, name, f"{name}:7400", f"{name}:8400", level=LEVEL), 1), now_ms)
     _add_workers(state, definitions, now_ms)
     days: list[Command] = [SetCalendar(name, rules) for name, rules in calendars.items()]
-    sizes = [SetPool(name, size) for name, size in pools.items()]
+    sizes = [SetPool(pool.name, pool.size, rate=pool.rate) for pool in pools]
     for command in (*days, *sizes, ApplyJobs(definitions)):
         verdict = apply(state, command, now_ms)
         if isinstance(verdict, Refused):
@@ -289,7 +293,28 @@ class _Simulation:
             _, run_id, token = heappop(self._ends)
             if (run_id, token) in self._taken:  # otherwise the attempt was cancelled
                 del self._taken[run_id, token]
-                self._apply(AttemptFinished(run_id, token, AttemptState.SUCCEEDED, now_ms, exit_code=0), now_ms)
+                result = _result_of(self._state, self._state.runs[run_id].job_key)
+                finished = AttemptFinished(run_id, token, AttemptState.SUCCEEDED, now_ms, exit_code=0, result=result)
+                self._apply(finished, now_ms)
+
+
+def _result_of(state: ClusterState, key: str) -> str:
+    """Return a result of this job with the lists that its followers need, or "" if they need none."""
+    lists = {
+        each.result: _elements_of(state, uid, each.param)
+        for uid in state.followers.get(key, ())
+        if (each := state.jobs[uid].definition.for_each) is not None and each.step == key
+    }
+    return json.dumps(lists, ensure_ascii=False, separators=(",", ":")) if lists else ""
+
+
+def _elements_of(state: ClusterState, uid: str, param: str) -> tuple[str, ...]:
+    """Return as many elements as the job's last list had. The param accepts them."""
+    last = next((run.elements for run in runs_of(state, uid) if run.elements and not run.manual), ())
+    declared = next((each for each in state.jobs[uid].definition.declared_params if each.name == param), None)
+    if declared is not None and (declared.choices or declared.pattern):
+        return last or declared.choices
+    return tuple(map(str, range(len(last)))) or SIMULATED_ELEMENTS
 
 
 def _duration_ms(state: ClusterState, uid: str, run_ms: int) -> int:

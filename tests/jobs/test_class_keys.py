@@ -91,3 +91,38 @@ def test_a_class_has_attributes_and_methods_of_its_own(caplog):
 def test_an_attribute_that_looks_like_a_key_and_that_nothing_reads_gets_a_warning():
     limited = type("Limited", (Export,), {"time_limit": 60, "notfy": "ops", "page_size": 7})
     assert [text.split()[0] for text in key_warnings(limited)] == ["time_limit", "notfy"]
+
+
+@pytest.mark.parametrize("own", [{"priority": 3}, {"priority": "high", "pool": "mail"}, {"for_each": ["a"]}])
+def test_an_attribute_with_the_name_of_a_later_key_stays_that_of_the_class(own):
+    kind = type("Mail", (peercron.Job,), {"run": lambda self, ctx: None, **own})
+    assert job_keys(kind).keys() <= {"name", "pool"}
+
+
+def test_a_priority_is_a_key_unless_a_method_reads_it():
+    class Urgent(peercron.Job):
+        pool, priority = "mail", 3
+
+        def run(self, ctx): ...
+
+    class Older(Urgent):
+        def run(self, ctx):
+            return {"X-Priority": self.priority}
+
+    assert job_keys(Urgent)["priority"] == 3
+    assert "priority" not in job_keys(Older)
+
+
+def test_a_priority_without_a_pool_names_both_ways():
+    [warning] = key_warnings(job_with(priority=3))
+    assert "pool=" in warning
+    assert "using(priority=5)" in warning
+
+
+def test_for_each_allows_the_keys_of_mode_parallel():
+    keys = {"for_each": {"step": "a", "result": "b", "param": "c"}, "max_failures": 2}
+    assert job_keys(job_with(**keys)).items() >= keys.items()
+
+
+def test_a_node_that_does_not_know_lock_per_gets_it_to_refuse():
+    assert job_keys(job_with(lock="deploy", lock_per="site"), ["lock"])["lock_per"] == "site"

@@ -176,6 +176,7 @@ A job has more settings than these options. Write them into a jobs.toml, and use
     "between two slots if that is longer]",
 )
 @click.option("--lock", metavar="NAME", help="Hold this lock while an attempt runs.")
+@click.option("--lock-per", metavar="PARAM", help="With --lock: each value of this param has its own lock.")
 @click.option("--count", type=click.IntRange(1), metavar="N", help="Mode parallel: run on N nodes.  [default: all]")
 @click.option("--shards", type=click.IntRange(1), metavar="N", help="Mode parallel: split each run into N parts.")
 @click.option("--sync", is_flag=True, default=None, help="Mode parallel: start on all nodes together.")

@@ -73,7 +73,8 @@ def explain(name: str, at: GivenTime | None) -> None:
 @click.command(
     epilog="The simulation assumes that every run succeeds and takes as long as the job's last success. If the job has "
     "never succeeded, its runs take as long as --lasting says. In mode contend, the simulation lets the first node in "
-    "the list of members win; in reality the fastest one wins."
+    "the list of members win; in reality the fastest one wins. A job with for_each has as many parts as its last run, "
+    "or else three."
 )
 @click.argument("file", type=PATH, required=False)
 @click.option("--cluster", is_flag=True, help="Simulate the jobs of the cluster, from a copy of its state.")
@@ -165,7 +166,7 @@ def _state_of_file(file: str, nodes: tuple[str, ...], calendars: tuple[str, ...]
     named = {name: None for definition in definitions if not definition.workers for name in definition.nodes}
     days = {each.name: each.rules for each in document.resources if isinstance(each, DeclaredCalendar)}
     days |= dict(map(_read_calendar, calendars))
-    pools = {each.name: each.size for each in document.resources if isinstance(each, DeclaredPool)}
+    pools = [each for each in document.resources if isinstance(each, DeclaredPool)]
     try:
         nodes = nodes or tuple(dict.fromkeys((*DEFAULT_NODES, *named)))
         return simulated_cluster(definitions, nodes, now_ms, days, pools)

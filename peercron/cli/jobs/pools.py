@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from peercron.cli.administration.completion import named
+from peercron.cli.jobs.older_nodes import upgrade_advice
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_record
@@ -24,7 +25,8 @@ _COLUMNS: tuple[Column[Pool], ...] = (
 )
 pool = table_group(
     "pool",
-    "Manage pools. A pool limits how many runs of its jobs are active at the same time, on all nodes together. Further "
+    "Manage pools. A pool limits how many runs of its jobs are active at the same time, on all nodes together. Its "
+    "rate limits how many start in any period. Further "
     'runs wait in the pool\'s queue. To add a job to a pool, set pool = "NAME" in the job.',
     _COLUMNS,
 )
@@ -36,7 +38,8 @@ pool = table_group(
 @click.option(
     "--rate",
     metavar="RATE",
-    help="How many attempts may start in any period, like 14/s or 100/15m. `none` removes the rate. Default: no change.",
+    help="How many attempts may start in any period, like 14/s or 100/15m. `none` removes the rate. "
+    " [default: no change]",
 )
 @common()
 def set_pool(name: str, size: int, rate: str | None) -> None:
@@ -44,6 +47,7 @@ def set_pool(name: str, size: int, rate: str | None) -> None:
     from peercron.formats.api import pools_and_calendars as api
 
     options, body = options_of(), api.PoolBody(size, rate)
-    row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
+    with upgrade_advice({"pools": [{"name": name, "size": size, "rate": rate}]}):
+        row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
     limit = f", rate {row['rate']}" if "rate" in row else ""
     print_record(options, row, [("pool", f"{name}: {row['used']} of {row['size']} used{limit}")])

@@ -18,6 +18,7 @@ from peercron.core.model.alerts import OUTAGES, ProblemKind
 from peercron.core.model.event_statistics import ENDS, REASON_LABELS, WITHOUT_RUN, Statistics
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.message_queues import Queue, oldest_ms
+from peercron.core.queries.capacity import pool_use
 from peercron.core.queries.late_founders import joined_members, real_problems
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.daemon.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
@@ -27,6 +28,7 @@ from peercron.daemon.metrics.workers import worker_metrics
 #: summed into one sample, whose namespace and queue name are those in OTHER.
 QUEUES_SHOWN_MAX: Final = 100
 OTHER: Final = ("", "other")
+POOLS_SHOWN_MAX: Final = 100
 #: A queue that was not used since the node started has no index, so counting its in-flight items means scanning it.
 #: Only queues with at most this many items are scanned. Larger ones have no in-flight sample until they are used.
 ITEMS_COUNTED_MAX: Final = 1_000
@@ -44,6 +46,7 @@ def cluster_metrics(state: ClusterState, statistics: Statistics, now_ms: int) ->
     yield from worker_metrics(state)
     yield from _queues(state, statistics, now_ms)
     yield from _locks(state, statistics)
+    yield from _pools(state)
 
 
 def _problems(state: ClusterState) -> Metric:
@@ -190,6 +193,16 @@ def _index_of(state: ClusterState, queue: Queue) -> Any:
 def _oldest_age_s(state: ClusterState, queue: Queue, now_ms: int) -> float:
     since_ms = oldest_ms(state.items.get(queue.key, {}).values(), now_ms)
     return (now_ms - since_ms) / MS_PER_S if since_ms is not None else 0.0
+
+
+def _pools(state: ClusterState) -> Iterator[Metric]:
+    sizes, labels = dict(islice(state.pools.items(), POOLS_SHOWN_MAX)), ("pool",)
+    about = f"Places of the pool. Only the first {POOLS_SHOWN_MAX} pools have series."
+    yield gauges("peercron_pool_size", about, labels, by_one_label(sizes))
+    used = {name: pool_use(state, name) for name in sizes}
+    yield gauges("peercron_pool_used", "Live attempts of the pool's jobs.", labels, by_one_label(used))
+    waiting = {name: len(state.pool_lines.get(name, ())) for name in sizes}
+    yield gauges("peercron_pool_waiting", "Runs that wait for a place or for the rate.", labels, by_one_label(waiting))
 
 
 def _locks(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:

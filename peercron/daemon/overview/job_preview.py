@@ -47,6 +47,12 @@ from peercron.views.slot_changes import notes_on_slots
 PREVIEWS_MAX = 200
 RUNS_SHOWN = 3
 YEAR_S = 366 * 86_400
+_OVERLAP_EFFECTS = {
+    Overlap.FORBID: "skips",
+    Overlap.QUEUE_ONE: "holds up or skips",
+    Overlap.QUEUE_ALL: "holds up",
+    Overlap.REPLACE: "cancels",
+}
 
 
 def preview(
@@ -140,6 +146,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     if isinstance(trigger, HookTrigger | EventTrigger | QueueTrigger) and definition.overlap is Overlap.FORBID:
         event = {HookTrigger: "a call of the webhook", EventTrigger: "an event", QueueTrigger: "an item"}[type(trigger)]
         yield f'overlap: {event} that comes during a run starts no run; with overlap = "queue_all" it waits'
+    yield from _notes_on_lock_per(definition)
     yield from _notes_on_rolling(definition)
     yield from _notes_on_gaps(state, definition, now_ms)
     yield from _notes_on_flows(state, definition)
@@ -158,6 +165,19 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     if definition.pool and definition.pool not in state.pools:
         pool = definition.pool
         yield f"pool: {pool} does not exist, so runs wait; create it: peercron pool set {pool} SIZE"
+
+
+def _notes_on_lock_per(definition: Definition) -> Iterator[str]:
+    """Yield a note if `overlap` keeps the runs of different values apart. It applies neither to items nor to parts."""
+    name, for_each = definition.lock_per, definition.for_each
+    takes_items = bool(definition.queue) and definition.mode is not Mode.QUEUE
+    if name and takes_items:
+        yield "lock_per: an item sets no param, so all items take the same lock; give the items a group instead"
+    elif name and definition.overlap is not Overlap.ALLOW and (for_each is None or for_each.param != name):
+        yield (
+            f'lock_per: with overlap = "{definition.overlap}", a run for one value of {name} '
+            f'{_OVERLAP_EFFECTS[definition.overlap]} those for other values; write overlap = "allow"'
+        )
 
 
 def _notes_on_rolling(definition: Definition) -> Iterator[str]:

@@ -48,7 +48,7 @@ export class Controls {
   /** @param {string} label @param {string} path @param {Options} [options] */
   text(label, path, { width, placeholder, mono, lines, number, required, suggestions } = {}) {
     const oninput = withValue((text) => {
-      const value = number && /^(0|[1-9]\d*)$/.test(text) ? Number(text) : text;
+      const value = number && /^(0|-?[1-9]\d*)$/.test(text) ? Number(text) : text;
       this.draft.set({ [path]: text || required ? value : undefined });
     });
     const own = {

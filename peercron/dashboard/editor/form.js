@@ -21,7 +21,7 @@ const STARTS = [
   ["schedule", "On a schedule", "0 6 * * *", ["timezone", "dst"]],
   ["every", "At an interval", "5m", ["anchor"]],
   ["at", "Once", ""],
-  ["after", "After other jobs", [], ["require"]],
+  ["after", "After other jobs", [], ["require", "for_each"]],
   ["on", "On an event", { event: "" }],
   ["when", "On a condition", ""],
   ["webhook", "By a webhook", true, ["webhook_secret"]],
@@ -149,7 +149,14 @@ function trigger(controls) {
     case "at":
       return controls.text("Time", "at", { ...options, width: "long", placeholder: "2027-01-31T06:00:00+01:00" });
     case "after":
-      return controls.words("Jobs", "after", { width: "long", required: true });
+      return [
+        controls.words("Jobs", "after", { width: "long", required: true }),
+        controls.text("One part for each of the list", "for_each.result", { placeholder: "None" }),
+        controls.value("for_each") && [
+          controls.text("In the result of", "for_each.step", { suggestions: controls.value("after") }),
+          controls.text("As the param", "for_each.param"),
+        ],
+      ];
     case "on":
       return watched && controls.text(`Name of the ${watched}`, `on.${watched}`, { ...options, width: "long" });
     case "when":
@@ -199,6 +206,7 @@ function task(controls) {
 function runsOn(controls) {
   const [mode, workers] = [controls.value("mode") ?? "single", controls.value("workers") ?? []];
   const groups = new Set([...(live.status?.workers?.groups ?? []).map(({ name }) => name), workers.join()]);
+  if (controls.value("for_each")) return partsRunOn(controls, [...groups].filter(Boolean));
   /** @type {[string, string][]} */
   const choices = [
     ["single ", "Any one member"],
@@ -216,6 +224,15 @@ function runsOn(controls) {
     });
   });
   return controls.labelled("Runs on", "workers", (props) => select(choices, { ...props, value, oninput }));
+}
+
+/** `for_each` sets the mode, so only the hosts can be chosen. @param {Controls} controls @param {string[]} groups */
+function partsRunOn(controls, groups) {
+  /** @type {[string, string][]} */
+  const choices = ["", ...groups].map((name) => [name, name ? `Any worker of ${name}` : "Any member"]);
+  const value = (controls.value("workers") ?? []).join();
+  const oninput = withValue((chosen) => controls.draft.set({ workers: chosen ? chosen.split(",") : undefined }));
+  return controls.labelled("Each part runs on", "workers", (props) => select(choices, { ...props, value, oninput }));
 }
 
 /**
@@ -300,6 +317,11 @@ function failures(controls) {
     controls.text("Timeout", "timeout", { placeholder: "None" }),
     controls.choice("If it still runs", "overlap", OVERLAPS),
     controls.text("Lock", "lock", { placeholder: "None" }),
+    (controls.value("lock") || controls.value("lock_per")) &&
+      controls.text("A lock for each value of", "lock_per", {
+        placeholder: "No param",
+        suggestions: controls.draft.rows.params.map(([name]) => name),
+      }),
   ];
 }
 
@@ -313,6 +335,8 @@ function moreKeys(controls, { calendars, pools }) {
     controls.words("Only on the days of", "calendar.include", { suggestions: calendars }),
     controls.words("Not on the days of", "calendar.exclude", { suggestions: calendars }),
     controls.text("Pool", "pool", { placeholder: "None", suggestions: pools }),
+    Boolean(controls.value("pool") || controls.value("priority")) &&
+      controls.text("Priority in the pool", "priority", { number: true, placeholder: "0" }),
     controls.choice("Of missed slots", "misfire.policy", [
       ["latest", "Run the latest"],
       ["earliest", "Run the earliest"],

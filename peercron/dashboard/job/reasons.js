@@ -29,7 +29,7 @@ export async function readReasons(job, signal) {
   const { namespace, name } = splitKey(lockKey(job));
   const [explanation, lock] = await Promise.all([
     read(`/v1/jobs/${part(job.key)}/explain`, signal),
-    job.lock && read(`/v1/locks/${part(namespace)}/${part(name)}`, signal),
+    job.lock && !job.lock_per && read(`/v1/locks/${part(namespace)}/${part(name)}`, signal),
   ]);
   return { explanation, lock };
 }
@@ -74,6 +74,8 @@ function reasonList(job, { explanation: { why, topics, nodes }, lock }) {
     job.line?.length ? reason(undefined, `Next turns: ${job.line.join(", ")}`) : null,
     lock &&
       reason(isLocked ? "waiting" : "ok", "Lock ", h("b", {}, short(lockKey(job))), isLocked ? " is held" : " is free"),
+    job.lock_per &&
+      reason(undefined, "One lock ", h("b", {}, `${short(lockKey(job))}.…`), ` for each value of ${job.lock_per}`),
   );
 }
 

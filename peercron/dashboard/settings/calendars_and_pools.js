@@ -37,11 +37,12 @@ const CALENDAR_COLUMNS = [
 const POOL_COLUMNS = [
   ["Pool", ({ name }) => h("b", {}, name)],
   ["Running", ({ used, size }) => `${numberText(used)} of ${numberText(size)}`, "num"],
+  ["Rate", ({ rate }) => rate ?? muted("None"), "num"],
   ["Waiting", ({ waiting }) => numberText(waiting.length), "num"],
   [
     "Actions",
     (pool) => [
-      smallButton("Resize…", "jobs", () => editPool(pool)),
+      smallButton("Edit…", "jobs", () => editPool(pool)),
       smallButton("Delete…", "jobs", () => deleteNamed("pool", pool.name, "Its limit no longer exists.")),
     ],
     "buttons",
@@ -78,7 +79,7 @@ export function poolsView() {
   const none = {
     icon: "runs",
     title: "There are no pools",
-    text: "A pool lets several jobs share one limit on concurrent runs.",
+    text: "A pool lets several jobs share a limit on concurrent runs, and a rate.",
   };
   return {
     title: "Pools",
@@ -128,15 +129,20 @@ function editCalendar(calendar) {
 function editPool(pool) {
   const size = input({ name: "size", type: "number", min: 0, required: true, value: pool?.size });
   return ask({
-    title: pool ? `Resize the pool ${pool.name}` : "New pool",
+    title: pool ? `Edit the pool ${pool.name}` : "New pool",
     content: [
       !pool && field("Name", input({ name: "name", required: true })),
       field("Concurrent runs", size, { hint: "With 0, no run of the pool starts." }),
+      field("Rate", input({ name: "rate", placeholder: "None", value: pool?.rate }), {
+        hint: "Most starts in any period, like 14/s or 100/15m.",
+      }),
     ],
     verb: "Save",
-    async submit({ name = pool?.name ?? "", size }) {
-      await write(`/v1/pools/${part(name)}`, { size: Number(size) }, pool ? REPLACE : CREATE);
-      return `The pool ${name} has the size ${size}`;
+    async submit({ name = pool?.name ?? "", size, rate }) {
+      // An untouched rate is not sent: somebody may have changed it, and an older node would refuse the field.
+      const change = rate.trim() === (pool?.rate ?? "") ? {} : { rate: rate.trim() || "none" };
+      const saved = await write(`/v1/pools/${part(name)}`, { size: Number(size), ...change }, pool ? REPLACE : CREATE);
+      return `The pool ${name} has the size ${size}${saved.rate ? ` and the rate ${saved.rate}` : ""}`;
     },
   });
 }

@@ -5,7 +5,7 @@ from typing import Annotated, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.limits import CALENDAR_RULES_MAX, POOL_SIZE_MAX
-from peercron.core.model.rates import RATE_FORM, parse_rate
+from peercron.core.model.rates import parse_rate
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.calendars import WEEKDAYS
 from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
@@ -33,10 +33,8 @@ def _is_list_of_texts(given: object) -> bool:
 
 
 def _checked_rate(given: object) -> str:
-    if not isinstance(given, str):
-        raise ValueError(f'must be {RATE_FORM}, or "none"')
-    parse_rate(given)
-    return given
+    parse_rate(text := str(given))
+    return text
 
 
 class PoolBody(JsonObject, omit_defaults=True):

@@ -76,6 +76,8 @@ def render_mode(definition: Definition) -> dict[str, Any]:
     for key in ("on_absent", "mode", "where", *_SAME_VALUES):
         if (value := getattr(definition, key)) != getattr(DEFAULTS, key):
             table[key] = list(value) if isinstance(value, tuple) else msgspec.to_builtins(value)
+    if definition.for_each is not None and definition.mode is Mode.PARALLEL:
+        del table["mode"]  # otherwise a job from which somebody removes `for_each` would run on every node
     if definition.failback_after_ms != DEFAULTS.failback_after_ms:
         table["failback_after"] = format_duration(definition.failback_after_ms)
     if (budget := definition.max_failures) is not None:

@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from peercron.formats.api.pools_and_calendars import PoolBody
 from tests.cli.conftest import Shell
 
 
@@ -11,3 +17,32 @@ def test_pools_are_set_listed_and_deleted(shell: Shell) -> None:
     assert "db    2     0" in shell.ok("pool", "list")
     assert shell.ok("pool", "rm", "db") == 'pool "db" deleted\n'
     assert shell("pool", "rm", "db").exit_code == 3
+
+
+def test_a_rate_stays_until_it_is_removed(shell: Shell) -> None:
+    assert shell.ok("pool", "set", "api", "2", "--rate", "14/1s") == "pool  api: 0 of 2 used, rate 14/s\n"
+    assert shell.json("pool", "set", "api", "3")["rate"] == "14/s"
+    for wrong in ("14", "", "0/s", "1/2d"):
+        assert shell("pool", "set", "api", "3", "--rate", wrong).exit_code == 2
+    assert "14/s" in shell.ok("pool", "list")
+    assert "rate" not in shell.json("pool", "set", "api", "3", "--rate", "none")
+
+
+def test_a_request_without_a_rate_suits_an_older_node() -> None:
+    assert msgspec.to_builtins(PoolBody(3)) == {"size": 3}
+
+
+def test_plan_shows_that_a_file_without_a_rate_removes_it(shell: Shell, tmp_path: Path) -> None:
+    shell.ok("pool", "set", "api", "2", "--rate", "14/s")
+    assert 'rate = "14/s"' in shell.ok("job", "export")
+    (file := tmp_path / "jobs.toml").write_text("[pools.api]\nsize = 2\n")
+    assert "14/s" in shell("plan", "-f", str(file)).output
+    shell.ok("apply", "-f", str(file))
+    assert "rate" not in shell.json("pool", "list")[0]
+
+
+@pytest.mark.parametrize(("overlap", "effect"), [("forbid", "skips"), ("queue_all", "holds up"), ("allow", "")])
+def test_an_overlap_that_concerns_the_other_values_of_a_lock_is_noted(shell: Shell, overlap: str, effect: str) -> None:
+    keys = ("--lock", "deploy", "--lock-per", "site", "--param", "site=a", "--overlap", overlap)
+    notes = shell.json("job", "add", "deploy", "--shell", "true", *keys)["notes"]
+    assert [f"site {effect} those" in note for note in notes if note.startswith("lock_per")] == [True] * bool(effect)
