@@ -214,12 +214,16 @@ INTERRUPTIONS: Final = from_level(6)
 KEPT_CANCELLATIONS: Final = from_level(6)
 #: A late founder does not inherit the failure of its placeholder.
 LATE_FOUNDER_HEALTH: Final = from_level(6)
+#: The reason of a parallel run says that its shards have left different results, of which later steps get one.
+LEFT_OUT_RESULTS: Final = from_level(6)
 #: A join takes the success of a run that it knows with another end, which a merged history has corrected.
 MERGED_JOIN_ENDS: Final = from_level(6)
 #: A one-off job whose run has failed stays for a retry, and has no problem meanwhile.
 ONE_OFF_RETRIES: Final = from_level(6)
 #: A young attempt has a `lost_after` too, and the lease of a member can grow.
 PATIENCE: Final = from_level(6)
+#: A pool serves its runs strictly by rank, and a job takes only as many items as its pool can start.
+POOL_ORDER: Final = from_level(6)
 #: A forced recovery records where it has left the old cluster, and the drains of the members that it drops.
 RECOVERY_RECORDS: Final = from_level(6)
 #: A restore into a new cluster brings the tokens of the snapshot, although the cluster has a first token.

@@ -42,7 +42,7 @@ _OUTCOMES: Final[dict[RunState, HostOutcome]] = {
 def is_rolling(definition: Definition) -> bool:
     """Return whether the job runs on each of its hosts, with a window or a failure budget."""
     is_limited = definition.max_failures is not None or bool(definition.concurrency.per_job)
-    return definition.mode is Mode.PARALLEL and is_limited and not definition.shards
+    return definition.mode is Mode.PARALLEL and is_limited and not definition.has_numbered_shards
 
 
 def newest_run(state: ClusterState, job: Job) -> RunOnHosts | None:

@@ -14,6 +14,7 @@ from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run,
 from peercron.core.placement.modes.turns import turn_order
 from peercron.core.placement.shard_actions import shard_id
 from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected
+from peercron.core.queries.elements import element_of
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import flow_of_slot
@@ -135,6 +136,8 @@ def _add_shards(view: RunView, state: ClusterState, run: Run) -> None:
     """
     if run.parent:
         view["parent"], view["shard"] = run.parent, run.shard
+        if (element := element_of(state, run)) is not None:
+            view["element"] = element
     elif run.shards or run.id in state.contests:
         rows = shard_rows(state, run)
         listed = rows if len(rows) <= SHARDS_LISTED else sorted(_most_notable(state, rows), key=lambda row: row.n)
@@ -171,6 +174,8 @@ def shard_view(state: ClusterState, run: Run, row: ShardRow) -> ShardView:
         "reason_code": outcome_code(row.state, row.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
+    if run.elements:
+        view["element"] = run.elements[row.n]
     tail = last.output_tail if last is not None and row.state in FAILED_STATES else ""
     if error := error_line(tail, ERROR_CHARS_MAX).text:
         view["error"] = error

@@ -120,6 +120,8 @@ def _failures(
                 "example": f"{run.id}#{row.n}",
             }
         group["count"] += 1
+        if run.elements and group["count"] <= NAMES_SHOWN:
+            group.setdefault("elements", []).append(run.elements[row.n])
         if node and (key, node) not in named:
             named.add((key, node))
             group["node_count"] += 1

@@ -84,4 +84,6 @@ def with_moved_upstreams(definition: Definition, moves: Moves | None) -> Definit
     """Return the definition with the new keys in `after`. For a follower, a move is no change of its dependencies."""
     if not moves or not definition.after:
         return definition
-    return replace(definition, after=tuple([moves.get(key, key) for key in definition.after]))
+    if (for_each := definition.for_each) is not None:
+        for_each = replace(for_each, step=moves.get(for_each.step, for_each.step))
+    return replace(definition, after=tuple([moves.get(key, key) for key in definition.after]), for_each=for_each)

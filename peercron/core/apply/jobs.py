@@ -33,7 +33,7 @@ from peercron.core.apply.job_moves import (
 )
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.modes.slice_mode import arrange
-from peercron.core.apply.pools import leave_pool_queue
+from peercron.core.apply.pool_queues import follow_priority, leave_pool_queue
 from peercron.core.apply.queue_item_runs import move_waiting_runs
 from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_owners, store_resources
 from peercron.core.apply.run_params import follow_default_params
@@ -76,6 +76,7 @@ from peercron.core.queries.file_pauses import (
     present_pause,
 )
 from peercron.core.queries.job_statuses import pause_after
+from peercron.core.queries.locks import lock_of
 from peercron.core.queries.owners import new_resource_owners, overwrites, own_moves, owner_conflicts, pruned_owners
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
@@ -84,6 +85,7 @@ from peercron.core.queries.run_params import RunParams, kept_params, lacks_given
 from peercron.core.queries.runs import find_entry, find_run, live_runs
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
+from peercron.core.validation.for_each import flaw_of_request
 from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
 from peercron.core.validation.params import flaw_of_run
@@ -377,7 +379,7 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     slot_ms, (given, inherited) = before
     given = command.params or given
     problem = flaw_of_run(job.definition, RunParams(given, inherited).passed_to(job.definition), state.level)
-    if problem:
+    if problem := problem or ("" if command.again else flaw_of_request(job.definition, given)):
         return Refused(state.index, Refusal.INVALID, problem)
     payload = payload_to_repeat(state, command.again)
     if isinstance(payload, Refused):
@@ -392,6 +394,7 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
     request = RunRequest(
         run_id, slot_ms, manual=True, params=given, inherited=inherited, cause=cause, earlier=earlier, repair=repair
     )
+    request = replace(request, keeps_successes=command.failed_only)
     if command.alone:
         request = replace(request, flow=ALONE)
     elif command.again:
@@ -503,6 +506,19 @@ def _add(state: ClusterState, job: Job) -> Job:
     return job
 
 
+def _follow_pool_and_lock(state: ClusterState, job: Job, before: Definition) -> None:
+    """Take the waiting runs of an edited job out of the queues that are no longer theirs, and rank them again."""
+    now = job.definition
+    if now.pool != before.pool:
+        for run in live_runs_and_shards(state, job.uid):
+            leave_pool_queue(state, run)
+    if now.pool and (now.pool, now.priority, now.mode) != (before.pool, before.priority, before.mode):
+        follow_priority(state, job, live_runs_and_shards(state, job.uid))
+    if now.lock != before.lock or now.lock_per or before.lock_per:
+        for run in live_runs_and_shards(state, job.uid):
+            leave_lock_queue(state, run, but=lock_of(state, job, run))
+
+
 def _edit(
     state: ClusterState,
     present: Job,
@@ -520,12 +536,7 @@ def _edit(
     state.jobs[job.uid] = job
     follow_upstreams(state, job, with_moved_upstreams(present.definition, moves))
     follow_default_params(state, job, present.definition)
-    if definition.pool != present.definition.pool:
-        for run in live_runs_and_shards(state, job.uid):
-            leave_pool_queue(state, run)
-    if definition.lock != present.definition.lock:
-        for run in live_runs_and_shards(state, job.uid):
-            leave_lock_queue(state, run)
+    _follow_pool_and_lock(state, job, present.definition)
     if definition.overlap is not present.definition.overlap:
         update_waiting_runs(state, job)
     if (definition.mode, definition.queue) != (present.definition.mode, present.definition.queue):

@@ -19,8 +19,9 @@ from peercron.core.limits import (
     RUNS_KEPT_PER_JOB,
 )
 from peercron.core.model.flows import ALONE, End
+from peercron.core.model.parts import result_of_run
 from peercron.core.model.repairs import backfill_of
-from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
+from peercron.core.model.runs import Attempt, LedgerEntry, Run, RunState
 from peercron.core.queries.admission import origin_in_ledger, result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
 from peercron.core.queries.packed_runs import (
@@ -146,8 +147,7 @@ def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> No
     elif is_retried and run.flow in ("", ALONE):
         return
     elif run.flow or (run.job_key in state.followers and state.job_uids.get(run.job_key) == run.job_uid):
-        successes = [attempt for attempt in run.tries if attempt.state is AttemptState.SUCCEEDED]
-        result = successes[-1].result if successes and run.state is RunState.SUCCEEDED else ""
+        result = result_of_run(run) if run.state is RunState.SUCCEEDED else ""
         state.ended.append(End(run.job_key, run.id, run.slot_ms, run.state, run.flow, True, run.reason, result))
 
 

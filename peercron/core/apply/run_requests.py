@@ -31,6 +31,8 @@ class RunRequest:
     repair: Repair | None = None
     #: Run even if the slot has succeeded. `require` asks for this, and so does a forced step before this one.
     is_rerun: bool = False
+    #: As in `Run`. None: a repair keeps them, unless a request has asked to repeat a success.
+    keeps_successes: bool | None = None
 
     @property
     def is_first_step(self) -> bool:

@@ -27,7 +27,14 @@ from itertools import islice
 from peercron.core import placement, rules
 from peercron.core.apply import ledger, placement_history, shards
 from peercron.core.apply.alerts.interruptions import note_next_attempt
-from peercron.core.apply.attempt_grants import NEXT_GRANT, grant, held_up, is_shared, record_step, wait
+from peercron.core.apply.attempt_grants import (
+    NEXT_GRANT,
+    grant,
+    held_up,
+    is_shared,
+    record_step,
+    wait,
+)
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import add_run, begin_flow, mark_as_repair, order_flows, withdraw_flow
 from peercron.core.apply.flows.results import reason_of_success
@@ -45,7 +52,7 @@ from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, POSTED_RUNS_MAX, RECENT_
 from peercron.core.model.flows import ALONE, Flow
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
-from peercron.core.model.policies import Mode, Overlap
+from peercron.core.model.policies import ForEach, Mode, Overlap
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.placement import Choice
@@ -80,9 +87,11 @@ from peercron.core.queries.admission import (
     waits_for_flow,
 )
 from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.capacity import has_room_for, node_full, room_on
+from peercron.core.queries.capacity import has_room_for, job_full, node_full, room_on
+from peercron.core.queries.locks import lock_taken
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.misfire_and_overlap import Admission, admission
+from peercron.core.queries.part_plans import is_success_outdated, plan_parts
 from peercron.core.queries.queue_item_runs import waits_in_queue
 from peercron.core.queries.retries import jittered_start_ms
 from peercron.core.queries.run_params import RunParams, flaw_in_command, with_params
@@ -248,6 +257,8 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
     run = with_params(state, run, job.definition, params)
     if state.level in rules.REPAIRS:
         run = _with_admission(state, run, request.repair, is_rerun=request.is_rerun)
+    if run.is_repair and job.definition.for_each is not None:
+        run = _as_repair_of_parts(state, job.definition.for_each, run, request)
     if waits_for_flow(state, run):
         run = replace(run, reason=stored(state.level, WAITS_FOR_FLOWS))
     if is_application_job(job):  # for example, a flow is retried from its first step
@@ -279,6 +290,19 @@ def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_
         repair = Repair()
     run = replace(run, is_repair=True, is_forced=repair.is_forced or is_rerun, origin=repair.origin)
     return run if run.is_forced else replace(run, done_by=success_of(state, run))
+
+
+def _as_repair_of_parts(state: ClusterState, for_each: ForEach, run: Run, request: RunRequest) -> Run:
+    """Return a new repair with its `keeps_successes`. After an outdated success, it forces the later steps too."""
+    step = state.flow_steps.get(run.flow, {}).get(run.job_key)
+    step = step if step is not None and step.run_id == run.id else None
+    is_forced = any(each is not None and each.is_forced for each in (request.repair, step))
+    run = replace(run, keeps_successes=not is_forced if request.keeps_successes is None else request.keeps_successes)
+    if not (run.done_by and is_success_outdated(state, for_each, run)):
+        return run
+    if step is not None:
+        state.flow_steps[run.flow][run.job_key] = replace(step, is_forced=True)
+    return replace(run, done_by="", is_forced=True)
 
 
 def _must_wait_for_item(state: ClusterState, run: Run) -> bool:
@@ -440,9 +464,23 @@ def place(state: ClusterState, run: Run) -> None:
         advance(state, run.job_uid)
         if run.id not in state.unplaced:
             stop_waiting(state, run.id)
-    else:
+    elif not _end_without_parts(state, state.jobs[run.job_uid], run):
         take_turn(state, state.jobs[run.job_uid], run)
     state.touch(run.job_uid)
+
+
+def _end_without_parts(state: ClusterState, job: Job, run: Run) -> bool:
+    """End a run with `for_each` whose turn has come, if its list is invalid, empty or done. Returns whether it has."""
+    definition = run.definition or job.definition
+    if definition.for_each is None or not turn_has_come(state, job, run) or held_up(state, job, run):
+        return False
+    plan = plan_parts(state, definition, run)
+    if plan.has_work:
+        return False
+    reason = plan.problem or coded("parts_succeeded_before" if plan.done else "list_empty")
+    end(state, shards.with_plan(state, job, run, plan), RunState.FAILED if plan.problem else RunState.SUCCEEDED, reason)
+    advance(state, job.uid)
+    return True
 
 
 def use_room(state: ClusterState, member_id: str) -> None:
@@ -472,9 +510,16 @@ def start(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
 
 def _start_shards(state: ClusterState, job: Job, run: Run) -> None:
     """Create the shards of the run. If no node is available, the run waits instead."""
-    definition = run.definition or job.definition
+    definition, planned = run.definition or job.definition, run
+    if definition.for_each is not None:
+        plan = plan_parts(state, definition, run)
+        if not plan.has_work:  # the callers expect a live run, so PlaceRun ends it
+            wait(state, run, NEXT_GRANT)
+            state.touch(job.uid)
+            return
+        planned = shards.with_plan(state, job, run, plan)
     candidates = untried_members(state, definition, run, placement.eligible_for_shards(state, definition))
-    if candidates and not lost_checks(state, job, run) and shards.create_shards(state, job, run, candidates):
+    if candidates and not lost_checks(state, job, run) and shards.create_shards(state, job, planned, candidates):
         leave_pool_queue(state, run)
         if state.level in rules.SHARDS_QUEUE_INSTEAD:
             leave_lock_queue(state, run)
@@ -596,11 +641,27 @@ def _next_in_window(state: ClusterState, run: Run) -> Iterator[Run]:
         yield from in_window(run.definition, live_shards(state, run))
         return
     window = run.definition.concurrency.per_job or run.shards
-    while (counts := state.shard_counts[run.id]).next < run.shards and counts.active < window:
+    while (counts := state.shard_counts[run.id]).next < run.shards:
+        if counts.active >= window and not _locks_leave_room(state, run, counts.next):
+            return
         shard = state.runs.get(shard_id(run.id, counts.next))
         state.shard_counts[run.id] = replace(counts, next=counts.next + 1, active=counts.active + (shard is not None))
         if shard is not None:
             yield shard
+
+
+def _locks_leave_room(state: ClusterState, run: Run, turns: int) -> bool:
+    """Return whether a further part gets its turn in a full window, so that those that wait for a lock hold up none.
+
+    `turns`: how many parts have had their turn. Only one at a time beyond the window waits for anything but its lock.
+    """
+    job = state.jobs.get(run.job_uid)
+    if job is None or job.definition.for_each is None or job.definition.lock_per != job.definition.for_each.param:
+        return False
+    if job_full(state, job, run):
+        return False
+    last = state.runs.get(shard_id(run.id, turns - 1))
+    return last is None or bool(last.attempts or lock_taken(state, job, last))
 
 
 def settle_shard(state: ClusterState, shard: Run) -> None:

@@ -1,4 +1,4 @@
-"""Shards: a run that uses several nodes has one shard per node, or as many as its job's `shards` says.
+"""Shards: a run that uses several nodes has one shard per node, or as many as `shards` or `for_each` says.
 
 `placement.shard_actions` decides what happens to the shards next.
 """
@@ -9,12 +9,15 @@ from collections.abc import Sequence
 from typing import Any
 
 from peercron.core import rules
+from peercron.core.apply.flows.results import why_dropped
 from peercron.core.apply.node_capacity_queues import stop_waiting
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, refuse
 from peercron.core.limits import BARRIER_MS_MAX, SHARD_TAILS_KEPT, SHARDS_SHOWN_MAX
+from peercron.core.model.flows import RESULT_DROPPED
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
+from peercron.core.model.parts import with_part_result
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run, RunState, Shard, ShardCounts
 from peercron.core.placement.eligibility import exclusion, is_candidate
@@ -23,10 +26,11 @@ from peercron.core.placement.shard_actions import member_of_shard, shard_id
 from peercron.core.queries.counted_shards import counts_shards, has_failed_on_node
 from peercron.core.queries.late_results import is_shard_done
 from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.part_plans import PartPlan
 from peercron.core.queries.revisions import number_for_run
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.queries.workers import worker_named
-from peercron.core.reasons import coded, stored
+from peercron.core.reasons import coded, joined, stored
 from peercron.core.row_copies import replace
 
 
@@ -41,6 +45,9 @@ def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[
     if definition.mode is Mode.CONTEND:
         state.contests[run.id] = tuple([member.info.id for member in candidates])
         _begin(state, run, job, candidates, shards=run.shards)
+        return True
+    if run.elements is not None:
+        _create_parts(state, job, run)
         return True
     if run.earlier:
         _repeat_failed_shards(state, job, run)
@@ -67,6 +74,34 @@ def create_shards(state: ClusterState, job: Job, run: Run, candidates: Sequence[
             add_shard(state, parent, n, member.info.id)
     _add_ended(state, run.id, offline)
     return True
+
+
+def with_plan(state: ClusterState, job: Job, run: Run, plan: PartPlan) -> Run:
+    """Return a queued run with its list, and with the parts that earlier runs have done."""
+    before = coded("shard_succeeded_before")
+    done = []
+    for part in plan.done:
+        why = why_dropped(part.reason) if part.state is RunState.SUCCEEDED else "it was reported too late"
+        reason = stored(state.level, joined([before, RESULT_DROPPED + why]) if why else before)
+        done.append(Shard(part.n, part.member, RunState.SUCCEEDED, (), state.now_ms, reason))
+    return replace(
+        run,
+        revision_number=number_for_run(state, job, run),
+        shards=len(plan.elements or ()),
+        ended=tuple(done),
+        earlier=(),
+        elements=plan.elements,
+        list_source=plan.list_source,
+        part_results=plan.part_results,
+    )
+
+
+def _create_parts(state: ClusterState, job: Job, run: Run) -> None:
+    """Create a shard for each element that is not done. `run`: the result of `with_plan`."""
+    parent, done = _begin(state, run, job, (), shards=run.shards), {part.n for part in run.ended}
+    for n in range(run.shards):
+        if n not in done:
+            add_shard(state, parent, n, "")
 
 
 def _repeat_failed_shards(state: ClusterState, job: Job, run: Run) -> None:
@@ -99,9 +134,14 @@ def _add_ended(state: ClusterState, run_id: str, rows: Sequence[Shard]) -> None:
 
 
 def shards_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[tuple[str, bool], ...] | Refused:
-    """Return `Run.earlier` for a run that repeats the failed shards of this ended run, or why there can be none."""
+    """Return `Run.earlier` for a run that repeats the failed shards of this ended run, or why there can be none.
+
+    With `for_each`, it is empty, because `queries.part_plans` finds the failed parts when the run begins.
+    """
     run = find_run(state, run_id)
-    if run is None or not run.ended or job.definition.mode is not Mode.PARALLEL:
+    if job.definition.for_each is not None:
+        return _refusal_of_parts(state, run_id, run) or ()
+    if run is None or not run.ended or run.elements is not None or job.definition.mode is not Mode.PARALLEL:
         return refuse(state.index, Refusal.CONFLICT, "shards_unknown", run_id)
     if all(shard.state is RunState.SUCCEEDED for shard in run.ended):
         return refuse(state.index, Refusal.CONFLICT, "no_shard_failed", run_id)
@@ -109,10 +149,24 @@ def shards_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[tuple[
     return tuple([(shard.member, is_shard_done(shard, state.level)) for shard in by_number])
 
 
+def _refusal_of_parts(state: ClusterState, run_id: str, run: Run | None) -> Refused | None:
+    if run is None:
+        entry = find_entry(state, run_id)
+        has_begun = entry is None or entry.attempts
+        return refuse(state.index, Refusal.CONFLICT, "parts_unknown", run_id) if has_begun else None
+    if run.elements is None:  # it has never begun, or the job had no `for_each`
+        return refuse(state.index, Refusal.CONFLICT, "shards_unknown", run_id) if run.tries else None
+    if run.state is RunState.SUCCEEDED and all(part.state is RunState.SUCCEEDED for part in run.ended):
+        return refuse(state.index, Refusal.CONFLICT, "no_shard_failed", run_id)
+    return None
+
+
 def has_host_for_repeat(state: ClusterState, job: Job, shards: Sequence[tuple[str, bool]]) -> bool:
     """Return whether the job may still use the host of one of the failed shards that `shards_to_repeat` has given."""
     hosts = (find_node(state, _successor(state, member_id)) for member_id, succeeded in shards if not succeeded)
-    return bool(job.definition.shards) or any(is_candidate(state, job.definition, host) for host in hosts if host)
+    return job.definition.has_numbered_shards or any(
+        is_candidate(state, job.definition, host) for host in hosts if host
+    )
 
 
 def _begin(state: ClusterState, run: Run, job: Job, present: Sequence[Member], *, shards: int) -> Run:
@@ -165,6 +219,10 @@ def store_outcome(state: ClusterState, ended: Run) -> None:
     if parent.shards > SHARDS_SHOWN_MAX and state.level in rules.SILENT_ATTEMPTS:
         marked = [each if each.output_tail else replace(each, had_no_tail=True) for each in row.attempts]
         row = replace(row, attempts=tuple(marked))
+    if parent.elements is not None:
+        if row.state is RunState.SUCCEEDED and (result := row.attempts[-1].result):
+            state.runs[parent.id] = replace(parent, part_results=with_part_result(parent.part_results, row.n, result))
+        row = _without(row, "result")
     if parent.id in state.shard_counts and parent.shards > SHARDS_SHOWN_MAX:
         row = _with_one_result(state, parent, _with_first_tails(state, parent, row))
     _add_ended(state, parent.id, (row,))
@@ -185,6 +243,8 @@ def _with_one_result(state: ClusterState, parent: Run, row: Shard) -> Shard:
     at = counts.result_at
     if row.state is not RunState.SUCCEEDED or not row.attempts[-1].result:
         return _without(row, "result")
+    if at >= 0 and ended[at].attempts[-1].result != row.attempts[-1].result and state.level in rules.LEFT_OUT_RESULTS:
+        counts = state.shard_counts[parent.id] = replace(counts, results_differ=True)
     if at >= 0 and ended[at].attempts[-1].token > row.attempts[-1].token:
         return _without(row, "result")
     if at >= 0:

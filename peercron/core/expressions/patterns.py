@@ -11,7 +11,7 @@ share. It runs Glushkov's automaton, whose time is at most the pattern's size ti
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple, NoReturn
 
@@ -71,6 +71,13 @@ def size_of(pattern: str) -> int:
 def matches(pattern: str, text: str) -> bool:
     """Return whether the whole text matches. The caller has checked the pattern and its size with `size_of`."""
     return _Automaton(_parse(pattern)).accepts(text)
+
+
+def matcher_for_all(pattern: str, texts: Sequence[str]) -> Callable[[str], bool] | None:
+    """Return `matches` for these texts, with one automaton for all. None: they take more than PATTERN_STEPS_MAX."""
+    if size_of(pattern) * sum(map(len, texts)) > PATTERN_STEPS_MAX:
+        return None
+    return _Automaton(_parse(pattern)).accepts
 
 
 class Matcher:

@@ -155,6 +155,11 @@ class Definition:
         return f"{self.namespace}/{self.name}"
 
     @property
+    def has_numbered_shards(self) -> bool:
+        """Return whether the shards of a run are parts of its work that any node may do, and not one for each node."""
+        return bool(self.shards) or self.for_each is not None
+
+    @property
     def watched(self) -> tuple[Check, ...]:
         """Return the checks of the job, and the check of its trigger if the trigger has a probe."""
         return (*self.checks, self.trigger.check) if isinstance(self.trigger, ProbeTrigger) else self.checks

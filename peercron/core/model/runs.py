@@ -113,6 +113,8 @@ class ShardCounts:
     stopped: bool = False
     #: True: all shards were cancelled.
     cancelled: bool = False
+    #: True: a result was dropped that differs from the one at `result_at`.
+    results_differ: bool = since(6, default=False)
 
 
 @as_struct
@@ -200,6 +202,12 @@ class Run:
     signature_defaults: tuple[tuple[str, str], ...] | None = since(6, default=None)
     #: With `for_each`: the element of each shard, by its number, as the text of a param. None: there is no such list.
     elements: tuple[str, ...] | None = since(6, default=None)
+    #: The id of the run that has left that list, and the list's name. Empty: a request has given the only element.
+    list_source: tuple[str, ...] = since(6, default=())
+    #: The result of each element, or an empty text. None: they were dropped, because no flow could keep them all.
+    part_results: tuple[str, ...] | None = since(6, default=())
+    #: True: the run leaves out the elements that have succeeded in the run before it; see `queries.part_plans`.
+    keeps_successes: bool = since(6, default=False)
 
     @property
     def is_pinned_shard(self) -> bool:

@@ -153,6 +153,8 @@ def placeable(state: ClusterState, job: Job, run: Run) -> bool:
     PlaceRun so that the run fails.
     """
     definition = run.definition or job.definition
+    if definition.for_each is not None and not run.parent and run.reason != no_node(definition):
+        return True  # only PlaceRun reads the list, and a run without parts needs no node
     if definition.mode in SHARED and not run.parent and state.level in rules.WAITING_SHARDS:
         online: Sequence[Member] = eligible_for_shards(state, definition)
     else:

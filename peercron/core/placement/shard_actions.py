@@ -6,7 +6,7 @@ contends, in the order of their `Contend` commands.
 A shard is itself a `Run`. It differs from an ordinary run in three ways:
 
 * The id of a shard consists of the id of the run (its parent), "#" and a number.
-* A shard stays on its member, unless `modes.parallel.substitute` names another one. If the job has `shards`, a
+* A shard stays on its member, unless `modes.parallel.substitute` names another one. With `shards` or `for_each`, a
   shard has no member, and each of its attempts is placed like that of an ordinary run.
 * The result of a shard is kept in the parent, not in the ledger.
 
@@ -222,7 +222,7 @@ def in_window(definition: Definition, live: list[Run]) -> list[Run]:
 
 def _has_window(definition: Definition) -> bool:
     """Return whether the shards take their turns by number. Otherwise all of them compete for `per_job`."""
-    return definition.max_failures is not None or bool(definition.shards or definition.workers)
+    return definition.max_failures is not None or bool(definition.has_numbered_shards or definition.workers)
 
 
 def _outcome_so_far(shard: Run) -> RunState:

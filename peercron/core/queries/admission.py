@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE, Step
 from peercron.core.model.jobs import Job
+from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Overlap
 from peercron.core.model.repairs import BackfillRow, Repair, backfill_of, work_key
 from peercron.core.model.runs import Run, RunState
@@ -106,6 +107,8 @@ def result_of(state: ClusterState, job: Job, run_id: str) -> str:
     if known is not None and job.key in known.steps and known.steps[job.key].ended_ms:  # else it is ending just now
         return known.steps[job.key].result
     run = find_run(state, run_id)
+    if run is not None and run.elements is not None:
+        return result_of_run(run)
     attempt = run.final_attempt if run is not None else None
     return attempt.result if attempt is not None else ""
 

@@ -16,7 +16,11 @@ _FAILURES = frozenset({"retrying", RunState.FAILED.value, RunState.TIMED_OUT.val
 
 def counts_shards(definition: Definition) -> bool:
     """Return whether the runs of this job get a row in `ClusterState.shard_counts`."""
-    return definition.mode is Mode.PARALLEL and bool(definition.workers or definition.shards) and not definition.order
+    return (
+        definition.mode is Mode.PARALLEL
+        and bool(definition.workers or definition.has_numbered_shards)
+        and not definition.order
+    )
 
 
 def is_one_of_many(run: Run) -> bool:

@@ -7,6 +7,12 @@ from peercron.core.model.params import Params, merged
 from peercron.core.model.runs import Run
 
 
+def element_of(state: ClusterState, run: Run) -> str | None:
+    """Return the element of a live or ended shard. None: the run is no shard, or has no element."""
+    elements = state.runs.get(run.parent, run).elements if run.parent else None
+    return elements[run.shard] if elements else None
+
+
 def params_with_element(state: ClusterState, run: Run) -> Params:
     """Return the params of a live run. Those of a shard include its element."""
     parent = state.runs.get(run.parent)

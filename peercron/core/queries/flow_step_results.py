@@ -14,6 +14,7 @@ from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, RESULT_DROPPED, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import JoinSlot
+from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.names import RESULTS_MISSING
@@ -41,6 +42,8 @@ class EarlierResults:
     found: dict[str, str] = field(default_factory=dict)
     #: One sentence for each result that the run does not get.
     missing: list[str] = field(default_factory=list)
+    #: Job key -> id of the successful run to which its result belongs, also if that result is missing.
+    run_ids: dict[str, str] = field(default_factory=dict)
 
     def name(self, key: str) -> str:
         """Return the name of a job of the run's namespace, or the whole key of another job."""
@@ -55,7 +58,13 @@ class EarlierResults:
         key = last_key(key)  # the step of a new job with that name comes later, and replaces the result
         if step.result:
             self.found[key] = step.result
-        elif step.state is RunState.SUCCEEDED and (why := words(step.reason).partition(RESULT_DROPPED)[2]):
+        if step.state is not RunState.SUCCEEDED:
+            return
+        self.run_ids[key] = step.run_id
+        why = words(step.reason).partition(RESULT_DROPPED)[2]
+        if why and '["part_results_dropped",' in step.reason:
+            self.missing.append(f"the result of {self.name(key)} lacks {why}")
+        elif why and not step.result:
             self.missing.append(f"the result of {self.name(key)} was dropped: {why}")
 
     def variables(self) -> dict[str, str]:
@@ -150,10 +159,10 @@ def _add_last_success(results: EarlierResults, state: ClusterState, key: str, ru
     """Add the result that a step before this run has left for the slot, before somebody began to repeat that step."""
     uid = state.job_uids.get(key, "")
     ended = [unpack_run(uid, key, each) for each in state.ended_runs.get(uid, ()) if slot_ms_of(each) == run.slot_ms]
-    attempts = [each.final_attempt for each in ended if each.state is RunState.SUCCEEDED]
-    if attempts and attempts[-1] is not None and attempts[-1].result:
-        results.found[key] = attempts[-1].result
-    elif not attempts and _too_old(results, key) not in results.missing and _has_succeeded(state, uid, run.slot_ms):
+    successes = [each for each in ended if each.state is RunState.SUCCEEDED]
+    if successes and (result := result_of_run(successes[-1])):
+        results.found[key], results.run_ids[key] = result, successes[-1].id
+    elif not successes and _too_old(results, key) not in results.missing and _has_succeeded(state, uid, run.slot_ms):
         results.missing.append(_too_old(results, key))
 
 
@@ -213,7 +222,7 @@ def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> di
 
 def _leaves_results(state: ClusterState, key: str) -> bool:
     last = last_ended_run(state, state.job_uids.get(key, ""))
-    return last is not None and any(attempt.result for attempt in last.tries)
+    return last is not None and (last.elements is not None or any(attempt.result for attempt in last.tries))
 
 
 def _told(missing: list[str]) -> str:

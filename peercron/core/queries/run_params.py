@@ -70,7 +70,8 @@ def inherited_names(state: ClusterState, run: Run, definition: Definition) -> tu
     if not whole.inherited:
         return ()
     defaults = whole.params[: len(whole.params) - whole.given_count]
-    return tuple([name for name, value in defaults if (name, value) not in definition.params])
+    element = definition.for_each.param if definition.for_each else ""
+    return tuple([name for name, value in defaults if (name, value) not in definition.params and name != element])
 
 
 def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:

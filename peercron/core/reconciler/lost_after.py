@@ -115,7 +115,7 @@ def _has_one_node(state: ClusterState, run: Run, definition: Definition) -> bool
     if definition.lock or definition.pool or run.delivery or not node.info.machine:
         return False
     if run.parent:
-        stays = definition.mode is Mode.PARALLEL and not (definition.count or definition.shards)
+        stays = definition.mode is Mode.PARALLEL and not (definition.count or definition.has_numbered_shards)
         returns = not (isinstance(node, Worker) and node.ephemeral)
         return returns and (stays or len(definition.nodes) == 1)
     job = state.jobs.get(run.job_uid)

@@ -15,6 +15,7 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.call_retries import progress_of
 from peercron.core.queries.calls import keep_result_ms
+from peercron.core.queries.elements import params_with_element
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
 from peercron.core.queries.local_slots import local_slot
@@ -36,7 +37,7 @@ def build_spec(
     slot = datetime.fromtimestamp(run.slot_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     trace = hashlib.blake2b(run.id.encode(), digest_size=16).hexdigest()
     span = hashlib.blake2b(f"{run.id} {attempt.token}".encode(), digest_size=8).hexdigest()
-    progress = progress_of(state, run)
+    progress, params = progress_of(state, run), params_with_element(state, run)
     number = attempt.n + (progress.attempts if progress else 0)
     env = {
         "PEERCRON_JOB": run.job_key,
@@ -49,7 +50,7 @@ def build_spec(
         "PEERCRON_URL": url,
         "PEERCRON_TOKEN": credential,
         "TRACEPARENT": f"00-{trace}-{span}-01",
-        **{variable(name): value for name, value in run.params},
+        **{variable(name): value for name, value in params},
         **item,
         **({"PEERCRON_FIRST_RUN_ID": progress.first_run_id} if progress else {}),
         **(event_variables(payload) if payload else {}),
@@ -70,7 +71,7 @@ def build_spec(
         kill_grace_ms=definition.kill_grace_ms,
         env=env,
         checkpoint=(state.runs[run.parent] if for_slot else run).checkpoint,
-        params=run.params,
+        params=params,
         payload=b"".join(payload.parts) if payload else None,
         payload_type=payload.content_type if payload else "",
         keep_on_disconnect=definition.on_disconnect is OnDisconnect.KEEP,

@@ -60,6 +60,7 @@ from peercron.core.queries.queue_item_runs import flaw_of_queue
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
 from peercron.core.validation.application_jobs import flaw_of_application_job
+from peercron.core.validation.for_each import flaw_of_for_each
 from peercron.core.validation.health_checks import flaw_of_checks
 from peercron.core.validation.params import flaw_of_declarations
 from peercron.core.validation.references import flaw_of_reference
@@ -86,6 +87,7 @@ def flaw(definition: Definition, level: int = rules.NEWEST) -> str:
         or flaw_of_task(definition.task, level)
         or flaw_of_application_job(definition)
         or _flaw_of_workers(definition)
+        or flaw_of_for_each(definition)
         or _flaw_of_policies(definition, level)
         or _flaw_of_slices(definition)
     )

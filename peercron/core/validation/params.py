@@ -40,19 +40,26 @@ def flaw_of_run(
         if name not in known:
             return _with_hint(coded("param_unknown", name, _listed(known)), name, known)
     for declared in definition.declared_params:
+        if _is_element(definition, declared):
+            continue  # see `for_each.flaw_of_elements`
         if declared.required and not values.get(declared.name):
             return coded("param_required", declared.name)
-        if declared.name in values and (problem := _flaw_of_value(declared, values[declared.name], matcher)):
+        if declared.name in values and (problem := flaw_of_value(declared, values[declared.name], matcher)):
             return problem
     return ""
 
 
 def names_of(definition: Definition) -> list[str]:
-    """Return the names of the job's params: those that it declares or has defaults for, and those of its trigger."""
+    """Return the names of the job's params: its declared or default ones, and those of its trigger or `for_each`."""
     trigger = definition.trigger
     of_file = isinstance(trigger, ProbeTrigger) and isinstance(trigger.check.probe, FileProbe)
     own = [declared.name for declared in definition.declared_params] or [name for name, _ in definition.params]
+    own += [definition.for_each.param] if definition.for_each else []
     return list(dict.fromkeys([*own, *(("path", "node") if of_file else ())]))
+
+
+def _is_element(definition: Definition, declared: DeclaredParam) -> bool:
+    return definition.for_each is not None and definition.for_each.param == declared.name
 
 
 def only_declared(definition: Definition, fields: Params) -> Params:
@@ -82,7 +89,7 @@ def flaw_of_declarations(definition: Definition, level: int) -> str:
     for declared in declarations:
         if declared.required and declared.name in defaults:
             return coded("param_required_with_default", declared.name)
-        if declared.required and _starts_by_itself(definition):
+        if declared.required and _starts_by_itself(definition) and not _is_element(definition, declared):
             return coded("param_required_unattended", declared.name)
         if problem := _flaw_of_choices(definition, declared, level):
             return problem
@@ -95,7 +102,7 @@ def flaw_of_defaults(definition: Definition) -> str:
     The node that reads a definition asks this. `apply` does not, because one command can have thousands of jobs.
     """
     declarations, values = definition.declared_params, dict(definition.params)
-    problems = (_flaw_of_value(each, values[each.name], Matcher()) for each in declarations if each.name in values)
+    problems = (flaw_of_value(each, values[each.name], Matcher()) for each in declarations if each.name in values)
     return next(filter(None, problems), "")
 
 
@@ -152,7 +159,8 @@ def _flaw_of_patterns(declarations: Sequence[DeclaredParam]) -> str:
     return ""
 
 
-def _flaw_of_value(declared: DeclaredParam, value: str, matcher: Matcher) -> str:
+def flaw_of_value(declared: DeclaredParam, value: str, matcher: Matcher) -> str:
+    """Return why the value does not fit the choices or the pattern of its param, or ""."""
     shown = quoted(value[:_QUOTED_LENGTH_MAX], rules.NEWEST)
     if declared.choices and value not in declared.choices:
         problem = coded("param_not_a_choice", declared.name, _listed(declared.choices), shown)

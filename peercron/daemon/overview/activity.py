@@ -95,7 +95,7 @@ def _running_view(state: ClusterState, run: Run, usual: Usual | None, now_ms: in
         "overdue": breaks_limit or is_too_long(now_ms - since_ms, usual),
         "shards": run.shards,
         "ended_shards": len(run.ended),
-        "on_hosts": bool(run.shards) and run.definition is not None and not run.definition.shards,
+        "on_hosts": bool(run.shards) and run.definition is not None and not run.definition.has_numbered_shards,
     }
     if disconnection(state, run):
         view["disconnected"] = True

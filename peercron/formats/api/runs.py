@@ -63,6 +63,7 @@ class ShardView(TypedDict):
     reason_code: stable name of the reason, for programs; empty: it has none
     attempt: its last attempt
     error: the line of its output that tells most about its failure; missing: it has not failed, or no output is kept
+    element: in a run with `for_each`, the value of its param
     """
 
     id: str
@@ -73,6 +74,7 @@ class ShardView(TypedDict):
     reason_code: str
     attempt: AttemptView | None
     error: NotRequired[str]
+    element: NotRequired[str]
 
 
 class ShardFailures(TypedDict):
@@ -83,6 +85,7 @@ class ShardFailures(TypedDict):
     nodes: the first of their nodes
     node_count: number of all their nodes
     example: id of the first of these shards
+    elements: in a run with `for_each`, the first of their elements
     """
 
     state: ValueOf[RunState]
@@ -92,6 +95,7 @@ class ShardFailures(TypedDict):
     nodes: list[str]
     node_count: Count
     example: str
+    elements: NotRequired[list[str]]
 
 
 class NodesWithReason(TypedDict):
@@ -191,6 +195,7 @@ class RunView(TypedDict):
     error: the line of the output that says why the run has failed, timed out or was lost; missing: there is none
     queue: the queue of the item that this run processes or waits for
     parent: the run that this is a shard of
+    element: for a shard of a run with `for_each`, the value of its param
     shards: one for each node that shares the run; of more than 64, only the 64 that most need attention, such as failed
         ones; GET /v1/runs/{id}/shards lists all
     shard_summary: counts of all shards, and their failures by error line
@@ -229,6 +234,7 @@ class RunView(TypedDict):
     payload: NotRequired[PayloadView]
     parent: NotRequired[str]
     shard: NotRequired[Count]
+    element: NotRequired[str]
     shards: NotRequired[list[ShardView]]
     shard_summary: NotRequired[ShardSummary]
     attempt_summary: NotRequired[AttemptSummary]

@@ -6,8 +6,11 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import RESULT_DROPPED
-from peercron.core.model.runs import AttemptState, Run
-from peercron.core.reasons import coded, joined
+from peercron.core.model.parts import part_name, result_of_run
+from peercron.core.model.policies import Mode
+from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.placement.modes.parallel import shard_name
+from peercron.core.reasons import coded, joined, words
 
 
 def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result: str) -> bool:
@@ -18,14 +21,41 @@ def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result:
 
 
 def reason_of_success(state: ClusterState, run: Run, reason: str) -> str:
-    """Return the reason of a run that has succeeded. If its result is dropped, add why."""
-    last = next((attempt for attempt in reversed(run.tries) if attempt.state is AttemptState.SUCCEEDED), None)
-    if state.level not in rules.DROPPED_RESULTS or run.flow not in state.flows or last is None:
+    """Return the reason of a run that has succeeded. If a result is dropped, add why."""
+    if state.level not in rules.DROPPED_RESULTS or run.flow not in state.flows:
         return reason
+    dropped = _dropped_of_attempts(state, run) if run.elements is None else _dropped_of_parts(state, run, run.elements)
+    return joined([reason, dropped]) if dropped else reason
+
+
+def why_dropped(reason: str) -> str:
+    """Return why a node has dropped the result of a successful shard with this reason, or "" if it has not."""
+    return words(reason).partition(RESULT_DROPPED)[2] if RESULT_DROPPED in reason else ""
+
+
+def _dropped_of_attempts(state: ClusterState, run: Run) -> str:
+    successes = [attempt for attempt in run.tries if attempt.state is AttemptState.SUCCEEDED]
+    if not successes:
+        return ""
+    last = successes[-1]
     if not has_room_for_result(state, run.flow, run.job_key, last.result):
-        dropped: str = coded("flow_results_full", RESULTS_PER_FLOW_BYTES_MAX)
-    elif run.ended and RESULT_DROPPED in last.reason:  # only the shard has the reason that its node gave
-        dropped = RESULT_DROPPED + last.reason.partition(RESULT_DROPPED)[2]
-    else:
-        return reason
-    return joined([reason, dropped]) if reason else dropped
+        return coded("flow_results_full", RESULTS_PER_FLOW_BYTES_MAX)
+    if run.ended and RESULT_DROPPED in last.reason:  # only the shard has the reason that its node gave
+        return RESULT_DROPPED + last.reason.partition(RESULT_DROPPED)[2]
+    if run.definition is None or run.definition.mode is not Mode.PARALLEL or state.level not in rules.LEFT_OUT_RESULTS:
+        return ""
+    counts = state.shard_counts.get(run.id)
+    if (counts and counts.results_differ) or any(each.result not in ("", last.result) for each in successes):
+        shard = next(each for each in run.ended if last in each.attempts)
+        return coded("results_left_out", shard_name(state, run, shard))
+    return ""
+
+
+def _dropped_of_parts(state: ClusterState, run: Run, elements: tuple[str, ...]) -> str:
+    result = result_of_run(run)
+    if not result or not has_room_for_result(state, run.flow, run.job_key, result):
+        return coded("flow_results_full", RESULTS_PER_FLOW_BYTES_MAX)
+    parts = [part for part in run.ended if part.state is RunState.SUCCEEDED and RESULT_DROPPED in part.reason]
+    if not parts:
+        return ""
+    return coded("part_results_dropped", len(parts), part_name(elements[parts[0].n]), why_dropped(parts[0].reason))

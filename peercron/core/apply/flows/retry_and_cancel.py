@@ -20,9 +20,11 @@ from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.admission import origin_of
 from peercron.core.queries.next_flow_steps import steps_to_retry, waits_for_repair
-from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.packed_flows import KnownFlow, find_flow
+from peercron.core.queries.part_plans import forgotten_run
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.run_params import flaw_of_step, params_of_step
+from peercron.core.queries.runs import find_entry, find_run
 from peercron.core.reasons import coded, coded_again
 
 
@@ -95,7 +97,28 @@ def steps_of_retry(state: ClusterState, command: RetryFlow) -> list[str] | Refus
     for key in again:
         if problem := flaw_of_step(state, known.flow, state.jobs[state.job_uids[key]], matcher):
             return refuse(state.index, Refusal.INVALID, "problem_of_job", problem, key)
-    return again
+    return _refusal_of_parts(state, known, again, command.start) or again
+
+
+def _refusal_of_parts(state: ClusterState, known: KnownFlow, again: list[str], start: str) -> Refused | None:
+    """Refuse to repeat a step with `for_each` if the cluster no longer knows which of its parts have succeeded."""
+    if start and known.steps[start].state is RunState.SUCCEEDED:
+        return None  # the request asks for all parts
+    for key in again:
+        job, step = state.jobs[state.job_uids[key]], known.steps.get(key)
+        for_each = job.definition.for_each
+        if for_each is None or step is None or step.state is RunState.SUCCEEDED:
+            continue
+        source = known.steps.get(for_each.step)
+        if source is not None and source.state is not RunState.SUCCEEDED:
+            continue  # it gets a new list
+        is_known = step.state is RunState.SKIPPED or find_entry(state, step.run_id) or find_run(state, step.run_id)
+        source_id = source.run_id if source is not None else ""
+        if forgotten_run(state, job.uid, known.flow.slot_ms, source_id) or not is_known:
+            listing = short_name(for_each.step)
+            how = f"run retry {step.run_id}" if is_known else f"flow retry {known.flow.id} --from {listing}"
+            return refuse(state.index, Refusal.CONFLICT, "flow_retry_parts", short_name(key), how)
+    return None
 
 
 @applies(CancelFlow)

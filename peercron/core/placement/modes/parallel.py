@@ -11,6 +11,7 @@ from peercron.core.limits import ATTACHED_PROCESSES_MAX, SHARDS_MAX, WORKERS_COM
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.one_off_jobs import is_one_off
+from peercron.core.model.parts import part_name
 from peercron.core.model.policies import Losers, Mode, RetryOn
 from peercron.core.model.runs import AttemptState, Run, Shard
 from peercron.core.model.workers import Worker
@@ -85,7 +86,7 @@ def absent_nodes(state: ClusterState, definition: Definition, present: Sequence[
     if (
         state.level not in rules.ABSENT_NODES
         or one_does_all
-        or definition.shards
+        or definition.has_numbered_shards
         or 0 < definition.count <= len(present)
     ):
         return ()
@@ -120,7 +121,9 @@ def success_without(run: Run, succeeded: int) -> str:
 
 
 def shard_name(state: ClusterState, run: Run, shard: Shard) -> str:
-    """Return the name of an ended shard of a live run: its node, or its number if any node may run it."""
+    """Return the name of an ended shard of a live run: its element, its number if any node may run it, or its node."""
+    if run.elements:
+        return part_name(run.elements[shard.n])
     is_numbered = not shard.member or (run.definition is not None and run.definition.shards)
     return f"shard {shard.n}" if is_numbered else name_to_store(state, shard.member)
 
