@@ -10,7 +10,7 @@ from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from peercron.jobs.arguments import Parameters, Run, loss_in_words
-from peercron.jobs.calls import Call, call_of, check_size, own_queues
+from peercron.jobs.calls import Call, call_of, check_size, group_text, own_queues
 from peercron.jobs.interfaces import Options, Put, has_one_run
 from peercron.jobs.job_class import Job
 from peercron.jobs.missing_await import blocks_without_loop
@@ -18,6 +18,9 @@ from peercron.jobs.name_clashes import queue_key
 from peercron.system.serialization.json_conversion import from_json, to_json
 from peercron.system.serialization.lost_subclasses import lost_subclasses
 from peercron.units import Duration
+
+if TYPE_CHECKING:
+    from uuid import UUID
 
 T = TypeVar("T")
 #: How Celery and Django put a call.
@@ -95,7 +98,13 @@ class CallableClass(type):
         return caller.enqueue_sync(*args, **named)
 
     def using(
-        cls, *, delay: Duration | None = None, at: datetime | None = None, key: str | None = None, priority: int = 0
+        cls,
+        *,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        key: str | None = None,
+        priority: int = 0,
+        group: str | int | UUID | None = None,
     ) -> CallerWithOptions:
         """Return an object whose `enqueue` and `enqueue_sync` have these options.
 
@@ -105,8 +114,10 @@ class CallableClass(type):
             key: prevents duplicates. If a call with this key is in the queue or has recently ended, it is returned,
                 and its `added` is False.
             priority: calls with a larger number start first.
+            group: this function's calls with the same group run one at a time, in the order of their `enqueue`. A call
+                that waits for its delay or for a retry holds up the later ones.
         """
-        return CallerWithOptions(cls, Options(delay=delay, at=at, key=key, priority=priority))
+        return CallerWithOptions(cls, Options(delay=delay, at=at, key=key, priority=priority, group=group_text(group)))
 
     @blocks_without_loop
     async def cancel(cls, call: int | str, /) -> bool:

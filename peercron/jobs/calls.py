@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, cast
 
-from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, KEY_BYTES_MAX
 from peercron.errors import CallFailed, ResultDropped, ResultExpired
 from peercron.jobs.hooked_queues import HookedQueues
 from peercron.jobs.hooks import ENQUEUE_HOOKS
 from peercron.jobs.interfaces import PENDING, Queues
+from peercron.system.serialization.json_conversion import to_param
 from peercron.units import Duration
 
 if TYPE_CHECKING:
@@ -44,6 +46,26 @@ def check_size(name: str, arguments: object) -> None:
         raise ValueError(f"{name}: {size} bytes of arguments; at most {ITEM_VARIABLE_BYTES_MAX}: {advice}")
 
 
+def group_text(group: object) -> str:
+    """Return the text under which the cluster knows a group. A text that it cannot store is replaced by its digest.
+
+    >>> group_text(None), group_text(0), group_text("Zoë / 17"), group_text("")[:15]
+    ('', '0', 'Zoë / 17', 'sha256:e3b0c442')
+    """
+    if group is None:
+        return ""
+    try:
+        text = str.__str__(to_param(group))  # the state takes no subclass, such as an enum
+    except TypeError:
+        raise TypeError(f"group: must be text, a number or a UUID, not {type(group).__name__}; pass its id") from None
+    with suppress(UnicodeEncodeError):  # the name of a file can have surrogates
+        if 0 < len(text.encode()) <= KEY_BYTES_MAX:
+            return text
+    from hashlib import sha256  # imported here, because attempts start faster without it
+
+    return f"sha256:{sha256(text.encode(errors='surrogatepass')).hexdigest()}"
+
+
 class Call(int, Generic[R]):
     """A call of a job. As an `int`, it is the id of its item; `job.get_call(id)` turns the id into a Call again."""
 
@@ -69,7 +91,7 @@ class Call(int, Generic[R]):
         return self._value(own_queues().read_sync(self._queue, int(self), _wait_s(timeout)))
 
     async def status(self) -> Status:
-        """Return the status without waiting. A call that waits for a retry is "queued"."""
+        """Return the status without waiting. A call that waits for a retry or for its group is "queued"."""
         return cast("Status", (await own_queues().read(self._queue, int(self), 0))["status"])
 
     def status_sync(self) -> Status:
@@ -80,7 +102,9 @@ class Call(int, Generic[R]):
         name, status, error = f"call {self} of {self._queue.removeprefix('default/')}", view["status"], view["error"]
         if status in PENDING:
             why = f"; its last attempt failed: {error}" if error else ""
-            if not error and status == "queued":
+            if first := view.get("behind"):  # an older node does not send it
+                why = f"; it waits behind call {first} in its group {view['group']!r}"
+            elif not error and status == "queued":
                 why = "; unless it is delayed or others are before it, check that a process has its job in Node(jobs=…)"
             raise TimeoutError(f"{name} is still {status}{why}")
         if status == "failed":

@@ -67,6 +67,8 @@ class ClusterQueues:
         if options.headers:
             headers["Peercron-Call-Headers"] = b64encode(headers_json(options.headers).encode()).decode()
         body = {"payload": arguments, "key": options.key, "priority": options.priority}
+        if options.group:
+            body["group"] = options.group
         if delay := options.delay_from(self._clock.wall_ms()):
             body["delay"] = format_duration(delay)
         answer = self._post(name_path("queues", queue, "/items"), body, options, headers)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from datetime import datetime
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
 
 from peercron.jobs.calls import Call
 from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.job_class import Job
 from peercron.units import Duration
+
+if TYPE_CHECKING:
+    from uuid import UUID
 
 P = ParamSpec("P")
 #: The parameters of a job function except the context. A queue item or `peercron job run` supplies their values.
@@ -49,7 +52,13 @@ class _Callee(Protocol[Q, V]):
     def enqueue_sync(self, *, key: str, **arguments: object) -> Call[V]: ...
 
     def using(
-        self, *, delay: Duration | None = None, at: datetime | None = None, key: str | None = None, priority: int = 0
+        self,
+        *,
+        delay: Duration | None = None,
+        at: datetime | None = None,
+        key: str | None = None,
+        priority: int = 0,
+        group: str | int | UUID | None = None,
     ) -> Caller[Q, V]: ...
 
     async def cancel(self, call: int | str, /) -> bool: ...

@@ -26,6 +26,8 @@ class Options:
     at: datetime | None = None
     key: str | None = None
     priority: int = 0
+    #: The text that the cluster stores; see `calls.group_text`. Empty: the call has no group.
+    group: str = ""
     #: The job that is called. A put raises ConfigError if another function would get the call; see `name_clashes`.
     callee: type[Job] | None = None
     #: True: the call is not delivered again after a run; see `has_one_run`.

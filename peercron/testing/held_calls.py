@@ -1,6 +1,6 @@
 """Calls in the state machine of a cluster whose clock stands still. Each one is held until a test starts it.
 
-So keys, cancellations, retries and results follow the rules of a real cluster.
+So keys, groups, cancellations, retries and results follow the rules of a real cluster.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from peercron.core.queries.call_retries import progress_of
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import attempt_rows
+from peercron.core.row_copies import replace as replace_row
 from peercron.errors import Refused
 from peercron.execution.job_classes.work import value_json
 from peercron.formats.jobspec.parse import read_job
@@ -81,6 +82,7 @@ class HeldCalls:
             as_json(arguments, "payload"),
             key=options.key or "",
             priority=options.priority,
+            group=options.group,
             delay_ms=delay_ms(options),
             marks_duplicate=True,
             callee="" if options.callee is None else _TARGET,
@@ -117,18 +119,23 @@ class HeldCalls:
         """Return whether the call waits, and has no delay."""
         return self._delays_ms.get(id_) == 0
 
+    def first_of_group(self, queue: str, group: str | None) -> int | None:
+        """Return the only call of a group that can run. None: the group has no calls, or there is no group."""
+        with self.lock:
+            return queue_index(self.state, queue).first_of_group(group) if group else None
+
     def view(self, queue: str, id_: int) -> CallView:
         with self.lock:
             return call_view(self.state, queue, id_, self._now_ms)
 
     def begin(self, kind: type[Job], queue: str, id_: int) -> InlineAttempt | None:
-        """Begin the next attempt of a call. Returns None if the call does not wait."""
-        namespace, _, name = queue.partition("/")
+        """Begin the next attempt of a call. Returns None if the call does not wait, or waits for its group."""
+        name = queue.partition("/")[2]
         with self.lock:
-            if id_ not in self._delays_ms:
+            if id_ not in self._delays_ms or "behind" in self.view(queue, id_):
                 return None
             self._use(kind, queue)
-            self.do(RescheduleItem(namespace, name, id_, "", 0, None))
+            self._delay(queue, id_, 0)
             self._plan()
             if (view := self.view(queue, id_))["status"] != "running" or (run_id := view["run"]) is None:
                 self._hold(queue, id_)
@@ -179,9 +186,14 @@ class HeldCalls:
 
     def _hold(self, queue: str, id_: int) -> None:
         """Note the delay of an item, and keep the item from the planner."""
-        namespace, _, name = queue.partition("/")
         self._delays_ms[id_] = max(0, self.state.items[queue][id_].not_before_ms - self._now_ms)
-        self.do(RescheduleItem(namespace, name, id_, "", DELAY_MS_MAX, None))
+        self._delay(queue, id_, DELAY_MS_MAX)
+
+    def _delay(self, queue: str, id_: int, by_ms: int) -> None:
+        """Set the delay of a waiting item, also of one in a group. This stands in for the passing of time."""
+        index = queue_index(self.state, queue)
+        index.update(replace_row(index.items[id_], not_before_ms=self._now_ms + by_ms), self._now_ms)
+        self.state.touch_queue(*queue.split("/"))
 
     def _use(self, kind: type[Job], queue: str) -> None:
         if self._consumers.get(queue) is not kind:

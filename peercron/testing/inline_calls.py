@@ -46,11 +46,12 @@ class RecordedCall:
     function: object
     #: The arguments by name, as JSON has them.
     arguments: dict[str, JsonValue]
-    #: This and the next three are the options of `using`.
+    #: This and the next four are the options of `using`.
     delay: timedelta | None = None
     at: datetime | None = None
     key: str | None = None
     priority: int = 0
+    group: str | None = None
     #: What the hooks around `enqueue` have added.
     headers: Mapping[str, str] = field(default_factory=dict)
     #: As `Call.status` returns it. A call that waits for a retry is "queued".
@@ -68,7 +69,7 @@ class InlineCalls:
         assert [call.arguments for call in calls.of(send_mail)] == [{"to": "ann@shop.example"}]
 
     A call with a delay waits, and so does the retry of a call that has failed. `run_waiting` runs these, and so does
-    a wait for their result.
+    a wait for their result. The later calls of their group wait with them.
 
     Args:
         run: if False, all calls wait.
@@ -102,7 +103,7 @@ class InlineCalls:
         return [call for call in self.all if call.function == function]
 
     async def run_waiting(self) -> None:
-        """Run each call that waits now once, in the order of their delays and priorities."""
+        """Run each call that waits now once, in the order of their delays and priorities, if its group lets it."""
         for id_ in self._waiting():
             await self._queues.run([id_])
 
@@ -111,11 +112,20 @@ class InlineCalls:
         for id_ in self._waiting():
             self._queues.run_sync([id_])
 
-    def _waiting(self) -> list[int]:
+    def _waiting(self) -> Iterator[int]:
         if self._queues not in LOCAL_QUEUES:  # the calls that these make would go elsewhere
             raise RuntimeError("this InlineCalls is not open: run its calls inside `with InlineCalls() as calls:`")
         delays_ms, entries = self._queues.held.waiting(), self._queues.entries
-        return sorted(delays_ms, key=lambda id_: (delays_ms[id_], -entries[id_].call.priority, id_))
+        last_ranks: dict[tuple[str, str], tuple[int, int, int]] = {}
+        turns = []
+        for id_ in sorted(delays_ms):
+            call, queue = entries[id_].call, entries[id_].queue
+            rank = (delays_ms[id_], -call.priority, id_)
+            if call.group:  # it cannot pass an earlier call of its group
+                rank = last_ranks[queue, call.group] = max(rank, last_ranks.get((queue, call.group), rank))
+            turns.append((rank, id_, call.attempts))
+        # The end of a call may have let the next one of its group run already.
+        return (id_ for _, id_, attempts in sorted(turns) if entries[id_].call.attempts == attempts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,16 +178,16 @@ class _InlineQueues:
         return id_ is not None
 
     async def read(self, queue: str, id_: int, wait_s: float) -> CallView:
-        for runs_elsewhere in self._until_outcome(queue, id_, wait_s):
-            await (asyncio.sleep(POLL_S) if runs_elsewhere else self.run([id_]))
+        for first in self._until_outcome(queue, id_, wait_s):
+            await (asyncio.sleep(POLL_S) if first is None else self.run([first]))
         return self.held.view(queue, id_)
 
     def read_sync(self, queue: str, id_: int, wait_s: float) -> CallView:
-        for runs_elsewhere in self._until_outcome(queue, id_, wait_s):
-            if runs_elsewhere:
+        for first in self._until_outcome(queue, id_, wait_s):
+            if first is None:
                 threading.Event().wait(POLL_S)
             else:
-                self.run_sync([id_])
+                self.run_sync([first])
         return self.held.view(queue, id_)
 
     async def run(self, ids: list[int]) -> None:
@@ -205,6 +215,7 @@ class _InlineQueues:
     def _record(self, queue: str, arguments: object, options: Options) -> Put:
         call = RecordedCall(id=0, function=options.callee, arguments=decoded(as_json(arguments, "payload")))
         call.key, call.priority, call.headers = options.key, options.priority, dict(options.headers)
+        call.group = options.group or None
         _note_time(call, options)
         # Only Django's backend names no function. Its package is in a higher layer, and imports Django.
         kind = options.callee or import_module("peercron.contrib.django.recorded_tasks").describe(queue, call)
@@ -228,13 +239,21 @@ class _InlineQueues:
         return id_
 
     def _to_run_now(self, id_: int | None) -> list[int]:
-        """Return a list with the call if its caller is to run it. The call of a run starts after that run."""
-        if id_ is None or not (self._runs_due and self.held.is_due(id_)):
+        """Return a list with the call, or the first of its group, if the caller is to run it.
+
+        The call of a run starts after that run.
+        """
+        if id_ is None or not (self._runs_due and self.held.is_due(id_ := self._first(id_))):
             return []
         for row in self._rows():
             row.ids.append(id_)
             return []
         return [id_]
+
+    def _first(self, id_: int) -> int:
+        """Return the first call in the group of this one, or else this one."""
+        entry = self.entries[id_]
+        return self.held.first_of_group(entry.queue, entry.call.group) or id_
 
     def _rows(self) -> Iterator[_Row]:
         """Yield the rows whose runs have led to the current code, the innermost first."""
@@ -244,16 +263,22 @@ class _InlineQueues:
                 yield row
             row = row.outer
 
-    def _until_outcome(self, queue: str, id_: int, wait_s: float) -> Iterator[bool]:
-        """While the call has no outcome, yield whether it runs. Only then does the timeout count."""
+    def _until_outcome(self, queue: str, id_: int, wait_s: float) -> Iterator[int | None]:
+        """While the call has no outcome, yield the call to run. None: it runs already, and the timeout counts."""
         clock = SystemClock()
         until_s = clock.monotonic() + wait_s
-        while wait_s and id_ in self.entries and (status := self.held.view(queue, id_)["status"]) in PENDING:
+        while wait_s and id_ in self.entries and self.held.view(queue, id_)["status"] in PENDING:
             if any(row.running == id_ for row in self._rows()):
                 raise RuntimeError(f"call {id_} waits for its own result: it would never end")
-            if status == "running" and clock.monotonic() >= until_s:
+            first = self._first(id_)
+            if any(row.running == first for row in self._rows()):
+                raise RuntimeError(
+                    f"call {first} waits for call {id_}, which is behind it in its group: neither would end"
+                )
+            is_running = self.held.view(queue, first)["status"] == "running"
+            if is_running and clock.monotonic() >= until_s:
                 return
-            yield status == "running"
+            yield None if is_running else first
 
     @contextmanager
     def _new_row(self, ids: Iterable[int]) -> Iterator[Iterator[tuple[_Entry, InlineAttempt]]]:
@@ -277,6 +302,8 @@ class _InlineQueues:
             if (attempt := self.held.begin(entry.kind, entry.queue, id_)) is not None:
                 row.running, entry.call.status, entry.call.attempts = id_, "running", attempt.facts.attempt
                 yield entry, attempt
+                if self._runs_due and (following := self._first(id_)) != id_:
+                    row.ids.append(following)
 
     @contextmanager
     def _ended_at_interruption(self, entry: _Entry, attempt: InlineAttempt) -> Iterator[None]:

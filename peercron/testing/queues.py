@@ -57,6 +57,7 @@ class LocalQueues:
             as_json(arguments, "payload"),
             key=options.key or "",
             priority=options.priority,
+            group=options.group,
             delay_ms=_delay_ms(options),
             marks_duplicate=True,
             at_ms=options.at_ms,

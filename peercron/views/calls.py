@@ -10,6 +10,7 @@ from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.core.model.call_results import CallResult, CallStatus, Tries
 from peercron.core.model.message_queues import Item
 from peercron.core.queries.calls import CANCELLED, tries_with
+from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
 
@@ -59,6 +60,10 @@ def _pending(state: ClusterState, queue: str, item: Item) -> CallView:
         view["run"] = run.id
         if run.attempts and not is_running:
             view["error"] = words(run.attempts[-1].reason)
+    if item.group:
+        view["group"] = item.group
+        if (first := queue_index(state, queue).first_of_group(item.group)) and first != item.id:
+            view["behind"] = first
     if not item.binary and len(item.payload) <= ITEM_VARIABLE_BYTES_MAX:
         view["arguments"] = _decoded(item.payload)
     return view

@@ -5,7 +5,7 @@ The index is not replicated, because each member can build it from the items.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass
 from heapq import heapify, heappop, heappush, nsmallest
@@ -214,8 +214,8 @@ class QueueIndex:
         self.crashing: set[int] = {item.id for item in items.values() if item.losses >= CRASHING_LOSSES}
         ready: list[tuple[int, ...]] = []
         delayed: list[tuple[int, ...]] = []
-        #: Group -> ids of its items, in order.
-        self._groups: dict[str, deque[int]] = {}
+        #: Group -> ids of its items, in order. A plain dict would search for its first key after many deletions.
+        self._groups: dict[str, OrderedDict[int, None]] = {}
         self.in_flight: int = 0
         self.behind: int = 0
         for item in items.values():
@@ -259,6 +259,10 @@ class QueueIndex:
         """Return the next item to deliver. None: no item is ready."""
         return self.items[self._ready.first[-1]] if self._ready.first is not None else None
 
+    def first_of_group(self, group: str) -> int | None:
+        """Return the id of the item for which the others of its group wait. None: the group has no items."""
+        return next(iter(self._groups.get(group, ())), None)
+
     def take(self) -> None:
         """Mark the next item as in flight. The caller updates the item in `items`."""
         self._ready.pop()
@@ -301,7 +305,7 @@ class QueueIndex:
     def update(self, item: Item, now_ms: int) -> None:
         """Replace an item in `items` by one with the same key, group and token. `now_ms`: see `discard`."""
         old, self.items[item.id] = self.items[item.id], item
-        if not item.token and (not item.group or self._groups[item.group][0] == item.id):
+        if not item.token and (not item.group or self.first_of_group(item.group) == item.id):
             self._stop_waiting(old, now_ms)
             self._wait(item, now_ms)
 
@@ -321,22 +325,22 @@ class QueueIndex:
         if not item.group:
             return True
         group = self._groups[item.group]
-        was_first = group[0] == item.id
-        group.remove(item.id)
+        was_first = next(iter(group)) == item.id
+        del group[item.id]
         if not group:
             del self._groups[item.group]
             return True
         self.behind -= 1
         if was_first:
-            self._wait(self.items[group[0]], now_ms)
+            self._wait(self.items[next(iter(group))], now_ms)
         return was_first
 
     def _stand_in_group(self, item: Item) -> bool:
         """Add the item to its group. Return whether it is the first. An item without a group counts as the first."""
         if not item.group:
             return True
-        group = self._groups.setdefault(item.group, deque())
-        group.append(item.id)
+        group = self._groups.setdefault(item.group, OrderedDict())
+        group[item.id] = None
         if len(group) == 1:
             return True
         self.behind += 1

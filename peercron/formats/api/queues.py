@@ -190,6 +190,8 @@ class CallView(TypedDict):
     started_at: start of the first attempt
     last_started_at: start of the last attempt
     expires_at: when the result expires; it is dropped earlier if newer results need its room
+    group: the group of a call that waits or runs; missing: it has none
+    behind: id of the first call of its group, which must end before this one can start; missing: it waits for no call
     """
 
     queue: Key
@@ -207,6 +209,8 @@ class CallView(TypedDict):
     last_started_at: Instant | None
     finished_at: Instant | None
     expires_at: Instant | None
+    group: NotRequired[str]
+    behind: NotRequired[Number]
 
 
 class ItemBody(JsonObject):
