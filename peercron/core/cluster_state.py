@@ -28,6 +28,7 @@ from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Recovery, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
+from peercron.core.model.pool_queues import PoolIndex, Rank
 from peercron.core.model.rates import Rate
 from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.revisions import Revision
@@ -338,6 +339,10 @@ class ClusterState:
     pool_rates: dict[str, Rate] = since(6, default_factory=dict)
     #: Pool with a rate -> consecutive number -> when a start was recorded, oldest first. See `queries.pool_rates`.
     pool_starts: dict[str, dict[int, int]] = since(6, default_factory=dict)
+    #: Pool with a rate -> run id -> token of a live attempt that is not known to have started (absent: none).
+    pool_grants: dict[str, dict[str, int]] = since(6, default_factory=dict)
+    #: Pool -> run id -> rank, in order of arrival (absent: no run needs a place). See `queries.pool_queues`.
+    pool_ranks: dict[str, dict[str, Rank]] = since(6, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})
@@ -372,6 +377,12 @@ class ClusterState:
     queue_indexes: dict[str, QueueIndex] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}
     )
+    #: Transient: pool -> its waiting runs in order; see `queries.pool_queues.pool_index`.
+    pool_indexes: dict[str, PoolIndex] = field(
+        default_factory=dict, compare=False, repr=False, metadata={"transient": True}
+    )
+    #: Transient: pools whose room or queue changed since the planner last looked. None: there is no planner here.
+    changed_pools: dict[str, None] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: the snapshot that is being restored. The state machine decodes it from the parts in `staged`.
     #: None: no AdoptSnapshot is being applied, or the parts form no valid snapshot.
     staged_state: ClusterState | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
@@ -492,6 +503,11 @@ class ClusterState:
         """Mark a group of workers as changed, so that the planner looks again at the runs that wait for it."""
         if self.changed_groups is not None:
             self.changed_groups[group] = None
+
+    def touch_pool(self, name: str) -> None:
+        """Mark a pool as changed, so that the planner looks which of its runs have room."""
+        if self.changed_pools is not None:
+            self.changed_pools[name] = None
 
     def touch_lease(self, lease_id: int) -> None:
         """Mark a lease as created, changed or ended, so that the leader updates the lease's expiry time."""

@@ -177,6 +177,9 @@ POOL_SIZE_MAX = 100_000
 #: The largest number of starts in the rate of a pool, and its longest period.
 RATE_COUNT_MAX = 10_000
 RATE_PERIOD_MS_MAX = 86_400_000
+#: Before a run gets a place in its pool, at most this many earlier runs that cannot use the place are examined. Runs
+#: of one job that wait alike count as one.
+POOL_RUNS_COMPARED_MAX = 256
 #: Maximum number of access tokens, and the longest lifetime (ten years) of a token that expires.
 TOKENS_MAX = 1_000
 TOKEN_MS_MAX = 3_660 * 24 * 3_600_000

@@ -114,6 +114,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
         state.job_order = state.occupied = state.client_waiters = state.worker_index = None
         state.key_orders.clear()
         state.queue_indexes.clear()
+        state.pool_indexes.clear()
         state.ended.clear()
         state.rewired.clear()
         state.steps_at_risk.clear()

@@ -7,7 +7,8 @@ from collections.abc import Callable, Collection
 from peercron.core import rules
 from peercron.core.apply.job_locks import grant_job_lock, join_lock_queue, leave_lock_queue
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
-from peercron.core.apply.pools import join_pool_queue, leave_pool_queue
+from peercron.core.apply.pool_queues import join_pool_queue, leave_pool_queue
+from peercron.core.apply.pool_rates import count_grant
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
@@ -46,7 +47,13 @@ def is_shared(job: Job, run: Run) -> bool:
 
 
 def _no_grant_left(state: ClusterState, job: Job, run: Run) -> str:
-    return NEXT_GRANT if state.last_token == state.index else ""
+    return NEXT_GRANT if state.last_token == state.index or (state.ended and awaits_followers(state, job)) else ""
+
+
+def awaits_followers(state: ClusterState, job: Job) -> bool:
+    """Return whether the job's pool keeps its free places until the current command has created the next steps."""
+    has_order = bool(job.definition.pool) and state.level in rules.POOL_ORDER
+    return has_order and any(end.job_key in state.followers for end in state.ended)
 
 
 def _node_before(state: ClusterState, job: Job, run: Run) -> str:
@@ -101,12 +108,15 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
         assigned_ms=state.now_ms,
         why=stored(state.level, why) if state.level in rules.PLACEMENT_REASONS else "",
     )
+    definition = run.definition or job.definition
+    if definition.pool != job.definition.pool and state.level in rules.POOL_ORDER:
+        definition = replace(definition, pool=job.definition.pool)  # the attempt counts where it has got its place
     granted = replace(
         run,
         state=RunState.RUNNING,
         attempts=(*run.attempts, attempt),
         reason="",
-        definition=run.definition or job.definition,
+        definition=definition,
         revision_number=number_for_run(state, job, run),
         not_before_ms=0,
     )
@@ -115,6 +125,7 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
     state.runs[run.id] = granted
     stop_waiting(state, run.id)
     occupy(state, granted, holder)
+    count_grant(state, granted)
     leave_pool_queue(state, run)
     grant_job_lock(state, job, run, token)
     state.live_attempts.setdefault(holder, {})[run.id] = token

@@ -7,7 +7,7 @@ from peercron.core.apply.alerts.pings import note_start
 from peercron.core.apply.attempt_grants import record_step
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.locks import free_locks_of_attempt
-from peercron.core.apply.pools import notify_pool_queue
+from peercron.core.apply.pool_rates import count_start
 from peercron.core.apply.queue_item_runs import return_item_of_run
 from peercron.core.apply.runs import advance, end, settle_shard, take_turn, use_room
 from peercron.core.apply.shards import with_attempts_of
@@ -80,6 +80,8 @@ def attempt_started(state: ClusterState, command: AttemptStarted) -> Verdict:
     run, attempt = live_attempt(state, command.run_id, command.token)
     if run is None or attempt is None:
         return stale_attempt(state, command.run_id, command.token)
+    if command.is_running or (run.definition is not None and run.definition.guarantee is not Guarantee.AT_MOST_ONCE):
+        count_start(state, run)
     if attempt.state in UNSTARTED:
         if command.lost_after_ms:
             lost_after_ms = max(attempt.lost_after_ms, lost_after_in_range(command.lost_after_ms))
@@ -148,11 +150,18 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
             return_item_of_run(state, run, OUTCOMES[command.outcome], reason)
         else:
             end(state, run, OUTCOMES[command.outcome], run.reason if asked else reason, command.result)
-    if attempt.member in state.workers:  # otherwise the job's next run would get the room before those that wait for it
+    # Without this first call, the job's next run would get the room before those that wait for it.
+    if attempt.member in state.workers and not (state.pool_ranks and _ends_step(state, run)):
         use_room(state, attempt.member)
     advance(state, run.job_uid)
     use_room(state, attempt.member)
     return Done(state.index, command.token)
+
+
+def _ends_step(state: ClusterState, shard: Run) -> bool:
+    """Return whether `advance` will end the shard's run, whose followers must then get their ranks first."""
+    run = state.runs.get(shard.parent)
+    return run is not None and len(run.ended) == run.shards and run.job_key in state.followers
 
 
 def _retry_after_ms(command: AttemptFinished) -> int:
@@ -255,7 +264,8 @@ def _end_attempt(state: ClusterState, run: Run, ended: Attempt) -> Run:
     if state.statistics is not None:
         state.statistics.ended(ended)
     if run.definition is not None and run.definition.pool:
-        notify_pool_queue(state, run.definition.pool)
+        count_start(state, run)
+        state.touch_pool(run.definition.pool)
     state.touch(run.job_uid)
     return replace(run, attempts=(*run.attempts[:-1], ended))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peercron.core import rules
 from peercron.core.apply.earlier_repairs import adopt_repairs
+from peercron.core.apply.pool_queues import rank_waiting_runs
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
 
@@ -20,6 +21,8 @@ def raise_level(state: ClusterState) -> None:
         before, state.level = state.level, max(state.level, min(levels))
         if state.level > before:
             state.record_event("cluster", "level_raised", "", level=state.level)
+        if before not in rules.POOL_ORDER and state.level in rules.POOL_ORDER:
+            rank_waiting_runs(state)
         if before not in rules.REPAIRS and state.level in rules.REPAIRS:
             adopt_repairs(state)
         if before not in rules.KEY_CHANGES:

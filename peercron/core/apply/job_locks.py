@@ -14,7 +14,7 @@ from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
 from peercron.core.queries.capacity import job_full, pool_full
-from peercron.core.queries.locks import can_queue, claim_of, lock_taken, waiter_id_of
+from peercron.core.queries.locks import can_queue, claim_of, lock_of, lock_taken, waiter_id_of
 from peercron.core.queries.retries import start_delay
 
 
@@ -29,8 +29,8 @@ def join_lock_queue(state: ClusterState, job: Job, run: Run) -> None:
     others = start_delay(state, job, run) or job_full(state, job, run) or _waits_for_pool(state, job, run)
     if others or not lock_taken(state, job, run):
         leave_lock_queue(state, run)
-    elif not waiter_id_of(state, job, run) and can_queue(state, job):
-        add_waiter(state, job.definition.lock, claim_of(run))
+    elif not waiter_id_of(state, job, run) and can_queue(state, job, run):
+        add_waiter(state, lock_of(state, job, run), claim_of(run))
 
 
 def _waits_for_pool(state: ClusterState, job: Job, run: Run) -> bool:
@@ -39,16 +39,18 @@ def _waits_for_pool(state: ClusterState, job: Job, run: Run) -> bool:
     return run.id in state.pool_lines.get(job.definition.pool, ())
 
 
-def leave_lock_queue(state: ClusterState, run: Run) -> None:
-    """Remove the run from the queue of any lock that it waits for."""
+def leave_lock_queue(state: ClusterState, run: Run, *, but: str = "") -> None:
+    """Remove the run from the queue of any lock that it waits for, except for the lock with the key `but`."""
     held = state.lock_owners.get(f"run {run.id}")
     for id_, key in tuple(held.items()) if held else ():
         waiter = state.lock_waiters.get(key, {}).get(id_)
-        if waiter is not None and not waiter.claim.attempt:
+        if waiter is not None and not waiter.claim.attempt and key != but:
             drop_waiter(state, key, id_, waiter)
 
 
 def grant_job_lock(state: ClusterState, job: Job, run: Run, token: int) -> None:
     """If the job has a lock, grant it to the attempt with this token. The lock must have room for the attempt."""
     if job.definition.lock:
-        grant_to_attempt(state, job.definition.lock, claim_of(run, token, LOCK_DELAY_MS), waiter_id_of(state, job, run))
+        grant_to_attempt(
+            state, lock_of(state, job, run), claim_of(run, token, LOCK_DELAY_MS), waiter_id_of(state, job, run)
+        )

@@ -5,7 +5,8 @@ from __future__ import annotations
 from peercron.core import placement, rules
 from peercron.core.apply.attempt_grants import held_up, is_shared
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.pools import is_missing_in_pool_queue
+from peercron.core.apply.pool_order import earlier_run
+from peercron.core.apply.pool_queues import is_missing_in_pool_queue
 from peercron.core.apply.runs import advance, end, place, settle, shard_waits_for, start
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -15,7 +16,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import shard_id
 from peercron.core.queries.admission import turn_has_come
-from peercron.core.queries.capacity import awaited_members
+from peercron.core.queries.capacity import awaited_members, blocks_pool
 from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue
 from peercron.core.queries.runs import find_run
 from peercron.core.reasons import shortened
@@ -77,6 +78,9 @@ def _place(state: ClusterState, run_id: str) -> Verdict:
         return refuse(state.index, Refusal.NOT_READY, "run_not_waiting", run.id, run.state.value)
     job = state.jobs[run.job_uid]
     waits_for = held_up(state, job, run)
+    if job.definition.pool and (blocks_pool(state, job, run) if waits_for else earlier_run(state, job, run)):
+        place(state, run)
+        return Done(state.index, state.last_token)
     awaited = awaited_members(state, run.id)
     if waits_for and not (
         awaited or is_missing_in_pool_queue(state, job, run) or must_join_lock_queue(state, job, run)

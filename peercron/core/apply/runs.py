@@ -29,6 +29,7 @@ from peercron.core.apply import ledger, placement_history, shards
 from peercron.core.apply.alerts.interruptions import note_next_attempt
 from peercron.core.apply.attempt_grants import (
     NEXT_GRANT,
+    awaits_followers,
     grant,
     held_up,
     is_shared,
@@ -41,7 +42,8 @@ from peercron.core.apply.flows.results import reason_of_success
 from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
-from peercron.core.apply.pools import leave_pool_queue
+from peercron.core.apply.pool_order import earlier_run
+from peercron.core.apply.pool_queues import give_rank, leave_pool_queue
 from peercron.core.apply.queue_deliveries import settle_item_of_run
 from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.workers.room_queues import first_waiting, wait_for_workers
@@ -450,12 +452,24 @@ def take_turn(state: ClusterState, job: Job, run: Run) -> None:
     choice = Choice(None, waits_for) if waits_for else placement.choose(state, job, run)
     if choice.member is None:
         wait(state, run, choice.why, choice.busy)
-    else:
+    elif not _gives_way(state, job, run):
         start(state, job, run, choice.member, choice.why)
 
 
+def _gives_way(state: ClusterState, job: Job, run: Run) -> bool:
+    """Let a run that could start wait for a PlaceRun, if an earlier run of its pool could start too."""
+    if not state.pool_ranks or earlier_run(state, job, run) is None:
+        return False
+    wait(state, run, NEXT_GRANT)
+    state.touch_run(run)
+    return True
+
+
 def place(state: ClusterState, run: Run) -> None:
-    """Start a run that waits for a node, or update the reason why it waits."""
+    """Start a run that waits for a node, or update the reason why it waits. An earlier run of its pool goes first."""
+    if state.pool_ranks and (earlier := earlier_run(state, state.jobs[run.job_uid], run)) is not None:
+        state.touch_run(run)
+        run = earlier
     if run.parent in state.shard_counts:
         settle_shard(state, run)
         advance(state, run.job_uid)
@@ -464,6 +478,7 @@ def place(state: ClusterState, run: Run) -> None:
         advance(state, run.job_uid)
         if run.id not in state.unplaced:
             stop_waiting(state, run.id)
+            _drop_rank(state, run)
     elif not _end_without_parts(state, state.jobs[run.job_uid], run):
         take_turn(state, state.jobs[run.job_uid], run)
     state.touch(run.job_uid)
@@ -483,6 +498,11 @@ def _end_without_parts(state: ClusterState, job: Job, run: Run) -> bool:
     return True
 
 
+def _drop_rank(state: ClusterState, shard: Run) -> None:
+    if state.pool_ranks:
+        leave_pool_queue(state, shard)
+
+
 def use_room(state: ClusterState, member_id: str) -> None:
     """Start at most one of the runs that wait for room on this member. Tries the first ROOM_TRIES_MAX runs, in order.
 
@@ -496,6 +516,8 @@ def use_room(state: ClusterState, member_id: str) -> None:
         if state.last_token == state.index or not room_on(state, member_id):
             return
         if run_id in state.unplaced:  # placing an earlier run in this loop may have ended this run
+            if state.ended and awaits_followers(state, state.jobs[state.runs[run_id].job_uid]):
+                return
             place(state, state.runs[run_id])
 
 
@@ -548,6 +570,8 @@ def _take_turn_of_shard(state: ClusterState, job: Job, shard: Run) -> None:
         return
     if busy := shard_waits_for(state, shard):
         wait(state, shard, busy, (shard.member,))
+        return
+    if _gives_way(state, job, shard):
         return
     contends = definition.mode is Mode.CONTEND
     why = coded("contender_number", shard.shard + 1) if contends else shard_reason(definition, shard)
@@ -606,6 +630,7 @@ def _change_shards(state: ClusterState, due: ShardActions) -> None:
         state.runs[shard.id] = replace(shard, not_before_ms=until_ms)
         state.unplaced.setdefault(shard.id, state.index)
         wait_for_workers(state, shard.id, ())
+        _drop_rank(state, shard)
         state.touch_run(shard)
     for shard, reason in due.cancel:
         cancel(state, shard, reason)
@@ -617,6 +642,7 @@ def _settle_counted(state: ClusterState, run_id: str) -> None:
         if state.last_token == state.index:  # the quick way for thousands of shards: PlaceRun does the rest
             state.runs[shard.id] = replace(shard, reason=stored(state.level, NEXT_GRANT))
             state.unplaced[shard.id] = state.index
+            give_rank(state, state.jobs[shard.job_uid], shard)
             state.touch_run(shard)
         else:
             settle_shard(state, shard)
@@ -721,6 +747,7 @@ def update_waiting_runs(state: ClusterState, job: Job) -> None:
             _post(state, job, run)
         else:
             state.unplaced.setdefault(run.id, state.index)
+            give_rank(state, job, run)
 
 
 def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: str = "") -> None:

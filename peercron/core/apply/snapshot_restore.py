@@ -31,6 +31,8 @@ from peercron.core.apply.old_cluster_nodes import (
     is_same_cluster,
     keep_inherited_attempts,
 )
+from peercron.core.apply.pool_queues import rank_waiting_runs
+from peercron.core.apply.pool_rates import keep_starts
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
 from peercron.core.apply.restored_tokens import tokens_after_restore
 from peercron.core.apply.runs import advance, cancel
@@ -183,6 +185,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     """
     tokens = tokens_after_restore(state, restored)
     is_older = restored.level not in rules.REPAIRS and state.level in rules.REPAIRS
+    lacks_ranks = restored.level not in rules.POOL_ORDER and state.level in rules.POOL_ORDER
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
     may_still_run = state.level in rules.OLD_CLUSTER and not is_same_cluster(state, restored)
     may_run_unknown = may_still_run and min(state.level, restored.level) in rules.PATIENCE
@@ -200,6 +203,9 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     restored.roster_revision = restored.index
     if may_run_unknown:
         restored.took_over_ms = restored.now_ms
+    keep_starts(state, restored)
+    if lacks_ranks:
+        rank_waiting_runs(restored)
     if is_older:
         adopt_repairs(restored)
     if may_still_run:
@@ -220,7 +226,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     state.flow_graph = state.call_result_index = None
     state.key_orders = {}
     state.client_waiters = None
-    state.queue_indexes = restored.queue_indexes
+    state.queue_indexes, state.pool_indexes = restored.queue_indexes, restored.pool_indexes
     if state.statistics is not None:
         state.statistics.recount(state.jobs.values(), state.leases.values())
 

@@ -127,6 +127,8 @@ class AttemptStarted(Command):
     started_ms: int
     #: The first value of `Attempt.lost_after_ms`.
     lost_after_ms: int = since(4, default=0)
+    #: With at_most_once, a start is first reported in advance. True: it has really happened, which a rate must know.
+    is_running: bool = since(6, default=False)
 
 
 @command("extend_attempt", since=4)

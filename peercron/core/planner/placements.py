@@ -6,6 +6,7 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.limits import SHARDS_PER_PLACEMENT_MAX
+from peercron.core.model.pool_queues import Rank
 from peercron.core.placement.shard_actions import shard_id
 
 
@@ -33,7 +34,21 @@ class Placements:
         return False
 
     def commands(self) -> list[PlaceRun]:
-        return [PlaceRun(run_id, tuple(more)) for run_id, more in self._commands]
+        commands = [PlaceRun(run_id, tuple(more)) for run_id, more in self._commands]
+        return self._in_order_of_pools(commands) if self._state.pool_ranks else commands
+
+    def _in_order_of_pools(self, commands: list[PlaceRun]) -> list[PlaceRun]:
+        """Sort the commands of each pool among themselves. One that comes too early would start another run."""
+        state, ordered = self._state, list(commands)
+        of_pools: dict[str, list[tuple[Rank, int]]] = {}
+        for position, command in enumerate(commands):
+            job = state.jobs.get(state.runs[command.run_id].job_uid)
+            if job is not None and (rank := state.pool_ranks.get(job.definition.pool, {}).get(command.run_id)):
+                of_pools.setdefault(job.definition.pool, []).append((rank, position))
+        for ranked in of_pools.values():
+            for (_, target), (_, source) in zip(ranked, sorted(ranked), strict=True):
+                ordered[target] = commands[source]
+        return ordered
 
 
 def placed_by(command: PlaceRun) -> list[str]:

@@ -51,12 +51,13 @@ from peercron.core.planner.node_capacity_queues import free_places, runs_with_ro
 from peercron.core.planner.one_off_jobs import OneOffPlanner
 from peercron.core.planner.pause_ends import PausePlanner
 from peercron.core.planner.placements import Placements, placed_by
+from peercron.core.planner.pools import PoolPlanner
 from peercron.core.planner.queue_item_runs import QueuePlanner
 from peercron.core.planner.slice_mode import SlicePlanner
 from peercron.core.planner.stalled_restores import RestorePlanner
 from peercron.core.planner.workers import WorkerPlanner
 from peercron.core.queries.admission import review_pending
-from peercron.core.queries.capacity import awaited_members, job_full, node_full, pool_full
+from peercron.core.queries.capacity import awaited_members, blocks_pool, job_full, node_full, pool_full
 from peercron.core.queries.disconnected_attempts import waits_for_workers
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
 from peercron.core.queries.unknown_attempts import unknown_attempts_end_ms
@@ -132,6 +133,7 @@ class Planner:
         self._backfills = BackfillPlanner(state)
         self._joins = JoinPlanner(state)
         self._locks = LockPlanner(state)
+        self._pools = PoolPlanner(state)
         self._queues = QueuePlanner(state)
         self._workers = WorkerPlanner(state)
         self._shards = BlockedShards(state)
@@ -144,6 +146,7 @@ class Planner:
         self._workers.close()
         self._shards.close()
         self._locks.close()
+        self._pools.close()
         self._queues.close()
 
     def follow_application(self, *, is_absent: bool) -> None:
@@ -178,6 +181,8 @@ class Planner:
 
     def observe(self) -> None:
         """Examine the jobs, runs, locks and queues that have changed since the last call. `plan` calls this."""
+        for name in self._pools.observe():
+            self._queues.examine_pool(name)
         changed, self._state.changed_jobs = self._state.changed_jobs or {}, {}
         changed |= dict.fromkeys(self._workers.woken_jobs())
         for uid in changed:
@@ -231,6 +236,7 @@ class Planner:
             self._unseen_jobs
             or self._unseen_runs
             or state.changed_jobs
+            or state.changed_pools
             or self._workers.has_woken_jobs()
             or self._roster_revision != state.roster_revision
         ):
@@ -242,7 +248,7 @@ class Planner:
         if self._room_to_place():
             if state.changed_worker_queues or any(run_id not in self._placing for run_id in runs_with_room(state)):
                 return state.now_ms
-            dues.append(self._waiting.next_ms())
+            dues += [self._waiting.next_ms(), self._pools.next_ms()]
         if (slot_ms := self._due.next_ms()) is not None:
             dues.append(max(slot_ms, self._gathers_until_ms))
         return min((due_ms for due_ms in dues if due_ms is not None), default=None)
@@ -332,6 +338,8 @@ class Planner:
                     fires.append(fire)
         if 0 < len(fires) < FIRES_PER_PLAN_MAX:
             self._gathers_until_ms = self._now_ms + self._gathered_ms
+        if self._state.pools:  # of the slots that are due together, the first ones get the free places
+            fires.sort(key=lambda fire: -self._state.jobs[fire.job_uid].definition.priority)
         return fires
 
     def _fire(self, uid: str) -> Fire | None:
@@ -377,6 +385,9 @@ class Planner:
             self._place(places, first)
         for first in self._workers.runs_to_place(min(self._room_to_place(), PLACEMENTS_PER_PLAN_MAX), self._placing):
             self._place(places, first)
+        while self._room_to_place() and (due := self._pools.due_run(self._now_ms)) is not None:
+            if due not in self._placing:
+                self._place(places, due)
         examined = joined = 0
         while examined - joined < PLACEMENTS_PER_PLAN_MAX and joined < MORE_SHARDS_PER_PLAN_MAX:
             run_id = self._waiting.pop(self._now_ms) if self._room_to_place() else None
@@ -385,7 +396,7 @@ class Planner:
             examined += 1
             if not needs_leader(self._state, run_id):
                 continue
-            if self._finds_lock_queue_full(run_id):
+            if self._finds_lock_queue_full(run_id) and not self._blocks_pool(run_id):
                 self._waiting.put(run_id, self._now_ms + FULL_QUEUE_REST_MS)
             elif self._can_go_on(run_id):
                 joined += self._place(places, run_id)
@@ -394,7 +405,12 @@ class Planner:
         return places.commands()
 
     def _can_go_on(self, run_id: str) -> bool:
-        return not self._waits_for_room(run_id) and self._has_node(run_id)
+        return self._blocks_pool(run_id) or (not self._waits_for_room(run_id) and self._has_node(run_id))
+
+    def _blocks_pool(self, run_id: str) -> bool:
+        run = self._state.runs[run_id]
+        job = self._state.jobs.get(run.job_uid) if self._state.pool_lines else None
+        return job is not None and blocks_pool(self._state, job, run)
 
     def _finds_lock_queue_full(self, run_id: str) -> bool:
         run = self._state.runs[run_id]
@@ -497,6 +513,7 @@ class Planner:
         unblocked = run_id in self._unblocked
         self._unblocked.pop(run_id, None)
         self._workers.settle(run_id)
+        self._pools.settle(run_id, self._now_ms + rest_ms)
         was_placing = run_id in self._placing
         self._stop_placing(run_id)
         if not was_placing or not needs_leader(self._state, run_id):

@@ -8,8 +8,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands.message_queues import TakeItem
 from peercron.core.limits import TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
-from peercron.core.placement.modes.queue import free_capacity
+from peercron.core.placement.modes.queue import free_capacity, next_priority
 from peercron.core.planner.constants import AT_ONCE, REST_MS
+from peercron.core.queries.capacity import pool_room
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.timer_queue import TimerQueue
 
@@ -25,6 +26,8 @@ class QueuePlanner:
         self._jobs: dict[str, dict[str, None]] = {}
         #: Job uid -> queue.
         self._queue_of: dict[str, str] = {}
+        #: Pool -> uids of the jobs that may take more items when it has more room.
+        self._held_by_pool: dict[str, dict[str, None]] = {}
         #: Job uid -> number of proposed commands whose result is not known yet.
         self._pending: dict[str, int] = {}
 
@@ -50,6 +53,11 @@ class QueuePlanner:
         """Examine all jobs. Call this after the members have changed."""
         self._examine_each(self._queue_of)
 
+    def examine_pool(self, name: str) -> None:
+        """Examine the jobs that have left ready items in their queue, if their pool has room now."""
+        if name in self._held_by_pool and (pool_room(self._state, name) or name not in self._state.pools):
+            self._examine_each([uid for uid in self._held_by_pool.pop(name) if uid in self._queue_of])
+
     def plan(self, now_ms: int, room: int) -> list[TakeItem]:
         """Return the commands to propose now, at most `room`."""
         takes: list[TakeItem] = []
@@ -59,6 +67,10 @@ class QueuePlanner:
             if count:
                 self._pending[uid] = count
                 takes += [TakeItem(uid)] * count
+            elif self._state.pool_ranks and uid in self._queue_of:
+                self._schedule(uid)
+        if self._state.pools:  # the first items get the free places
+            takes.sort(key=lambda take: -next_priority(self._state, self._state.jobs[take.job_uid]))
         return takes
 
     def settle(self, command: TakeItem, verdict: Verdict | None, now_ms: int) -> None:
@@ -108,10 +120,16 @@ class QueuePlanner:
             return
         self._due.drop(uid)
         job = self._state.jobs.get(uid)
-        if job is None or job.paused or not free_capacity(self._state, job):
+        if job is None or job.paused:
+            return
+        has_capacity, pool = bool(free_capacity(self._state, job)), job.definition.pool
+        if not has_capacity and pool not in self._state.pool_ranks:
             return
         index = queue_index(self._state, job.definition.queue)
-        due_ms = AT_ONCE if index.ready else index.next_ms
+        if index.ready and not has_capacity:
+            self._held_by_pool.setdefault(pool, {})[uid] = None
+        # Without capacity, a delayed item may still pass the runs that wait for the pool.
+        due_ms = AT_ONCE if index.ready and has_capacity else index.next_ms
         if due_ms is not None:
             self._due.put(uid, due_ms)
 
@@ -121,4 +139,5 @@ class QueuePlanner:
             return 0
         index = queue_index(self._state, job.definition.queue)
         due = index.next_ms is not None and index.next_ms <= now_ms
-        return min(index.ready + int(due), free_capacity(self._state, job), TAKEN_PER_JOB_MAX)
+        capacity = free_capacity(self._state, job) or int(due and job.definition.pool in self._state.pool_ranks)
+        return min(index.ready + int(due), capacity, TAKEN_PER_JOB_MAX)

@@ -16,6 +16,7 @@ from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Overlap
 from peercron.core.model.repairs import BackfillRow, Repair, backfill_of, work_key
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.locks import lock_of
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import has_outcome, id_of_packed, slot_ms_of, unpack_entry, unpack_run
 from peercron.core.queries.queue_item_runs import waits_in_queue
@@ -286,7 +287,7 @@ def runs_in_turn(state: ClusterState, job: Job) -> list[str]:
     """Return the ids of the runs that are under way or may start, in a job that has repairs.
 
     A repair goes behind all other runs, and never beside another run of its slot. Only one repair at a time waits for a
-    node, a pool or a lock, so that the repairs fill none of these queues.
+    node, a pool or a lock, so that the repairs fill none of these queues. With `lock_per`, that holds for each value.
     """
     runs = unblocked_runs(state, job)
     if len(runs) == 1:  # as in each step of a retried flow, which one command creates
@@ -294,9 +295,17 @@ def runs_in_turn(state: ClusterState, job: Job) -> list[str]:
     under_way = [run for run in runs if is_under_way(run)]
     fresh = [run for run in runs if not is_under_way(run) and not run.done_by]
     taken = {run.slot_ms for run in under_way}
-    waiting = [run for run in fresh if not run.is_repair] or [run for run in fresh if run.slot_ms not in taken][:1]
     if job.definition.overlap is Overlap.ALLOW:
+        by_lock: dict[str, list[Run]] = {}
+        for run in fresh:
+            by_lock.setdefault(lock_of(state, job, run), []).append(run)
+        waiting = [run for alike in by_lock.values() for run in _first_fresh(alike, taken)]
         return [run.id for run in (*under_way, *waiting)]
-    chosen = under_way or waiting
+    chosen = under_way or _first_fresh(fresh, taken)
     first = ([run for run in chosen if run.id in state.unplaced and not run.delivery] or chosen)[:1]
     return [run.id for run in (*first, *[run for run in under_way if run.delivery and run is not first[0]])]
+
+
+def _first_fresh(fresh: list[Run], taken: set[int]) -> list[Run]:
+    """Return the runs that are no repairs, or else the first repair whose slot is not in `taken`."""
+    return [run for run in fresh if not run.is_repair] or [run for run in fresh if run.slot_ms not in taken][:1]

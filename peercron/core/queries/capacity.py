@@ -1,13 +1,12 @@
 """Limits on attempts that run at the same time: per job, per node, and per pool of jobs.
 
-A run that finds its pool full waits in the pool's queue. The queue is first come, first served over all jobs of the
-pool. The numbers of live attempts are not replicated, because each member can count the attempts itself.
+A run that finds its pool full waits in the pool's queue; see `queries.pool_queues`. The numbers of live attempts are
+not replicated, because each member can count the attempts itself.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from operator import indexOf
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
@@ -15,10 +14,13 @@ from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTAR
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import Guarantee
+from peercron.core.model.rates import format_rate
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.queries.locks import waiter_id_of
 from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.pool_queues import runs_ahead
+from peercron.core.queries.pool_rates import rate_use
 from peercron.core.reasons import coded
 
 
@@ -114,12 +116,30 @@ def pool_full(state: ClusterState, job: Job, run: Run) -> str:
     size = state.pools.get(name)
     if size is None:
         return coded("pool_unknown", name)
-    used, ahead = pool_use(state, name), _ahead(state, name, run.id)
-    if state.level in rules.POOL_TURNS and (waiter_id_of(state, job, run) or awaited_members(state, run.id)):
+    used, ahead = pool_use(state, name), runs_ahead(state, name, run)
+    has_no_rank = state.level in rules.POOL_TURNS and state.level not in rules.POOL_ORDER
+    if has_no_rank and (waiter_id_of(state, job, run) or awaited_members(state, run.id)):
         ahead = 0
-    if used + ahead < size:
+    room = pool_room(state, name)
+    if ahead < room:
         return ""
+    if room < size - used:
+        return coded("pool_rate", name, format_rate(state.pool_rates[name]))
     return coded("pool_full", name, used, size, ahead)
+
+
+def pool_room(state: ClusterState, name: str) -> int:
+    """Return how many more attempts the size and the rate of the pool allow now."""
+    room = state.pools.get(name, 0) - pool_use(state, name)
+    if (rate := state.pool_rates.get(name)) is not None:
+        room = min(room, rate.count - rate_use(state, name, state.now_ms))
+    return max(0, room)
+
+
+def blocks_pool(state: ClusterState, job: Job, run: Run) -> bool:
+    """Return whether the run is in its pool's queue although it has a place. It must start, or leave the queue."""
+    is_queued = run.id in state.pool_lines.get(job.definition.pool, ()) and state.level in rules.POOL_ORDER
+    return is_queued and not pool_full(state, job, run)
 
 
 def pool_use(state: ClusterState, name: str) -> int:
@@ -198,8 +218,3 @@ def _calls_key(member_id: str) -> str:
 
 def _pool_key(name: str) -> str:
     return f"\n{name}"
-
-
-def _ahead(state: ClusterState, name: str, run_id: str) -> int:
-    queue = state.pool_lines.get(name, {})
-    return indexOf(queue, run_id) if run_id in queue else len(queue)

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
 from itertools import islice
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import LOCK_WAITERS_MAX
+from peercron.core.limits import LOCK_DIGEST_LENGTH, LOCK_WAITERS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.locks import Claim, Lock, LockKind, Waiter, has_room
+from peercron.core.model.params import variable
 from peercron.core.model.runs import Run
+from peercron.core.names import is_valid_name
+from peercron.core.queries.elements import params_with_element
 from peercron.core.reasons import coded
 
 
@@ -60,9 +64,31 @@ def claim_of(run: Run, token: int = 0, delay_ms: int = 0) -> Claim:
     return Claim(f"run {run.id}", 0, f"run {run.id}", delay_ms=delay_ms, run_id=run.id, attempt=token)
 
 
+def lock_of(state: ClusterState, job: Job, run: Run) -> str:
+    """Return the key of the lock that the run's next attempt holds, or "" if the job has none.
+
+    With `lock_per`, the name ends with the value of that param, or with its digest if that gives no valid name.
+    """
+    definition = job.definition
+    if not definition.lock_per:
+        return definition.lock
+    # A run that began before an edit may lack the param.
+    wanted, params = variable(definition.lock_per), (*params_with_element(state, run), *definition.params)
+    value = next((value for name, value in params if variable(name) == wanted), "")
+    if not is_valid_name(f"{definition.lock.partition('/')[2]}.{value}"):
+        value = sha256(value.encode("utf-8", "surrogatepass")).hexdigest()[:LOCK_DIGEST_LENGTH]
+    return f"{definition.lock}.{value}"
+
+
+def waits_in_lock_queue(state: ClusterState, run_id: str) -> bool:
+    """Return whether a queued run is behind another waiter for its lock."""
+    waiters = state.lock_owners.get(f"run {run_id}", {}).items()
+    return any(next(iter(state.lock_waiters.get(key, ())), id_) != id_ for id_, key in waiters)
+
+
 def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
     """Return why the run must wait for its job's lock, or "" if it need not wait."""
-    key = job.definition.lock
+    key = lock_of(state, job, run)
     if not key:
         return ""
     first = first_waiter(state, key)
@@ -76,17 +102,20 @@ def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
 
 def waiter_id_of(state: ClusterState, job: Job, run: Run) -> int:
     """Return the id under which the run waits in the queue of its job's lock, or 0 if it is not in the queue."""
-    id_ = state.lock_requests.get(job.definition.lock, {}).get(f"run {run.id}", 0)
-    return id_ if id_ in state.lock_waiters.get(job.definition.lock, {}) else 0
+    if not job.definition.lock:
+        return 0
+    key = lock_of(state, job, run)
+    id_ = state.lock_requests.get(key, {}).get(f"run {run.id}", 0)
+    return id_ if id_ in state.lock_waiters.get(key, {}) else 0
 
 
-def can_queue(state: ClusterState, job: Job) -> bool:
+def can_queue(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether the command that is being applied can add a waiter to the queue of the job's lock.
 
     The id of a waiter or a grant is the index of the command that creates it. So one command can add only one
     waiter or one grant to each lock. If a run cannot join the queue now, a later PlaceRun adds the run.
     """
-    key = job.definition.lock
+    key = lock_of(state, job, run)
     waiters = state.lock_waiters.get(key, {})
     if state.level in rules.DISTINCT_IDS and state.index in state.lock_grants.get(key, {}):
         return False
@@ -95,12 +124,12 @@ def can_queue(state: ClusterState, job: Job) -> bool:
 
 def must_join_lock_queue(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether the run must wait for its job's lock, and can now join the queue of the lock."""
-    return bool(lock_taken(state, job, run)) and not waiter_id_of(state, job, run) and can_queue(state, job)
+    return bool(lock_taken(state, job, run)) and not waiter_id_of(state, job, run) and can_queue(state, job, run)
 
 
 def finds_lock_queue_full(state: ClusterState, job: Job, run: Run) -> bool:
     """Return whether the run needs its job's lock, and the queue of the lock has no room for it."""
-    waiters = state.lock_waiters.get(job.definition.lock, ())
+    waiters = state.lock_waiters.get(lock_of(state, job, run), ())
     return len(waiters) >= LOCK_WAITERS_MAX and not waiter_id_of(state, job, run)
 
 

@@ -60,6 +60,8 @@ class AttemptSpec:
     is_call: bool = False
     #: How much of the output is kept. 0: `limits.ATTEMPT_OUTPUT_BYTES`.
     output_bytes_max: int = since(5, default=0)
+    #: True: the rate of a pool waits for the report of the start.
+    has_rate: bool = since(6, default=False)
 
     @property
     def outlives_session(self) -> bool:

@@ -81,6 +81,7 @@ def build_spec(
         results=results.as_json if results else None,
         is_call=keep_result_ms(state, run) > 0,
         output_bytes_max=_output_bytes_max(definition.keep),
+        has_rate=definition.pool in state.pool_rates,
     )
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from peercron.clock import Clock
 from peercron.core import rules
-from peercron.core.command_result import Refusal, Refused
+from peercron.core.command_result import Done, Refusal, Refused
 from peercron.core.commands import Command
 from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Contend
 from peercron.core.limits import CALLS_PER_UNSTARTED, LOST_AFTER_MS_MAX
@@ -170,11 +170,15 @@ class Reconciler:
 
         If the attempt ends during this delay, one report contains its start and its end. The delay is shorter while
         this node can take no more attempts; see SHORT_WITHOUT_ROOM_S. Otherwise it is `longer_s` longer than SHORT_S.
+        There is no delay if the rate of a pool waits for the report.
         """
         command = AttemptStarted(run_id, token, started_ms)
         self._extensions.started((run_id, token))
         if self._source.level not in rules.ATTEMPT_DETAILS:
             self._tasks.start(self._report_start(command))
+            return
+        if (spec := self._supervisor.running.get((run_id, token))) is not None and spec.has_rate:
+            self._tasks.start(self._report_to_rate(replace(command, is_running=True)))
             return
         timer = asyncio.get_running_loop().call_later(
             self._start_delay_s(run_id, token, longer_s), self._report_start_now, run_id, token
@@ -329,6 +333,16 @@ class Reconciler:
                 await self._report_once(self._with_first_value(command))
             if self._is_unstarted(command.run_id, command.token):
                 await asyncio.sleep(REPORT_PAUSE_S)
+
+    async def _report_to_rate(self, command: AttemptStarted) -> None:
+        """Report a start until the cluster accepts it. With at_most_once, the state already has it in advance."""
+        key = command.run_id, command.token
+        while key in self._supervisor.running and not self._source.has_ended(key):
+            if self._source.state_of(key) and not self._lacks_session():
+                with suppress(ProposalError):
+                    if isinstance(await self._submit(self._with_first_value(command), REPORT_TIMEOUT_S), Done):
+                        return
+            await asyncio.sleep(REPORT_PAUSE_S)
 
     def _is_unstarted(self, run_id: str, token: int) -> bool:
         """Return whether the attempt runs here, and the state does not know yet that it has started."""

@@ -33,6 +33,7 @@ from peercron.core.model.workers import Worker
 from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.health_checks import is_probed_by_members
 from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.pool_rates import awaits_start
 from peercron.core.queries.runs import find_run
 from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.execution.flow_result_files import encode_result, parse_result
@@ -85,7 +86,7 @@ def _check_attempt(state: ClusterState, worker: Worker, report: AttemptReport, n
     # The worker uses only the value that is committed, so a smaller one than it has asked for is safe.
     report = replace(report, lost_after_ms=min(report.lost_after_ms, lost_after_range(state, run).longest_ms))
     if isinstance(report, AttemptStarted):
-        if attempt.state is AttemptState.STARTED:
+        if attempt.state is AttemptState.STARTED and not (report.is_running and awaits_start(state, run)):
             return Done(state.index, report.token)
         report = replace(report, started_ms=_possible_ms(report.started_ms, attempt, now_ms))
     elif attempt.state is AttemptState.STARTED and report.lost_after_ms <= attempt.lost_after_ms:

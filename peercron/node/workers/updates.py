@@ -138,6 +138,8 @@ class Updates:
         spec = build_spec(state, rows, node=info.name, url=self._url, credential=credential, held=False)
         if info.level not in rules.OUTPUT_LIMIT:
             spec = replace(spec, output_bytes_max=0)
+        if info.level not in rules.POOL_ORDER:
+            spec = replace(spec, has_rate=False)
         if info.level not in rules.SCRIPT_NAMES:
             spec = replace(spec, task=without_script_name(spec.task))
         if isinstance(spec.task, ClassTask) and info.level not in rules.GIVEN_PARAMS:

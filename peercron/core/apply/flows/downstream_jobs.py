@@ -100,8 +100,8 @@ def _repeats_first_step(state: ClusterState, flow: Flow) -> bool:
 def _pass_on(state: ClusterState, end: End, events: Counter[str]) -> None:
     """Pass a step's outcome to the next steps of its flow, and to downstream jobs that wait for several flows."""
     flow = state.flows[end.flow]
-    for uid in state.followers.get(end.job_key, ()):
-        job = state.jobs[uid]
+    followers = [state.jobs[uid] for uid in state.followers.get(end.job_key, ())]
+    for job in sorted(followers, key=lambda job: -job.definition.priority):  # the first one may get a place at once
         if _belongs_to(state, flow, job):
             start_step(state, flow, job, events)
         elif _pairs_by_slot(state, job):

@@ -41,6 +41,8 @@ def rewind_time(state: ClusterState, command: RewindTime) -> Verdict:
     state.call_result_index = state.worker_index = None
     for queue in state.queues.values():
         state.touch_queue(queue.namespace, queue.name)
+    for name in state.pool_rates:
+        state.touch_pool(name)
     state.record_event("cluster", "rewound", "", by_ms=rewind.by_ms)
     return Done(state.index)
 

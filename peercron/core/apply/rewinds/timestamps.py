@@ -70,6 +70,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
         "took_over_ms",
         "last_recoveries",
         "returnable_jobs",
+        "pool_starts",
     ),
     Attempt: ("assigned_ms", "started_ms", "finished_ms"),
     BackfillRow: ("created_ms", "ended_ms"),

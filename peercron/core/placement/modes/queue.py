@@ -18,7 +18,9 @@ from peercron.core.placement.result import Choice, preferred_members
 from peercron.core.placement.suspect_members import without_suspects
 from peercron.core.placement.workers import ring, takes_any_worker
 from peercron.core.queries.admission import is_under_way, waits_for_flow
-from peercron.core.queries.capacity import limit_on_node, live_attempts_of
+from peercron.core.queries.capacity import limit_on_node, live_attempts_of, pool_room
+from peercron.core.queries.locks import waiter_id_of
+from peercron.core.queries.pool_queues import new_rank, pool_index
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.queries.workers import worker_index
 from peercron.core.reasons import coded
@@ -31,6 +33,9 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     In mode queue, each run has its own item. While this item waits in the queue, the run does not count against the
     job's concurrency limits, nor does a run that waits for its turn. For a group of workers, the count may stop at
     TAKEN_PER_JOB_MAX.
+
+    A job with a pool takes as many items as the pool can start now, and one more, which keeps its turn there. The runs
+    that the next item would pass in the pool do not count.
     """
     limits, live = job.definition.concurrency, state.live_runs.get(job.uid, ())
     if len(live) >= LIVE_RUNS_PER_JOB_MAX and not _is_own(state, job):
@@ -39,13 +44,27 @@ def free_capacity(state: ClusterState, job: Job) -> int:
     if state.level in rules.REPAIRS:
         begun = [run for run in busy if is_under_way(run) or run.id in state.unplaced]
         busy = [run for run in begun if not waits_for_flow(state, run)]
+    if job.definition.lock_per:  # only the job's own runs can differ in their value
+        busy = [run for run in busy if not (run.posted and waiter_id_of(state, job, run))]
+    of_pool = LIVE_RUNS_PER_JOB_MAX
+    if (pool := job.definition.pool) and state.level in rules.POOL_ORDER:
+        index, rank = pool_index(state, pool), new_rank(state, pool, next_priority(state, job))
+        busy = [run for run in busy if index.ranks.get(run.id, rank)[1] <= rank[1]]
+        places = max(0, pool_room(state, pool) - index.queue.ahead_of(rank))
+        of_pool = places + 1 - sum(index.ranks.get(run.id, rank) < rank for run in busy)
     waiting = sum(run.live_attempt is None for run in busy)
     consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
     free = sum(
         limit_on_node(job.definition, node) - live_attempts_of(state, job.uid, node.info.id) for node in consumers
     )
     most = min(limits.per_job or LIVE_RUNS_PER_JOB_MAX, LIVE_RUNS_PER_JOB_MAX)
-    return max(0, min(free - waiting, most - len(busy)))
+    return max(0, min(free - waiting, most - len(busy), of_pool))
+
+
+def next_priority(state: ClusterState, job: Job) -> int:
+    """Return the priority that the run for the next item of the job's queue would have."""
+    head = queue_index(state, job.definition.queue).next
+    return job.definition.priority + (head.priority if head is not None else 0)
 
 
 def _consumers(state: ClusterState, job: Job, enough: int) -> Sequence[Member]:
