@@ -11,10 +11,12 @@ from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, Run, RunState
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected, moves_at_ms
+from peercron.core.queries.locks import lock_of
 from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reasons import code_of
 from peercron.units import counted, span
 from peercron.views.problems.repairs import ConfirmDown
+from peercron.views.waiting_runs import wait_of
 
 #: The leader waits this many percent longer than an attempt's `lost_after`, because clocks differ in speed.
 CLOCK_RATE_PERCENT = 2
@@ -99,16 +101,19 @@ def _first_disconnected(state: ClusterState, runs: Iterable[Run]) -> Run | None:
 
 def _awaited(state: ClusterState, run: Run) -> Iterator[Run]:
     """Yield the runs whose end a queued run waits for: holders of its lock or its pool, or earlier runs of its job."""
-    job, code = state.jobs.get(run.job_uid), code_of(run.reason)
+    job, wait = state.jobs.get(run.job_uid), wait_of(state, run)
+    code = code_of(run.reason) if wait is None else wait.code
     if job is None:
         return
     ids: Iterable[str] = ()
     if code in ("lock_held", "lock_queue"):
-        ids = (grant.claim.run_id for grant in state.lock_grants.get(job.definition.lock, {}).values())
+        ids = (grant.claim.run_id for grant in state.lock_grants.get(lock_of(state, job, run), {}).values())
     elif code == "pool_full":
         offline = (member_id for member_id in state.live_attempts if not node_of(state, member_id).open)
         held = (state.runs[run_id] for member_id in offline for run_id in state.live_attempts.get(member_id, ()))
         ids = (other.id for other in held if other.definition and other.definition.pool == job.definition.pool)
+    elif code == "pool_rate":  # an attempt counts against the rate until its start is recorded
+        ids = state.pool_grants.get(job.definition.pool, ())
     elif code in ("waits_for_run", "job_full"):
         ids = state.live_runs.get(job.uid, ())
     for run_id in ids:

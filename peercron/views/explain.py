@@ -13,6 +13,7 @@ from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.flows import Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
+from peercron.core.model.rates import format_rate
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask
@@ -36,6 +37,7 @@ from peercron.core.queries.capacity import pool_use
 from peercron.core.queries.jobs_of_flow import awaited, steps_behind
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.pauses import paused_until_ms, shown_end_ms
+from peercron.core.queries.pool_queues import rank_of
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.runs import last_entry
 from peercron.core.queries.workers import nodes_for
@@ -53,6 +55,7 @@ from peercron.views.json_rows import upcoming_slot
 from peercron.views.name_lists import first_names
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line
 from peercron.views.shard_summaries import nodes_by_reason, shard_rows, shard_summary
+from peercron.views.waiting_runs import obstacle_of, present_reason, reason_of_items, wait_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import Explanation
@@ -68,6 +71,8 @@ LIVE_FLOWS_EXPLAINED = 5
 WORKERS_LISTED = 32
 DISCONNECTED_EXPLAINED = 5
 WAITING_EXAMINED = 10
+#: With `lock_per`, runs can wait for many locks. Only this many, including the pool, get a sentence each.
+WAITS_EXPLAINED = 5
 
 
 def explain(state: ClusterState, job: Job, now_ms: int | None = None, ahead_ms: int = 0) -> Explanation:
@@ -95,7 +100,7 @@ def explain(state: ClusterState, job: Job, now_ms: int | None = None, ahead_ms: 
         time=_time_ahead(ahead_ms),
         pause=_pauses(state, job),
         disconnection=_disconnections(state, job, live, now_ms),
-        run=_live_runs(state, job, live),
+        run=chain(_live_runs(state, job, live), _waits(state, job, live, now_ms or 0)),
         capacity=_full_nodes(state, job, live),
         upstream=chain(_live_flows(state, job), _waiting_join_slots(state, job)),
         trigger=_next_slot(state, job),
@@ -207,6 +212,8 @@ def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
             yield f"run {run.id} has shards {counts}; see `peercron run show {run.id}`"
     alike: dict[object, list[Run]] = {}
     for run in _working(state, [run for run in live if run.shards <= SHARDS_TOLD_MAX]):
+        if obstacle_of(state, job, run):
+            continue
         # The runs of a backfill wait for one reason. They share a sentence, or they would bury all others.
         is_alone = run.live_attempt is not None or run.parent
         alike.setdefault(run.id if is_alone else (run.reason, max(run.not_before_ms, state.now_ms)), []).append(run)
@@ -220,6 +227,25 @@ def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
             until = f" until {_local_time(job, run.not_before_ms)}" if run.not_before_ms > state.now_ms else ""
             more = f", like {len(others)} more" if others else ""
             yield f"run {run.id} is queued{until}{more}: {words(run.reason) or 'waits for its turn'}"
+
+
+def _waits(state: ClusterState, job: Job, live: list[Run], now_ms: int) -> Iterator[str]:
+    """Yield a sentence on the runs that wait for the pool, one for each awaited lock, and one on the ready items."""
+    pool, alike = job.definition.pool, dict[str, list[Run]]()
+    for run in _working(state, live) if pool or job.definition.lock else ():
+        if name := obstacle_of(state, job, run):
+            alike.setdefault(name, []).append(run)
+    alike.get(pool, []).sort(key=lambda run: rank_of(state, pool, run))
+    for name in sorted(alike, key=lambda name: name != pool)[:WAITS_EXPLAINED]:
+        run, *others = alike[name]
+        more = f", like {len(others):,} more" if others else ""
+        yield f"run {run.id} is queued{more}: {present_reason(state, run, now_ms)}"
+        if others and (last := wait_of(state, others[-1], now_ms)) and last.earliest_ms:
+            yield f"the last of them cannot start before {_local_time(job, last.earliest_ms)}"
+    if len(alike) > WAITS_EXPLAINED:
+        yield f"runs wait for {counted(len(alike) - WAITS_EXPLAINED, 'more lock')}; see `peercron lock list`"
+    if job.definition.queue and (reason := reason_of_items(state, job, now_ms)):
+        yield reason
 
 
 def _working(state: ClusterState, live: list[Run]) -> Iterator[Run]:
@@ -371,7 +397,9 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
         yield f"queue {queue}: {items.ready} ready, {items.delayed} delayed, {items.in_flight} in flight"
     if pool in state.pools:
         waiting = len(state.pool_lines.get(pool, ()))
-        yield f"pool {pool}: {pool_use(state, pool)} of {counted(state.pools[pool], 'place')} taken, {waiting} waiting"
+        places = f"{pool_use(state, pool)} of {counted(state.pools[pool], 'place')}"
+        rate = f", rate {format_rate(state.pool_rates[pool])}" if pool in state.pool_rates else ""
+        yield f"pool {pool}: {places} taken, {waiting:,} waiting{rate}"
     elif pool:
         yield f"there is no pool {pool}, so nothing starts; `peercron pool set {pool} SIZE` creates it"
     if target := target_of(job.definition):

@@ -59,10 +59,10 @@ def any_ledger_view(state: ClusterState, row: LedgerEntry | HistoryRow) -> jobs_
     return view
 
 
-def any_run_view(state: ClusterState, run: Run | HistoryRow) -> RunView:
+def any_run_view(state: ClusterState, run: Run | HistoryRow, now_ms: int = 0) -> RunView:
     """Return the JSON of a run of the state, or of one that only the history has."""
     if not isinstance(run, HistoryRow):
-        return run_view(state, run)
+        return run_view(state, run, now_ms)
     view = run_view(state, run_of_row(run))
     if run.outcome in FAILURES and run.last_line:
         view["error"] = error_line(run.last_line).text

@@ -38,6 +38,7 @@ from peercron.views.shard_summaries import (
     shard_summary,
     with_late_result,
 )
+from peercron.views.waiting_runs import Wait, wait_of
 
 if TYPE_CHECKING:
     from peercron.formats.api import jobs as jobs_api
@@ -66,8 +67,9 @@ def instant(at_ms: int | None) -> str | None:
     return (_EPOCH + timedelta(milliseconds=at_ms)).isoformat(timespec="milliseconds") + "Z"
 
 
-def run_view(state: ClusterState, run: Run) -> RunView:
+def run_view(state: ClusterState, run: Run, now_ms: int = 0) -> RunView:
     """Return the JSON of a run. `output_tail` comes from the last attempt."""
+    wait = wait_of(state, run, now_ms)
     view: RunView = {
         "id": run.id,
         "job": run.job_key,
@@ -76,7 +78,7 @@ def run_view(state: ClusterState, run: Run) -> RunView:
         "manual": run.manual,
         "state": run.state.value,
         "params": dict(run.params),
-        "reason": _reason(state, run),
+        "reason": _reason(state, run, wait),
         "reason_code": outcome_code(run.state, run.reason),
         "cause": words(run.cause),
         "cancel_requested": run.cancel_requested,
@@ -97,14 +99,31 @@ def run_view(state: ClusterState, run: Run) -> RunView:
         view["queue"], view["item"] = item["queue"], item["item"]
     if payload := _payload_view(state, run):
         view["payload"] = payload
-    _add_shards(view, state, run)
+    _add_wait(view, wait)
+    _add_shards(view, state, run, now_ms)
     return view
 
 
-def _reason(state: ClusterState, run: Run) -> str:
+def _add_wait(view: RunView | ShardView, wait: Wait | None) -> None:
+    if wait is None:
+        return
+    view["reason_code"] = wait.code
+    if wait.lock:
+        view["waits_for_lock"] = {"lock": wait.lock, "holder": wait.holder or None}
+    else:
+        view["waits_for_pool"] = {
+            "pool": wait.pool,
+            "position": wait.position,
+            "priority": wait.priority,
+            "earliest_start": instant(wait.earliest_ms),
+        }
+
+
+def _reason(state: ClusterState, run: Run, wait: Wait | None) -> str:
     """Return the run's reason. It also names a disconnected attempt that holds the run up, and a late result."""
     cause = disconnection(state, run) if run.state in LIVE_RUN_STATES else ""
-    return with_late_result("; ".join(filter(None, (words(run.reason), cause))), run.attempts)
+    reason = words(run.reason) if wait is None else wait.sentence
+    return with_late_result("; ".join(filter(None, (reason, cause))), run.attempts)
 
 
 def _payload_view(state: ClusterState, run: Run) -> PayloadView | None:
@@ -129,7 +148,7 @@ def _mode_of(state: ClusterState, run: Run) -> str | None:
     return definition.mode.value if definition is not None else None
 
 
-def _add_shards(view: RunView, state: ClusterState, run: Run) -> None:
+def _add_shards(view: RunView, state: ClusterState, run: Run, now_ms: int) -> None:
     """Add the fields that link a sharded run to its shards, or a shard to its parent run.
 
     In mode contend, the field `asked` lists the nodes that have not yet answered whether they can take the run.
@@ -141,7 +160,7 @@ def _add_shards(view: RunView, state: ClusterState, run: Run) -> None:
     elif run.shards or run.id in state.contests:
         rows = shard_rows(state, run)
         listed = rows if len(rows) <= SHARDS_LISTED else sorted(_most_notable(state, rows), key=lambda row: row.n)
-        view["shards"] = [shard_view(state, run, row) for row in listed]
+        view["shards"] = [shard_view(state, run, row, now_ms) for row in listed]
         view["shard_summary"] = shard_summary(state, run, rows)
         starts = (attempt.started_ms for row in rows for attempt in row.attempts if attempt.started_ms is not None)
         view["started_at"] = instant(min(starts, default=None))
@@ -161,28 +180,30 @@ def _most_notable(state: ClusterState, rows: list[ShardRow]) -> list[ShardRow]:
     return sorted(rows, key=rank)[:SHARDS_LISTED]
 
 
-def shard_view(state: ClusterState, run: Run, row: ShardRow) -> ShardView:
+def shard_view(state: ClusterState, run: Run, row: ShardRow, now_ms: int = 0) -> ShardView:
     """Return the JSON of a shard of this run."""
     last, id_ = row.attempts[-1] if row.attempts else None, shard_id(run.id, row.n)
     live = state.runs.get(id_) if row.state in LIVE_RUN_STATES else None
+    wait = wait_of(state, live, now_ms) if live is not None else None
     view: ShardView = {
         "id": id_,
         "n": row.n,
         "node": name_of(state, row.member),
         "state": row.state.value,
-        "reason": _reason(state, live) if live is not None else with_late_result(words(row.reason), row.attempts),
+        "reason": _reason(state, live, wait) if live else with_late_result(words(row.reason), row.attempts),
         "reason_code": outcome_code(row.state, row.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
     if run.elements:
         view["element"] = run.elements[row.n]
+    _add_wait(view, wait)
     tail = last.output_tail if last is not None and row.state in FAILED_STATES else ""
     if error := error_line(tail, ERROR_CHARS_MAX).text:
         view["error"] = error
     return view
 
 
-def find_run_view(state: ClusterState, run_id: str) -> RunView | None:
+def find_run_view(state: ClusterState, run_id: str, now_ms: int = 0) -> RunView | None:
     """Return the JSON of a run or a slot.
 
     The JSON comes from the ledger entry if the slot got no run, or if the run has been dropped. Returns None if neither
@@ -190,7 +211,7 @@ def find_run_view(state: ClusterState, run_id: str) -> RunView | None:
     """
     run = find_run(state, run_id)
     if run is not None:
-        return run_view(state, run)
+        return run_view(state, run, now_ms)
     entry = find_entry(state, run_id)
     if entry is None:
         return None

@@ -9,7 +9,7 @@ import { inNotation } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
 import { ask } from "../parts/dialog.js";
 import { field, textarea } from "../parts/fields.js";
-import { foot, head, page } from "../parts/layout.js";
+import { foot, head, notice, page } from "../parts/layout.js";
 import { empty } from "../parts/states.js";
 import { dotted, muted, nameLink, nameText, time } from "../parts/status.js";
 import { pager, table } from "../parts/table.js";
@@ -119,7 +119,11 @@ export function queueView(key) {
           beside: muted(counted(queue.items, "item")),
           actions: queueActions(queue, items),
         }),
-        page({ class: "flush" }, items.length ? list : empty({ icon: "ok", title: "The queue is empty" })),
+        page(
+          { class: "flush" },
+          queue.reason && h("div", { class: "remark" }, notice("idle", queue.reason)),
+          items.length ? list : empty({ icon: "ok", title: "The queue is empty" }),
+        ),
         foot(`queue peek ${names(key)}`, queue.items > items.length && `The next ${items.length} items`),
       ];
     },

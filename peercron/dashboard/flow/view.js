@@ -7,7 +7,7 @@ import { go, href, hrefWith, param } from "../lib/address.js";
 import { orProblem, Problem, part, query, read } from "../lib/api.js";
 import { h, memo } from "../lib/dom.js";
 import { live } from "../lib/live.js";
-import { counted, names, quoted, short } from "../lib/text.js";
+import { briefJson, counted, names, quoted, short } from "../lib/text.js";
 import { duration, MINUTE, now, roughDuration, SECOND, toMs } from "../lib/time.js";
 import { Log } from "../log/log.js";
 import { button, segments } from "../parts/buttons.js";
@@ -16,6 +16,7 @@ import { facts, foot, head, keyHints } from "../parts/layout.js";
 import { menuButton } from "../parts/menu.js";
 import { badge, dotted, lookOf, muted, nameText, stateIcon, time } from "../parts/status.js";
 import { chosenAttempt, hasLog } from "../run/data.js";
+import { hasElements, partsSection } from "../run/shards.js";
 import { graph } from "./graph.js";
 import { grid, legend } from "./grid.js";
 import { withoutSucceeded } from "./layout.js";
@@ -95,7 +96,9 @@ export function flowView(id) {
       /** @type {[Api.JobSummaries, Api.RunView | Problem | undefined]} */
       const [{ jobs }, found] = await Promise.all([
         read(`/v1/overview/jobs${query({ names: flow.job })}`, signal),
-        step.run && step.attempts ? orProblem(read(`/v1/runs/${part(step.run)}`, signal)) : undefined,
+        step.run && (step.attempts || !step.finished_at)
+          ? orProblem(read(`/v1/runs/${part(step.run)}`, signal))
+          : undefined,
       ]);
       const run = found instanceof Problem ? undefined : found;
       if (run && hasLog(run)) log.show(run.id, chosenAttempt(run));
@@ -120,7 +123,13 @@ export function flowView(id) {
           "div",
           { class: "split wide flow" },
           h("div", { class: "pane" }, graphSection(data, openFlow), gridSection(data, unit)),
-          h("aside", { class: "pane", "aria-label": "Step" }, stepFacts(data), run && hasLog(run) && log.draw()),
+          h(
+            "aside",
+            { class: "pane", "aria-label": "Step" },
+            stepFacts(data),
+            run && hasLog(run) && log.draw(),
+            run?.shard_summary && hasElements(run) && partsSection(run, run.shard_summary),
+          ),
         ),
         foot(
           `flow show ${comparison.later ? quoted(id) : names(flow.job)}`,
@@ -278,9 +287,7 @@ function stepFacts({ flow, comparison, step, run }) {
     segments("Attempt", attempts, `${attempt?.n}`, (n) => go(hrefWith({ attempt: n, line: "" })), "end");
   /** @param {object | null} values */
   const pairs = (values) =>
-    Object.entries(values ?? {}).map(([name, value]) =>
-      h("div", { class: "mono" }, `${name} = ${JSON.stringify(value)}`),
-    );
+    Object.entries(values ?? {}).map(([name, value]) => h("div", { class: "mono" }, `${name} = ${briefJson(value)}`));
   return h(
     "section",
     { class: "section" },
@@ -293,7 +300,7 @@ function stepFacts({ flow, comparison, step, run }) {
     ),
     facts([
       ["Ran", started_at && [time(started_at), nodes && ` on ${nodes}`, took]],
-      [lookOf(step.state).word, !step.reason_code.startsWith("exit") && step.reason],
+      [lookOf(step.state).word, !step.reason_code.startsWith("exit") && (run?.state === "queued" ? run : step).reason],
       flow.steps.length > SMALL_FLOW && ["After", stepLinks(flow, step.after)],
       [
         "Blocks",

@@ -30,3 +30,13 @@ export const quoted = (word) => (/^[\w./:@%+=,-]+$/.test(word) ? word : `'${word
 
 /** Return the keys as arguments of a command line. @param {...string} keys */
 export const names = (...keys) => keys.map((key) => quoted(short(key))).join(" ");
+
+const ELEMENTS_SHOWN = 20;
+
+/** Return JSON in which a long list has only its first elements, and the number of the others. @param {unknown} value */
+export const briefJson = (value) =>
+  JSON.stringify(value, (_, each) =>
+    Array.isArray(each) && each.length > ELEMENTS_SHOWN
+      ? [...each.slice(0, ELEMENTS_SHOWN), `… and ${numberText(each.length - ELEMENTS_SHOWN)} more`]
+      : each,
+  );

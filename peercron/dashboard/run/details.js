@@ -2,7 +2,7 @@
 
 import { href, hrefWith } from "../lib/address.js";
 import { h } from "../lib/dom.js";
-import { capitalized, sizeText } from "../lib/text.js";
+import { briefJson, capitalized, sizeText } from "../lib/text.js";
 import { duration, now, toMs } from "../lib/time.js";
 import { spark } from "../parts/charts.js";
 import { facts } from "../parts/layout.js";
@@ -90,7 +90,11 @@ function runFacts(data) {
   const { payload } = run;
   return facts([
     ["Started by", startedBy(data)],
-    ["Shard of", run.parent && link(`Run ${run.parent}`, href("run", run.parent))],
+    ["Element", run.element && h("code", { class: "param" }, run.element)],
+    [
+      run.element === undefined ? "Shard of" : "Part of",
+      run.parent && link(`Run ${run.parent}`, href("run", run.parent)),
+    ],
     ["Slot", time(run.scheduled_for, { day: true, capital: true })],
     ["Ran on", old && [old.nodes.join(", "), old.more_nodes ? ` and ${old.more_nodes} more` : ""].join("")],
     [run.finished_at ? "Took" : "Running for", took(startedAt, run.finished_at)],
@@ -102,7 +106,7 @@ function runFacts(data) {
     ["Queue", run.queue && [link(run.queue, href("queue", run.queue)), run.item ? `, item ${run.item}` : ""]],
     ["Payload", payload && dotted(payload.event, sizeText(payload.bytes), !payload.kept && "no longer kept")],
     ["Checkpoint", run.checkpoint_bytes ? sizeText(run.checkpoint_bytes) : null],
-    ["Result", result && h("code", {}, JSON.stringify(result))],
+    ["Result", result && h("code", {}, briefJson(result))],
     ["Run id", h("code", {}, run.id)],
   ]);
 }

@@ -14,14 +14,70 @@ import { section, took } from "./details.js";
 const named = (nodes, count) =>
   nodes.join(", ") + (count > nodes.length ? ` and ${numberText(count - nodes.length)} more` : "");
 
+const ELEMENT_CHARACTERS = 60;
+/** The parts that the page of a flow lists for a step. */
+const PARTS_LISTED = 12;
+
+/** Shorten an element in its middle, since paths and URLs differ at their end. @param {string} element */
+function elementText(element) {
+  const [all, half] = [[...element], ELEMENT_CHARACTERS / 2];
+  if (all.length > ELEMENT_CHARACTERS) return [...all.slice(0, half), "…", ...all.slice(-half)].join("");
+  return element.trim() ? element : JSON.stringify(element);
+}
+
+/** Return whether the shards of a run are parts with elements. @param {Api.RunView} run */
+export const hasElements = (run) => run.shards?.[0]?.element !== undefined;
+
+/** @param {Api.ShardView} shard */
+const shardLink = ({ id, n, node, element }) =>
+  element === undefined
+    ? h("a", { class: "name", href: href("run", id) }, h("span", {}, `#${n} `), node)
+    : h("a", { class: "name element", href: href("run", id), title: element }, elementText(element));
+
+/** Draw the parts of a step that most need attention. @param {Api.RunView} run @param {Api.ShardSummary} summary */
+export function partsSection(run, summary) {
+  /** @param {Api.ShardView} part */
+  const rank = ({ state }) => (lookOf(state).tone === "bad" ? 0 : state === "running" ? 1 : state === "queued" ? 2 : 3);
+  const listed = (run.shards ?? []).toSorted((one, other) => rank(one) - rank(other)).slice(0, PARTS_LISTED);
+  const counts = Object.entries(summary.states).map(([state, count]) =>
+    h("a", { class: "link", href: href("run", run.id, { state }) }, `${lookOf(state).word} ${numberText(count)}`),
+  );
+  const items = listed.map((part) =>
+    h(
+      "li",
+      { key: part.id },
+      stateIcon(part.state),
+      shardLink(part),
+      h("span", { class: "small muted" }, part.node),
+      part.error
+        ? h("code", { class: "below error-line" }, part.error)
+        : part.reason && h("span", { class: "below small muted" }, part.reason),
+    ),
+  );
+  return section(
+    counted(summary.total, "part"),
+    h("p", { class: "part-counts" }, dotted(...counts)),
+    h("ul", { class: "items boxed" }, items),
+  );
+}
+
 /** @param {import("./data.js").RunData} data @param {Api.ShardSummary} summary */
 export function shardsPane({ run, shards }, summary) {
-  const failures = summary.failures.map(({ state, reason, error, nodes, node_count, example }) =>
+  const failures = summary.failures.map(({ state, reason, error, nodes, node_count, example, elements, count }) =>
     h(
       "li",
       {},
       stateIcon(state),
-      h("span", {}, dotted(h("b", {}, named(nodes, node_count)), muted(reason))),
+      h(
+        "span",
+        {},
+        dotted(
+          elements
+            ? h("b", { class: "element" }, named(elements.map(elementText), count))
+            : h("b", {}, named(nodes, node_count)),
+          muted(reason),
+        ),
+      ),
       h("a", { class: "link", href: href("run", example) }, "Log"),
       error && h("code", { class: "below error-line" }, error),
     ),
@@ -44,7 +100,7 @@ export function shardsPane({ run, shards }, summary) {
   return [
     failures.length > 0 && section("Failures", h("ul", { class: "items boxed" }, failures)),
     leftOut.length > 0 && section(`${counted(summary.left_out, "node")} left out`, leftOut),
-    section("Shards", h("div", { class: "row wrap" }, filter, muted(remarks))),
+    section(hasElements(run) ? "Parts" : "Shards", h("div", { class: "row wrap" }, filter, muted(remarks))),
     shards && loaded(shards, (page) => [shardsTable(page.shards), pager(page.next)]),
   ];
 }
@@ -64,7 +120,7 @@ function shardsTable(rows) {
     rows,
     key: ({ id }) => id,
     columns: [
-      ["Log", ({ id, n, node }) => h("a", { class: "name", href: href("run", id) }, h("span", {}, `#${n} `), node)],
+      [rows[0].element === undefined ? "Log" : "Element", shardLink],
       ["State", ({ state, attempt }) => badge(attempt?.disconnected ? "disconnected" : state)],
       ["Outcome", (shard) => (shard.reason || shard.attempt?.disconnected) && h("div", {}, outcome(shard))],
       ["Took", ({ attempt }) => took(attempt?.started_at, attempt?.finished_at), "num"],

@@ -107,7 +107,7 @@ function mainButton({ run, job, flow }) {
     });
   }
   if (!job) return null;
-  if (run.parent) return linkButton("All shards", href("run", run.parent));
+  if (run.parent) return linkButton(run.element === undefined ? "All shards" : "All parts", href("run", run.parent));
   const look = { icon: "retry", class: lookOf(run.state).tone === "bad" ? "primary" : "" };
   if (flow && !["retry_failed_parts", "replay_queue"].includes(run.repair?.kind ?? ""))
     return button({ label: "Retry from step…", scope: "run", onclick: () => retryFlow(flow.id, run.job), ...look });

@@ -85,6 +85,7 @@ class QueueView(TypedDict):
     visibility: how long a received item is hidden from other receivers (visibility timeout)
     max_attempts: how often an item is received before it becomes a dead letter; 0: no limit
     dead_letters: name of the dead-letter queue
+    reason: how the pool of its job holds up the ready items; only if it does, and not in lists
     """
 
     namespace: str
@@ -100,6 +101,7 @@ class QueueView(TypedDict):
     max_attempts: Attempts
     dead_letters: str
     revision: Count
+    reason: NotRequired[str]
 
 
 class QueueList(TypedDict):

@@ -56,6 +56,30 @@ class AttemptView(TypedDict):
     repair: NotRequired[RepairView]
 
 
+class PoolWait(TypedDict):
+    """The place of a run in the queue of its pool.
+
+    position: 1 for the next run
+    priority: that of its job, plus that of its item
+    earliest_start: the rate allows no earlier start, unless runs ahead leave the queue; null: no rate delays the run
+    """
+
+    pool: str
+    position: Number
+    priority: int
+    earliest_start: Instant | None
+
+
+class LockWait(TypedDict):
+    """The lock that a run waits for.
+
+    holder: the owner of its newest grant; null: it has none
+    """
+
+    lock: Key
+    holder: str | None
+
+
 class ShardView(TypedDict):
     """A shard: the part of a run that one node does, if several nodes share the run.
 
@@ -73,6 +97,8 @@ class ShardView(TypedDict):
     reason: str
     reason_code: str
     attempt: AttemptView | None
+    waits_for_pool: NotRequired[PoolWait]
+    waits_for_lock: NotRequired[LockWait]
     error: NotRequired[str]
     element: NotRequired[str]
 
@@ -232,6 +258,8 @@ class RunView(TypedDict):
     queue: NotRequired[Key]
     item: NotRequired[Number | None]
     payload: NotRequired[PayloadView]
+    waits_for_pool: NotRequired[PoolWait]
+    waits_for_lock: NotRequired[LockWait]
     parent: NotRequired[str]
     shard: NotRequired[Count]
     element: NotRequired[str]

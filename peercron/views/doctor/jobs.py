@@ -22,6 +22,7 @@ from peercron.views.disconnected_attempts import disconnection
 from peercron.views.doctor.finding import Finding, note, warning
 from peercron.views.doctor.workers import of_job_on_workers
 from peercron.views.job_nodes import has_eligible
+from peercron.views.waiting_runs import present_reason
 
 #: Time after which a paused job is reported, because somebody may have forgotten to resume it.
 PAUSED_LONG_MS: Final = 7 * 24 * 3_600_000
@@ -65,9 +66,9 @@ def of_waiting(state: ClusterState, now_ms: int) -> Iterator[Finding | None]:
             continue  # `run.posted`: the run's item waits in a queue, and `doctor.queues_and_locks` reports old items
         since_ms = due_ms(run)
         if now_ms - since_ms >= WAITS_LONG_MS and run.parent not in reported and not full_members(state, run):
-            if run.parent and job.definition.workers:  # one shard stands for the thousands that may wait with it
+            if run.parent and (job.definition.workers or not run.is_pinned_shard):  # it may stand for thousands
                 reported.add(run.parent)
-            reason = words(run.reason) or "no eligible node is online"
+            reason = present_reason(state, run, now_ms) or "no eligible node is online"
             what = f"run {run.id} has waited for {span(now_ms - since_ms)}: {reason}"
             what += f"; {cause}" if (cause := disconnection(state, run, now_ms)) else ""
             # A wait for a lock or a pool can be intended. A run that no node can take is a problem.

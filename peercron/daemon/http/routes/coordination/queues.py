@@ -32,12 +32,14 @@ from peercron.core.commands.message_queues import (
 )
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.message_queues import Item, Queue, oldest_ms
+from peercron.core.queries.calls import consumer_of
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
 from peercron.daemon.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
@@ -56,6 +58,7 @@ from peercron.node.queue_waiters import ReceiveRequest, receive_items
 from peercron.units import format_duration
 from peercron.views import json_rows
 from peercron.views.name_pagination import page_of_names
+from peercron.views.waiting_runs import reason_of_items
 
 
 @serves(api.LIST)
@@ -78,7 +81,12 @@ async def list_queues(request: web.Request, query: api.QueuesQuery) -> api.Queue
 async def get_queue(request: web.Request, _: NoQuery) -> api.QueueView:
     """Read the item counts and the settings of a queue."""
     state = node_of(request).state
-    return queue_view(state, _find_queue(state, path_key(request)))
+    queue = _find_queue(state, path_key(request))
+    view = queue_view(state, queue)
+    job = consumer_of(state, queue.key) if view["ready"] and state.pool_lines else None
+    if job is not None and (reason := reason_of_items(state, job, now_ms(request))):
+        view["reason"] = reason
+    return view
 
 
 def queue_view(state: ClusterState, queue: Queue) -> api.QueueView:

@@ -401,7 +401,8 @@ async def job_runs(request: web.Request, query: api.RunsOfJobQuery) -> RunList:
     node = node_of(request)
     job = find_job(node.state, job_key(request))
     runs = await merged_runs(node, job.key, job.uid)
-    return {"runs": await encoded_list(any_run_view(node.state, run) for run in islice(runs, query.limit))}
+    now_ms = request.app[CLOCK].wall_ms()
+    return {"runs": await encoded_list(any_run_view(node.state, run, now_ms) for run in islice(runs, query.limit))}
 
 
 @serves(api.READ_LEDGER)

@@ -8,6 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.model.rates import format_rate, parse_rate
 from peercron.core.queries.capacity import pool_use
+from peercron.core.queries.pool_queues import pool_queue
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import node_of
@@ -20,7 +21,7 @@ from peercron.formats.api.endpoint import NoQuery
 
 def pool_view(state: ClusterState, name: str) -> api.Pool:
     """Return the JSON of a pool: its size, how many places are taken, and the waiting runs, the next one first."""
-    queue = list(state.pool_lines.get(name, ()))
+    queue = list(pool_queue(state, name))
     view: api.Pool = {"name": name, "size": state.pools[name], "used": pool_use(state, name), "waiting": queue}
     if rate := state.pool_rates.get(name):
         view["rate"] = format_rate(rate)

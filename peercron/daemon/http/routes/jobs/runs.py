@@ -30,6 +30,7 @@ from peercron.daemon.http.body_fields import read_fields
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import (
     fresh_state,
@@ -74,7 +75,7 @@ async def list_runs(request: web.Request, query: api.RunsQuery) -> api.RunList:
     found = [row for row in await list_cooperatively(_choose(runs, query.state, limit + 1)) if row is not None]
     listed = await _corrected(node, [run for _, run in found[:limit]], query.state)
     current = (_current(node.state, run) for run in listed)
-    views = (any_run_view(node.state, run) for run in current if run is not None)
+    views = (any_run_view(node.state, run, now_ms(request)) for run in current if run is not None)
     page: api.RunList = {"runs": await encoded_list(views)}
     if len(found) > limit and (place := found[limit - 1][0]) is not None:
         page["next"] = "~".join(map(str, place))
@@ -130,7 +131,7 @@ def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterat
 async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     """Read a run. For an old run, or a slot that got no run, the response has only what is still known about it."""
     node, run_id = node_of(request), request.match_info["id"]
-    known = json_rows.find_run_view(node.state, run_id)
+    known = json_rows.find_run_view(node.state, run_id, now_ms(request))
     if known is None:
         if (old := await find_old_run(node, run_id)) is None:
             raise RunNotFound(run_id)
@@ -164,7 +165,7 @@ async def list_shards(request: web.Request, query: api.ShardsQuery) -> api.Shard
         and (not states or row.state in states)
         and (not query.node or name_of(state, row.member) == query.node)
     ]
-    views = (json_rows.shard_view(state, run, row) for row in rows[: query.limit])
+    views = (json_rows.shard_view(state, run, row, now_ms(request)) for row in rows[: query.limit])
     page: api.ShardList = {"shards": await encoded_list(views)}
     if len(rows) > query.limit:
         page["next"] = str(rows[query.limit - 1].n)

@@ -14,7 +14,6 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.disconnected_attempts import is_disconnected
 from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.reasons import words
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms, start_ms
@@ -35,6 +34,7 @@ from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
 from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.views import json_rows as views
+from peercron.views.waiting_runs import present_reason
 
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
 NEXT_SLOTS_REUSED_S: Final = 1.0
@@ -77,7 +77,7 @@ async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overvi
         "status": status_with_workers(node_of(request)),
         "counts": _counts(state, len(queued)),
         "runs": _live_attempts(state, limit),
-        "queued": [_queued_view(run) for run in queued[:limit]],
+        "queued": _queued_views(state, queued, limit, now_ms(request)),
         "coming": [{"job": key, "at": views.instant(at_ms)} for at_ms, key in slots[:limit]],
         "queues": [queue_view(state, state.queues[key]) for key in _longest_queues(state, limit)],
         "locks": [{**lock_view(state, key), "line": []} for key in _busiest_locks(state, limit)],
@@ -162,8 +162,15 @@ def _attempt_view(state: ClusterState, run_id: str) -> api.LiveAttempt:
     return view
 
 
-def _queued_view(run: Run) -> api.QueuedRun:
-    return {"id": run.id, "job": run.job_key, "since": views.instant(run.created_ms), "reason": words(run.reason)}
+def _queued_views(state: ClusterState, queued: list[Run], limit: int, at_ms: int) -> list[api.QueuedRun]:
+    """Return the oldest queued runs. Shards come last, because those of one run would hide all other runs."""
+    first = heapq.nsmallest(limit, queued, key=lambda run: bool(run.parent))
+    return [_queued_view(state, state.runs[run.id], at_ms) for run in first if run.id in state.runs]
+
+
+def _queued_view(state: ClusterState, run: Run, at_ms: int) -> api.QueuedRun:
+    reason = present_reason(state, run, at_ms)
+    return {"id": run.id, "job": run.job_key, "since": views.instant(run.created_ms), "reason": reason}
 
 
 def _longest_queues(state: ClusterState, limit: int) -> list[str]:

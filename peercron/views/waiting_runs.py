@@ -1,0 +1,112 @@
+"""Why a run waits for its pool or its lock, and when it can start at the earliest.
+
+The stored reason of a run tells how things were when it began to wait. Queues move on without changing it.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import INSTANT_MS_MAX
+from peercron.core.model.jobs import Job
+from peercron.core.model.rates import format_rate
+from peercron.core.model.runs import Run, RunState
+from peercron.core.names import short_name
+from peercron.core.queries.capacity import pool_room, pool_use
+from peercron.core.queries.locks import lock_of, lock_taken, waiter_id_of
+from peercron.core.queries.pool_queues import priority_of, runs_ahead
+from peercron.core.queries.pool_rates import next_start_ms, rate_use
+from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.reasons import code_of, coded, words
+from peercron.units import counted
+
+LOCK_CODES: Final = ("lock_held", "lock_queue", "lock_delayed")
+
+
+class Wait(NamedTuple):
+    """What a run waits for. It has either `pool` or `lock`."""
+
+    code: str
+    sentence: str
+    pool: str = ""
+    #: In the pool's queue. The next run has 1.
+    position: int = 0
+    priority: int = 0
+    #: The rate allows no earlier start, unless runs ahead leave the queue. None: no rate delays the run.
+    earliest_ms: int | None = None
+    lock: str = ""
+    holder: str = ""
+
+
+def wait_of(state: ClusterState, run: Run, now_ms: int = 0) -> Wait | None:
+    """Return how a run or a shard waits for its pool or its lock now, or None if it waits for neither."""
+    job = state.jobs.get(run.job_uid) if run.state is RunState.QUEUED else None
+    if job is None or not (name := obstacle_of(state, job, run)):
+        return None
+    if name == job.definition.pool:
+        return _wait_for_pool(state, name, run, max(now_ms, state.now_ms))
+    return _wait_for_lock(state, job, run)
+
+
+def obstacle_of(state: ClusterState, job: Job, run: Run) -> str:
+    """Return the name of the pool or the key of the lock that a live run waits for, or "". Cheaper than `wait_of`."""
+    pool = job.definition.pool
+    if pool in state.pools and run.id in state.pool_lines.get(pool, ()):
+        return pool
+    if not job.definition.lock or run.state is not RunState.QUEUED:
+        return ""
+    return lock_of(state, job, run) if code_of(run.reason) in LOCK_CODES or waiter_id_of(state, job, run) else ""
+
+
+def present_reason(state: ClusterState, run: Run, now_ms: int = 0) -> str:
+    """Return the sentence of `wait_of`, or else that of the run's stored reason."""
+    wait = wait_of(state, run, now_ms)
+    return words(run.reason) if wait is None else wait.sentence
+
+
+def _wait_for_pool(state: ClusterState, name: str, run: Run, now_ms: int) -> Wait:
+    size, used, rate = state.pools[name], pool_use(state, name), state.pool_rates.get(name)
+    ahead, priority = runs_ahead(state, name, run), priority_of(state, run)
+    start_ms = min(next_start_ms(state, name, now_ms, ahead), INSTANT_MS_MAX)
+    earliest_ms = start_ms if start_ms > now_ms and size else None
+    if rate and earliest_ms and rate.count - rate_use(state, name, now_ms) < size - used:
+        reason, more = coded("pool_rate", name, format_rate(rate)), f"; position {ahead + 1:,} in its queue"
+    elif used + ahead >= size:
+        reason = coded("pool_full", name, used, size, ahead)
+        more = f"; rate {format_rate(rate)}" if rate and earliest_ms else ""
+    else:
+        reason, more = coded("waits_for_grant"), ""
+    when = f"not before {_in_utc(earliest_ms)}, as " if earliest_ms else ""
+    sentence = f"{when}{words(reason)}{more}" + (f"; priority {priority}" if priority else "")
+    return Wait(code_of(reason), sentence, pool=name, position=ahead + 1, priority=priority, earliest_ms=earliest_ms)
+
+
+def _wait_for_lock(state: ClusterState, job: Job, run: Run) -> Wait:
+    key, reason = lock_of(state, job, run), lock_taken(state, job, run) or coded("waits_for_grant")
+    claim = next((each.claim for each in reversed(state.lock_grants.get(key, {}).values()) if not each.free_ms), None)
+    code, sentence = code_of(reason), words(reason)
+    if claim is None:
+        return Wait(code, sentence, lock=key)
+    sentence += f"; it is held by {claim.owner}" if code == "lock_queue" else ""
+    return Wait(code, sentence, lock=key, holder=claim.owner)
+
+
+def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
+    """Return how the job's pool holds up the ready items of its queue, or "" if it does not."""
+    name, now_ms = job.definition.pool, max(now_ms, state.now_ms)
+    ready = queue_index(state, job.definition.queue).ready if name in state.pools else 0
+    if ready <= pool_room(state, name):
+        return ""
+    sentence = f"{counted(ready, 'item waits', 'items wait')} for pool {name} of job {short_name(job.key)}"
+    # The runs in the pool's queue do not count, because items with a higher priority pass them.
+    last_ms = min(next_start_ms(state, name, now_ms, ready - 1), INSTANT_MS_MAX)
+    if last_ms > now_ms and state.pools[name]:
+        rate = format_rate(state.pool_rates[name])
+        return f"{sentence}; at its rate of {rate}, the last one cannot start before {_in_utc(last_ms)}"
+    return sentence
+
+
+def _in_utc(at_ms: int) -> str:
+    return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"

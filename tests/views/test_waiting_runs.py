@@ -1,0 +1,112 @@
+"""A waiting run tells its present place and its earliest start, and the simulation bears them out."""
+
+from peercron.core.commands.message_queues import PutItem
+from peercron.core.commands.pools import SetPool
+from peercron.core.commands.runs import CancelRun, RunJob
+from peercron.core.model.policies import Concurrency, ForEach, Mode, Overlap
+from peercron.core.model.rates import Rate
+from peercron.core.model.resources import DeclaredPool
+from peercron.core.model.triggers import AtTrigger, ManualTrigger
+from peercron.views.explain import WAITS_EXPLAINED, explain
+from peercron.views.json_rows import instant, run_view
+from peercron.views.schedule_simulator import simulate, simulated_cluster
+from peercron.views.waiting_runs import reason_of_items, wait_of
+from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, job, place, put, started
+
+MINUTE = 60 * SECOND
+BY_HAND = {"overlap": Overlap.ALLOW, "trigger": ManualTrigger()}
+
+
+def pooled(size, rate=None, **changes):
+    state = cluster("a")
+    done(state, SetPool("api", size, rate=rate))
+    put(state, pool="api", **BY_HAND, **changes)
+    return state
+
+
+def run(state, name="job", **params):
+    run_id = done(state, RunJob(f"default/{name}", params=tuple(params.items()))).value
+    if state.runs[run_id].live_attempt:
+        done(state, started(state.runs[run_id]))
+    return run_id
+
+
+def test_runs_start_when_the_rate_was_said_to_allow_it():
+    state = pooled(10, Rate(2, MINUTE))
+    waits = [wait_of(state, state.runs[run(state)]) for _ in range(7)]
+    assert waits[:2] == [None, None]
+    assert {wait.code for wait in waits[2:]} == {"pool_rate"}
+    assert explain(state, job(state))["why"][3] == "the last of them cannot start before 1970-01-01 00:19:40 UTC"
+    events = simulate(state, from_ms=NOW, through_ms=NOW + 9 * MINUTE, run_ms=1)
+    assert [event.at_ms for event in events] == [wait.earliest_ms for wait in waits[2:]]
+
+
+def test_the_position_follows_urgent_and_cancelled_runs():
+    state = pooled(10, Rate(1, MINUTE))
+    put(state, "urgent", pool="api", priority=5, **BY_HAND)
+    _, usual, urgent = run(state), run(state), run(state, "urgent")
+    expected = {"pool": "api", "position": 2, "priority": 0, "earliest_start": instant(NOW + 2 * MINUTE)}
+    assert run_view(state, state.runs[usual])["waits_for_pool"] == expected
+    assert run_view(state, state.runs[urgent])["reason"].endswith("position 1 in its queue; priority 5")
+    done(state, CancelRun(urgent))
+    assert wait_of(state, state.runs[usual]).position == 1
+
+
+def test_the_reason_follows_the_time_and_the_size():
+    state = pooled(2, Rate(1, MINUTE))
+    run(state)
+    waiting = state.runs[run(state)]
+    late = wait_of(state, waiting, NOW + MINUTE)
+    assert (late.code, late.earliest_ms) == ("waits_for_grant", None)
+    for size, earliest_ms in ((1, NOW + MINUTE), (0, None)):
+        done(state, SetPool("api", size))
+        assert run_view(state, waiting)["reason_code"] == "pool_full"
+        assert wait_of(state, waiting).earliest_ms == earliest_ms
+
+
+def keyed():
+    state = cluster("a")
+    put(state, lock="default/deploy", lock_per="site", params=(("site", "test"),), **BY_HAND)
+    return state
+
+
+def test_a_run_names_the_lock_of_its_value_and_its_present_holder():
+    state = keyed()
+    first, second, third = (run(state, site="eu") for _ in range(3))
+    assert wait_of(state, state.runs[third]).sentence.endswith(f"held by run {first}")
+    done(state, finished(state.runs[first]))
+    place(state)
+    expected = {"lock": "default/deploy.eu", "holder": f"run {second}"}
+    assert run_view(state, state.runs[third])["waits_for_lock"] == expected
+
+
+def test_only_the_first_awaited_locks_are_explained():
+    state = keyed()
+    for site in [*range(WAITS_EXPLAINED + 2)] * 3:
+        run(state, site=str(site))
+    why = explain(state, job(state))["why"]
+    assert sum("like 1 more: waits for lock" in sentence for sentence in why) == WAITS_EXPLAINED
+    assert any("2 more locks" in sentence for sentence in why)
+
+
+def test_the_last_item_starts_when_the_rate_was_said_to_allow_it():
+    state = pooled(10, Rate(2, MINUTE), queue="default/mail", concurrency=Concurrency(8))
+    assert reason_of_items(state, job(state)) == ""
+    for _ in range(7):
+        done(state, PutItem("default", "mail", b"1"))
+    assert explain(state, job(state))["why"][0].endswith("cannot start before 1970-01-01 00:19:40 UTC")
+    *_, last = simulate(state, from_ms=NOW, through_ms=NOW + 9 * MINUTE, run_ms=1)
+    assert instant(last.at_ms).startswith("1970-01-01T00:19:40")
+
+
+def test_a_simulated_flow_has_parts_that_keep_to_the_rate():
+    each = {"mode": Mode.PARALLEL, "for_each": ForEach("default/list", "files", "file"), "pool": "api"}
+    jobs = (
+        definition("list", trigger=AtTrigger(NOW + SECOND)),
+        definition("convert", trigger=ManualTrigger(), after=("default/list",), **each),
+        definition("publish", trigger=ManualTrigger(), after=("default/convert",)),
+    )
+    state = simulated_cluster(jobs, ("a",), NOW, pools=[DeclaredPool("api", 9, rate=Rate(1, MINUTE))])
+    events = list(simulate(state, from_ms=NOW, through_ms=NOW + 9 * MINUTE, run_ms=1))
+    assert [(event.at_ms - NOW) // MINUTE for event in events] == [0, 0, 1, 2, 2]
+    assert events[-1].job == "default/publish"
