@@ -214,7 +214,7 @@ def _run_lines(
     if run is not None and run.state is RunState.QUEUED and run.reason and problem.kind is not ProblemKind.STALLED:
         yield f"it waits: {sentence(run.reason)}"
     code = f", exit code {row.exit_code}" if row.exit_code is not None else ""
-    if run is not None and _is_large(run):
+    if run is not None and (_is_large(run) or (run.elements and not run.parent)):
         yield from _shard_lines(state, run)
     elif run is not None and (final := run.final_attempt) is not None:
         # `final` is not always the last attempt: a run with shards can fail although its last attempt succeeded.

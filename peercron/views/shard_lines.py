@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from peercron.core.part_names import part_name
 from peercron.views.name_lists import first_names
 
 if TYPE_CHECKING:
@@ -36,6 +37,8 @@ def group_lines(summary: ShardSummary) -> Iterator[tuple[str, str, str]]:
         if not group["error"] and any(other["error"] and other["reason"] == group["reason"] for other in groups):
             cause += " (no error line is kept)"
         names = first_names(group["nodes"], group["node_count"])
+        if elements := group.get("elements"):
+            names = first_names([part_name(each) for each in elements], group["count"]) + f" on {names}" * bool(names)
         yield f"{group['count']} {group['state'].replace('_', ' ')}", cause, names
     if others := failed_count(summary) - sum(group["count"] for group in groups):
         yield f"{others} more", "failed for other reasons", ""

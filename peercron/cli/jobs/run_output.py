@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NoReturn, TypeVar
 
 from peercron.cli.errors import DEGRADED, FAILED, NOT_FOUND, OK, RUN_STATUS_MAX, WAITED_TOO_LONG
 from peercron.cli.jobs.line_times import StampedLines, stamp_of
-from peercron.cli.jobs.run_shards import LABEL_WIDTH, summary_lines, summary_of_large
+from peercron.cli.jobs.run_shards import LABEL_WIDTH, element_name, summary_lines, summary_of_large
 from peercron.cli.options import Options
 from peercron.cli.output import in_zone, print_line
 from peercron.cli.route_paths import run_path
@@ -24,7 +24,7 @@ from peercron.system.shell.scripts import warnings_in
 
 if TYPE_CHECKING:
     from peercron.client.blocking_connection import Answer
-    from peercron.formats.api.runs import RunList, RunView
+    from peercron.formats.api.runs import RunList, RunView, ShardView
 
 
 #: How long one request waits for a run to change.
@@ -147,7 +147,7 @@ def print_selected(options: Options, run_id: str, print_one: Callable[[str], int
         return NOT_FOUND
     codes = set()
     for shard in run["shards"]:
-        print_line(f"--- {shard['id']}  {shard['node']}", err=True)
+        _print_heading(shard)
         codes.add(print_one(shard["id"]))
         sys.stdout.flush()
     return DEGRADED if DEGRADED in codes else OK if OK in codes else NOT_FOUND
@@ -190,9 +190,13 @@ def _print_shards(options: Options, run: RunView, *, follow: bool, times: bool) 
         return True
     is_whole = True
     for shard in run.get("shards", ()):
-        print_line(f"--- {shard['id']}  {shard['node']}", err=True)
+        _print_heading(shard)
         is_whole &= print_output(options, shard["id"], follow=follow, times=times)
     return is_whole
+
+
+def _print_heading(shard: ShardView) -> None:
+    print_line("  ".join(filter(None, (f"--- {shard['id']}", element_name(shard), shard["node"]))), err=True)
 
 
 def _print_failure(run: RunView) -> None:

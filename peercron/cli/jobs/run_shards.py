@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator
+from itertools import chain
 from typing import TYPE_CHECKING
 
 import click
@@ -13,6 +15,7 @@ from peercron.cli.output import Column, in_zone, print_pages, short_duration, wr
 from peercron.cli.pagination import pages
 from peercron.cli.route_paths import run_path
 from peercron.cli.terminal.job_output import plain_reason
+from peercron.core.part_names import part_name
 from peercron.views.repair_texts import repair_text
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, failed_count, group_lines
 
@@ -73,6 +76,12 @@ def _why(shard: ShardView) -> str:
     return plain_reason(": ".join(filter(None, (in_zone(shard["reason"]), shard.get("error"))))) or "–"
 
 
+def element_name(shard: ShardView | RunView) -> str:
+    """Return the shard's element in quotes, or "" if it has none."""
+    return part_name(shard["element"]) if "element" in shard else ""
+
+
+_ELEMENT: Column[ShardView] = Column("ELEMENT", element_name, min_width=24)
 _COLUMNS: tuple[Column[ShardView], ...] = (
     Column("SHARD", lambda row: row["id"]),
     Column("NODE", lambda row: row["node"] or "–"),
@@ -92,4 +101,7 @@ def shards(run_id: str, state: str | None, node: str | None) -> None:
     """List the shards of a run: the parts that its nodes do."""
     options = options_of()
     filters = {key: value for key, value in (("state", state), ("node", node)) if value}
-    print_pages(options, pages(options, run_path(run_id, "/shards"), "shards", filters), _COLUMNS, name="id")
+    rows: Iterator[list[ShardView]] = pages(options, run_path(run_id, "/shards"), "shards", filters)
+    first = next(rows, [])
+    columns = (_COLUMNS[0], _ELEMENT, *_COLUMNS[1:]) if first and "element" in first[0] else _COLUMNS
+    print_pages(options, chain([first], rows), columns, name="id")

@@ -11,7 +11,7 @@ from click.core import ParameterSource
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import DEGRADED, OK
 from peercron.cli.instant_options import since_option
-from peercron.cli.jobs.run_shards import LABEL_WIDTH, cause_lines, shards, summary_lines, summary_of_large
+from peercron.cli.jobs.run_shards import LABEL_WIDTH, cause_lines, element_name, shards, summary_lines, summary_of_large
 from peercron.cli.monitoring.history.ended_runs import bytes_text
 from peercron.cli.name_hints import GroupMistakenForCommand, name_of
 from peercron.cli.options import Options, common, options_of
@@ -178,6 +178,7 @@ def show(run_id: str) -> None:
         ("run", row["id"]),
         ("job", row["job"]),
         ("slot", in_zone(row["scheduled_for"])),
+        ("element", repr(row["element"]) if "element" in row else ""),
         ("params", ", ".join(f"{name}={value}" for name, value in row["params"].items())),
         ("payload", _payload(row.get("payload"))),
         ("state", _state(row)),
@@ -210,7 +211,10 @@ def _shard_lines(row: RunView) -> list[tuple[str, str]]:
     if summary := summary_of_large(row):
         return summary_lines(row, summary)
     lines = [
-        *((f"shard {shard['n']}", _shard(shard)) for shard in row.get("shards", ())),
+        *(
+            (f"shard {shard['n']}", f"{element_name(shard)} {_shard(shard)}".lstrip())
+            for shard in row.get("shards", ())
+        ),
         *(("left out", f"{node['node']}  ({in_zone(node['reason'])})") for node in row.get("absent", ())),
     ]
     summary = row.get("shard_summary")

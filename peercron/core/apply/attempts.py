@@ -35,6 +35,7 @@ from peercron.core.queries.call_retries import call_of_run, waits_after_loss
 from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.capacity import count_as_started, release
 from peercron.core.queries.counted_shards import find_for_report
+from peercron.core.queries.elements import element_fact
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import is_of, pack_run
 from peercron.core.queries.retries import due_ms
@@ -367,7 +368,9 @@ def _queue_again(state: ClusterState, run: Run, pause_ms: int) -> None:
     )
     state.runs[run.id] = queued
     ended = coded("labelled", last.state.value, reason)
-    state.record_event("run", "retrying", run.job_key, run=run.id, attempt=last.n, reason=ended)
+    state.record_event(
+        "run", "retrying", run.job_key, run=run.id, attempt=last.n, reason=ended, **element_fact(state, run)
+    )
     if state.statistics is not None:
         state.statistics.retried(last)
     # A lost or refused shard is started by `advance` once it is due. All callers call `advance` after this function.

@@ -79,6 +79,7 @@ from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.locks import lock_of
 from peercron.core.queries.owners import new_resource_owners, overwrites, own_moves, owner_conflicts, pruned_owners
 from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.part_plans import obstacle_to_retry
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
 from peercron.core.queries.rewinds import set_now_ms
 from peercron.core.queries.run_params import RunParams, kept_params, lacks_given_params
@@ -436,6 +437,8 @@ def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, Run
     known = find_flow(state, flow_to_repeat(state, job, run_id)) if state.level in rules.REPAIRS else None
     flow = known.flow if known is not None else None
     run = find_run(state, run_id)
+    if (old := run or find_entry(state, run_id)) is not None and (why := obstacle_to_retry(state, job, old.slot_ms)):
+        return Refused(state.index, Refusal.CONFLICT, why)
     if run is not None and run.job_uid == job.uid and not run.parent:
         if run.finished_ms is None:
             return refuse(state.index, Refusal.CONFLICT, "run_not_ended", run_id, run.state.value)
@@ -537,7 +540,7 @@ def _edit(
     follow_upstreams(state, job, with_moved_upstreams(present.definition, moves))
     follow_default_params(state, job, present.definition)
     _follow_pool_and_lock(state, job, present.definition)
-    if definition.overlap is not present.definition.overlap:
+    if definition.overlap is not present.definition.overlap or definition.lock_per or present.definition.lock_per:
         update_waiting_runs(state, job)
     if (definition.mode, definition.queue) != (present.definition.mode, present.definition.queue):
         move_waiting_runs(state, job)

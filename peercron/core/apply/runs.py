@@ -90,6 +90,7 @@ from peercron.core.queries.admission import (
 )
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.capacity import has_room_for, job_full, node_full, room_on
+from peercron.core.queries.elements import element_fact
 from peercron.core.queries.locks import lock_taken
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.misfire_and_overlap import Admission, admission
@@ -776,7 +777,7 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         ended = replace(ended, flow=ALONE)
     _leave_queues(state, run)
     state.touch_run(run)
-    record_step(state, run, outcome.value, reason=reason, flow=_flow_of(run))
+    record_step(state, run, outcome.value, reason=reason, flow=_flow_of(run), **element_fact(state, run))
     if run.parent:
         shards.store_outcome(state, ended)
         return

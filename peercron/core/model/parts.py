@@ -11,11 +11,10 @@ from peercron.core.limits import JSON_DEPTH_MAX, RESULT_BYTES_MAX, RESULTS_PER_F
 from peercron.core.model.policies import ForEach
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.names import short_name
+from peercron.core.part_names import part_name
 from peercron.core.portable_text import is_too_deep, quoted
 from peercron.core.reasons import ReasonError, coded
 
-#: The name of a part has at most this many characters of its element.
-NAMED_CHARS_MAX: Final = 60
 _as_json: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -64,13 +63,3 @@ def result_of_run(run: Run) -> str:
         result = "" if run.part_results is None else result_of_parts(run.part_results)
         return result if len(result) <= RESULTS_PER_FLOW_BYTES_MAX else ""
     return next((attempt.result for attempt in reversed(run.tries) if attempt.state is AttemptState.SUCCEEDED), "")
-
-
-def part_name(element: str) -> str:
-    r"""Return the element as a short, printable name for a sentence. A long one loses its middle.
-
-    >>> print(part_name("a b.csv"), part_name("two\nlines"), len(part_name("x" * 999)))
-    'a b.csv' 'two\nlines' 63
-    """
-    half = NAMED_CHARS_MAX // 2
-    return quoted(element if len(element) <= NAMED_CHARS_MAX else f"{element[:half]}…{element[-half:]}", rules.NEWEST)

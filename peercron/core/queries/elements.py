@@ -5,12 +5,19 @@ from __future__ import annotations
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.params import Params, merged
 from peercron.core.model.runs import Run
+from peercron.core.part_names import part_name
 
 
 def element_of(state: ClusterState, run: Run) -> str | None:
     """Return the element of a live or ended shard. None: the run is no shard, or has no element."""
     elements = state.runs.get(run.parent, run).elements if run.parent else None
     return elements[run.shard] if elements else None
+
+
+def element_fact(state: ClusterState, run: Run) -> dict[str, str]:
+    """Return the fact by which an event names a part. Other runs have none."""
+    element = element_of(state, run)
+    return {} if element is None else {"element": part_name(element)}
 
 
 def params_with_element(state: ClusterState, run: Run) -> Params:

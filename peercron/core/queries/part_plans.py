@@ -11,16 +11,17 @@ from typing import NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULT_BYTES_MAX
-from peercron.core.model.jobs import Definition
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.parts import elements_of
 from peercron.core.model.policies import ForEach
 from peercron.core.model.runs import Run, RunState, Shard
 from peercron.core.names import short_name
 from peercron.core.queries.admission import is_same_work
 from peercron.core.queries.flow_step_results import EarlierResults, earlier_results
+from peercron.core.queries.jobs_of_flow import flow_before_step
 from peercron.core.queries.late_results import is_shard_done
 from peercron.core.queries.packed_runs import id_of_packed, slot_ms_of, unpack_entry, unpack_run
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.runs import find_entry, live_runs
 from peercron.core.reasons import ReasonError, coded
 from peercron.core.validation.for_each import flaw_of_elements
 
@@ -128,6 +129,20 @@ def forgotten_run(state: ClusterState, job_uid: str, slot_ms: int, source_id: st
         return ""
     source = find_entry(state, source_id)
     return last.run_id if source is None or source.token < last.token else ""
+
+
+def obstacle_to_retry(state: ClusterState, job: Job, slot_ms: int) -> str:
+    """Return why a job with `for_each` must not repeat a run of this slot now, or "".
+
+    The retry would take the place of the step that is about to get a new list, or start the later steps twice.
+    """
+    if job.definition.for_each is None:
+        return ""
+    live = (run.id for run in live_runs(state, job.uid) if run.slot_ms == slot_ms)
+    if run_id := next(live, ""):
+        return coded("parts_live", "run", run_id)
+    flow_id = flow_before_step(state, job.key, slot_ms)
+    return coded("parts_live", "flow", flow_id) if flow_id else ""
 
 
 def is_success_outdated(state: ClusterState, for_each: ForEach, run: Run) -> bool:

@@ -9,9 +9,9 @@ from peercron.core.expressions.patterns import Matcher, matcher_for_all
 from peercron.core.limits import NAME_LENGTH_MAX, PATTERN_VALUE_LENGTH_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import DeclaredParam, Params, flaw, merged, variable
-from peercron.core.model.parts import part_name
 from peercron.core.model.policies import ForEach, Mode, Overlap
 from peercron.core.names import short_name
+from peercron.core.part_names import part_name
 from peercron.core.portable_text import is_printable, quoted
 from peercron.core.reasons import coded
 from peercron.core.validation.params import flaw_of_value, names_of
@@ -53,12 +53,13 @@ def flaw_of_request(definition: Definition, given: Params) -> str:
         return ""
     if (element := dict(given).get(for_each.param)) is None:
         return coded("element_required", for_each.param, short_name(for_each.step))
-    return _flaw_of_element(_declaration(definition), element)
+    return _flaw_of_element(_declaration(definition, for_each.param), element)
 
 
 def flaw_of_elements(definition: Definition, params: Params, elements: Mapping[int, str]) -> str:
     """Return why one of the elements, given by their positions, cannot join these params of a run, or ""."""
-    declared = _declaration(definition)
+    assert definition.for_each is not None, "only such a job has elements"
+    declared = _declaration(definition, definition.for_each.param)
     accepts = matcher_for_all(declared.pattern, list(elements.values()))
     if accepts is None:
         return coded("elements_unchecked", declared.name)
@@ -67,13 +68,11 @@ def flaw_of_elements(definition: Definition, params: Params, elements: Mapping[i
         problem = flaw(merged(params if n == longest else (), ((declared.name, element),)), definition.task)
         is_match = declared.pattern and 0 < len(element) <= PATTERN_VALUE_LENGTH_MAX and accepts(element)
         if problem := problem or ("" if is_match else _flaw_of_element(declared, element)):
-            return coded("element_invalid", n, part_name(element), problem)
+            return coded("element_invalid", n, part_name(element), problem, short_name(definition.for_each.step))
     return ""
 
 
-def _declaration(definition: Definition) -> DeclaredParam:
-    assert definition.for_each is not None, "only such a job has elements"
-    name = definition.for_each.param
+def _declaration(definition: Definition, name: str) -> DeclaredParam:
     return next((each for each in definition.declared_params if each.name == name), DeclaredParam(name))
 
 

@@ -17,7 +17,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands import runs as commands
 from peercron.core.limits import QUEUED_SLOTS_MAX
-from peercron.core.model.flows import ALONE
+from peercron.core.model.flows import ALONE, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.message_queues import Item
@@ -33,6 +33,7 @@ from peercron.core.queries.late_results import has_run_succeeded_late, has_succe
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
+from peercron.core.queries.part_plans import obstacle_to_retry
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.core.queries.revisions import find_revision
 from peercron.core.queries.run_params import kept_params, lacks_given_params
@@ -159,7 +160,8 @@ def _may_be_partly_done(state: ClusterState, job: Job, run_id: str) -> bool:
     entry = find_entry(state, run_id)
     if entry is None or entry.outcome is RunState.SUCCEEDED:
         return entry is None
-    return entry.attempts > (0 if entry.manual else 1)  # a retry may have left out shards that had succeeded
+    may_be_retry = entry.manual or job.definition.for_each is not None  # it leaves out the shards that had succeeded
+    return entry.attempts > (0 if may_be_retry else 1)
 
 
 def _last_tried(state: ClusterState, job: Job, run_id: str) -> str:
@@ -190,7 +192,8 @@ def repair_of_run(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair
             return ReplayQueue(queue, job.key)
         if job.definition.mode is not Mode.QUEUE or state.items.get(queue):
             return Look(job=job.key)  # the queue repeats the item by itself
-    known = find_flow(state, flow_to_repeat(state, job, run_id)) if entry is None or entry.attempts else None
+    was_tried = entry is None or entry.attempts or (job.definition.for_each and entry.outcome is RunState.FAILED)
+    known = find_flow(state, flow_to_repeat(state, job, run_id)) if was_tried else None
     return (known and _retry_in_flow(state, known)) or _retry(state, job, run_id)
 
 
@@ -214,10 +217,24 @@ def _retry_in_flow(state: ClusterState, known: KnownFlow) -> SuggestedRepair | N
         job = job_of(state, key)
         if step is None or (step.state is RunState.SKIPPED and job.definition.mode not in SHARED):
             continue  # it has had no attempt; a wide flow has a thousand such steps
+        if job.definition.for_each is not None:
+            if _needs_new_list(state, known, job, step):
+                return Look(run=step.run_id)
+            continue  # its retry keeps the parts that have succeeded
         run_id = _last_tried(state, job, step.run_id) if step.run_id else ""
         if run_id and _may_be_partly_done(state, job, run_id):
             return _retry(state, job, run_id)
     return RetryFlow(known.flow.job_key, known.flow.id)
+
+
+def _needs_new_list(state: ClusterState, known: KnownFlow, job: Job, step: Step) -> bool:
+    """Return whether a retry would fail on the same list again. Only the repetition of a success can replace it."""
+    run, for_each = find_run(state, step.run_id), job.definition.for_each
+    if for_each is None or run is None or run.state is not RunState.FAILED or run.elements is not None:
+        return False
+    source = known.steps.get(for_each.step)
+    is_same_list = source is None or source.state is RunState.SUCCEEDED
+    return is_same_list and run.revision_number == job.revision_number
 
 
 def _retry(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair:
@@ -229,7 +246,7 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair:
     if (known := run or entry) is None:
         needs_care = job.definition.mode is Mode.PARALLEL or flaw_of_run(job.definition, ())
         return Look(job=job.key) if needs_care else RunJob(job.key)
-    if queue_of_ended_run(job.definition, manual=known.manual):
+    if queue_of_ended_run(job.definition, manual=known.manual) or obstacle_to_retry(state, job, known.slot_ms):
         return Look(job=job.key)
     if run is not None:  # before an edit, the job may have taken items
         then = find_revision(state, job, run.revision_number) or job

@@ -6,9 +6,10 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import RESULT_DROPPED
-from peercron.core.model.parts import part_name, result_of_run
+from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run, RunState
+from peercron.core.part_names import part_name
 from peercron.core.placement.modes.parallel import shard_name
 from peercron.core.reasons import coded, joined, words
 

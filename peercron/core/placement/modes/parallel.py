@@ -11,10 +11,10 @@ from peercron.core.limits import ATTACHED_PROCESSES_MAX, SHARDS_MAX, WORKERS_COM
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.one_off_jobs import is_one_off
-from peercron.core.model.parts import part_name
 from peercron.core.model.policies import Losers, Mode, RetryOn
 from peercron.core.model.runs import AttemptState, Run, Shard
 from peercron.core.model.workers import Worker
+from peercron.core.part_names import part_name
 from peercron.core.placement.eligibility import exclusion, is_candidate, is_meant_for
 from peercron.core.placement.missing_job_classes import untried_members
 from peercron.core.placement.modes.single import hash_weight, live_attempts_on
