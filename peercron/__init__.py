@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from peercron.client import Client, SyncClient
     from peercron.embedded import Node, start_in_thread
     from peercron.errors import DoNotRetry, RetryLater
-    from peercron.jobs import Call, Job, PlainRunContext, RunContext, cron, every, job, once
+    from peercron.jobs import Call, Job, PlainRunContext, Pool, RunContext, cron, every, job, once
     from peercron.jobs.hooks import around_enqueue, around_run
 
 __all__ = [
@@ -20,6 +20,7 @@ __all__ = [
     "Job",
     "Node",
     "PlainRunContext",
+    "Pool",
     "RetryLater",
     "RunContext",
     "SyncClient",
@@ -38,6 +39,7 @@ _MODULE_OF = {
     **dict.fromkeys(("Client", "SyncClient"), "peercron.client"),
     **dict.fromkeys(("Node", "start_in_thread"), "peercron.embedded"),
     **dict.fromkeys(("Call", "Job", "PlainRunContext", "RunContext", "cron", "every", "job", "once"), "peercron.jobs"),
+    "Pool": "peercron.jobs.pools",
     **dict.fromkeys(("around_enqueue", "around_run"), "peercron.jobs.hooks"),
     **dict.fromkeys(("DoNotRetry", "RetryLater"), "peercron.errors"),
 }

@@ -22,6 +22,7 @@ from peercron.jobs.context import Facts, PlainRunContext, Reach, RunContext
 from peercron.jobs.function_types import AnyJob, JobFunction
 from peercron.jobs.functions import cron, every, job, once
 from peercron.jobs.job_class import Job, perform
+from peercron.jobs.pools import Pool
 
 __all__ = [
     "AnyJob",
@@ -30,6 +31,7 @@ __all__ = [
     "Job",
     "JobFunction",
     "PlainRunContext",
+    "Pool",
     "Reach",
     "RunContext",
     "cron",

@@ -46,10 +46,11 @@ class Parameters:
     """The parameters of a job's function.
 
     A parameter always gets the context if its annotation names a RunContext, or if it is a `ctx` without a default.
-    A sole parameter without an annotation and a default gets the context if the run has no value for it.
+    A sole parameter without an annotation and a default gets the context if the run has no value for it,
+    unless it is one of `params`, which every run of the job has.
     """
 
-    def __init__(self, function: Run) -> None:
+    def __init__(self, function: Run, params: Sequence[object] = ()) -> None:
         self._function, self._name = function, function.__name__
         try:
             self._all = list(signature_of(function).parameters.values())
@@ -61,7 +62,7 @@ class Parameters:
         self._rest = next((each for each in self._all if each.kind is each.VAR_POSITIONAL), None)
         self._more = next((each for each in self._all if each.kind is each.VAR_KEYWORD), None)
         self._signature = inspect.Signature(list(self._open.values()))
-        self._untyped = _untyped_context(self._all)
+        self._untyped = None if self._all and self._all[0].name in params else _untyped_context(self._all)
         self._has_warned = False
         self._outer = _outer_kinds(function)
         self._defaults: Defaults | None = None
@@ -74,6 +75,10 @@ class Parameters:
         """Return whether the function takes this keyword, and the positional arguments leave it without a value."""
         filled = [each.name for each in self._positional[: len(args)]]
         return name in self._open and self._open[name].kind not in _VARIADIC and name not in filled
+
+    def is_given(self, name: str, args: Sequence[object], named: Mapping[str, object]) -> bool:
+        """Return whether these arguments have a value for the parameter of this name."""
+        return any(each == name for _, each, _ in self._pairs(args, named))
 
     def result_type(self) -> Any:
         """Return the type that the function is annotated to return. `object` stands for any type."""

@@ -180,6 +180,10 @@ class CallerWithOptions:
 
     def _arguments(self, args: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
         arguments = self._kind._parameters.item_of_call(args, named)  # noqa: SLF001 - hidden from users only
+        name = getattr(self._kind, "lock_per", None) if getattr(self._kind, "lock", None) else None
+        if isinstance(name, str) and self._kind._parameters.is_given(name, args, named):  # noqa: SLF001
+            why = f"lock_per reads only params, so the call would not take the lock of its {name}"
+            raise TypeError(f"{self.__name__}: {why}; use using(group=…) instead of lock_per, or `client.jobs.run`")
         check_size(self._kind.__name__, arguments)
         return arguments
 

@@ -139,9 +139,28 @@ def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
             found |= definition_json({key: value})
         except (TypeError, ValueError) as error:
             problems.append(Problem(path, f"{key}: {error}"))
+    if problem := _add_param_of_lock(kind, found):
+        problems.append(Problem(path, problem))
     if problems:
         raise ConfigError(problems)
     return found
+
+
+def _add_param_of_lock(kind: type[Job], table: dict[str, Any]) -> str:
+    """Copy the function's default for `lock_per` to the params: the lock is taken before the function is called.
+
+    Returns what to write if there is none, or else "".
+    """
+    name, params = table.get("lock_per"), table.get("params", {})
+    if not name or not _keywords(kind) or not isinstance(params, dict) or "declared_params" in table:
+        return ""
+    if name in params or name == table.get("for_each", {}).get("param"):
+        return ""
+    if (default := vars(kind)["_parameters"].defaults().params.get(name)) is None:
+        advice = f'write params={{"{name}": …}}, or declared_params={{"{name}": {{"required": True}}}}'
+        return f"lock_per: param {name} may have no value; {advice}; for calls, write using(group=…) instead"
+    table["params"] = params | {name: default}
+    return ""
 
 
 def key_warnings(kind: type[Job]) -> Iterator[str]:

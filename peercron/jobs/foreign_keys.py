@@ -27,7 +27,7 @@ _OPTIONS: Final = {
     'write keep_result="1d"': ("result_expires", "result_ttl", "failure_ttl"),
     'calls do not expire; for slots, write misfire={"window": "10m"}': ("expires", "ttl"),
     'write misfire={"window": "10m"}': ("misfire_grace_time", "coalesce"),
-    'peercron has no rate limits; concurrency={"per_job": 2} limits the runs at a time': ("rate_limit",),
+    'write pool=peercron.Pool("api", 10, rate="14/s"), which holds for the whole cluster': ("rate_limit",),
     'write concurrency={"per_job": 2}': ("max_instances",),
     "give it to each call: using(priority=5).enqueue(…)": ("at_front",),
     'give it to each call: using(delay="5m").enqueue(…)': ("countdown", "delay"),

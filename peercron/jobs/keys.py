@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from datetime import date, datetime, timedelta
 from typing import Final, TypedDict
 
+from peercron.jobs.pools import Pool
+
 Span = str | timedelta
 Names = str | Sequence[str]
 Table = Mapping[str, object]
@@ -91,7 +93,7 @@ class OnceKeys(TypedDict, total=False):
     mailto: str
     mailfrom: str
     concurrency: ConcurrencyKeys
-    pool: str
+    pool: str | Pool
     priority: int
     lock: str
     lock_per: str

@@ -27,6 +27,7 @@ from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.formats.jobspec.parse import JobsDocument
 from peercron.node.module_documents import ModuleJobs, read_module, without_refused
 from peercron.node.module_import_problems import ImportProblems
+from peercron.node.pools_from_modules import changed_pools, pool_warnings, without_contradictions
 from peercron.system.telemetry.recent_warnings import PROBLEMS
 
 log = logging.getLogger(__name__)
@@ -134,7 +135,7 @@ class JobImports:
             renew_class_processes: also replace the idle class processes. They may have imported an older version of
                 the modules, and later attempts would run that version.
         """
-        found = await self._executor.scan(renew_class_processes=renew_class_processes)
+        found = without_contradictions(await self._executor.scan(renew_class_processes=renew_class_processes))
         self._imported = [each.module for each in found]
         PROBLEMS.forget(_WARNINGS)
         for each in found:  # this comes first, because the import of the earlier module would delete a moved job
@@ -183,7 +184,10 @@ class JobImports:
         for module, reason in jobs.failed.items():
             log.error("import_failed", extra={"module_name": module, "reason": reason})
         rivals = await self._rivals(found)
-        for key, reason in skipped_jobs(self._cluster.state, jobs.document).items():
+        skipped = skipped_jobs(self._cluster.state, jobs.document)
+        for text in pool_warnings(self._cluster.state, jobs.document, {*skipped, *jobs.kept}):
+            log.warning("import_warning", extra={"reason": text})
+        for key, reason in skipped.items():
             if key in rivals.clashes:
                 jobs.refusals.append(rivals.clashes[key])
             elif key not in rivals.outdated:
@@ -200,21 +204,26 @@ class JobImports:
 
     async def _apply_jobs(self, jobs: ModuleJobs) -> None:
         """Apply the jobs. Those that the cluster refuses are left out, and added to `jobs.refusals`."""
-        refusals: list[str] = []
+        refusals: dict[str, str] = {}
+        siblings = {f"import:{module}" for module in self._imported}
+
+        def wanted(state: ClusterState) -> ApplyJobs | None:
+            return import_command(state, jobs.document, jobs.kept, siblings.__contains__)
 
         def accepted(state: ClusterState) -> ApplyJobs | None:
             refusals.clear()
-            command = import_command(state, jobs.document, jobs.kept)
+            command = wanted(state)
             return command and without_refused(state, command, refusals)
 
         try:
-            await self._propose(jobs.document, lambda state: import_command(state, jobs.document, jobs.kept))
+            await self._propose(jobs.document, wanted)
         except Refused:
             accepted(self._cluster.state)
             if not refusals:  # no single job is the reason
                 raise
             await self._propose(jobs.document, accepted)
-            jobs.refusals += refusals
+            jobs.refusals += [f"{key.removeprefix('default/')}: {reason}" for key, reason in refusals.items()]
+            jobs.kept.update(refusals)
 
     async def _propose(self, document: JobsDocument, command_for: Callable[[ClusterState], ApplyJobs | None]) -> None:
         logged = ""
@@ -248,20 +257,26 @@ def _log_warnings(found: Sequence[ImportedModule], exists: Callable[[str], bool]
         log.warning("import_warning", extra={"reason": text})
 
 
-def import_command(state: ClusterState, document: JobsDocument, kept: Collection[str] = ()) -> ApplyJobs | None:
+def import_command(
+    state: ClusterState,
+    document: JobsDocument,
+    kept: Collection[str] = (),
+    is_sibling: Callable[[str], bool] = lambda _: False,
+) -> ApplyJobs | None:
     """Return the command that makes the jobs of `document.owner` match the document, or None if they match already.
 
-    The jobs with the keys in `kept` are not deleted.
+    The jobs with the keys in `kept` are not deleted. For `is_sibling`, see `changed_pools`.
     """
     owned = {job.key: job.definition for job in state.jobs.values() if job.definition.owner == document.owner}
     skipped = skipped_jobs(state, document)
     specs = [spec for spec in document.specs if spec.key not in skipped]
     definitions = {key: owned[key] for key in kept if key in owned} | {spec.key: spec.definition for spec in specs}
-    if definitions == owned:
+    pools = tuple(changed_pools(state, document, skipped, is_sibling))
+    if definitions == owned and not pools:
         return None
     # An import sets `paused` only for new jobs. After that, operators pause and resume them.
     paused = tuple((spec.key, spec.paused) for spec in specs if spec.paused is not None and spec.key not in owned)
-    return ApplyJobs(tuple(definitions.values()), document.owner, paused=paused)
+    return ApplyJobs(tuple(definitions.values()), document.owner, paused=paused, resources=pools, take_over=bool(pools))
 
 
 def skipped_jobs(state: ClusterState, document: JobsDocument) -> dict[str, str]:

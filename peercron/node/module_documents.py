@@ -3,6 +3,7 @@
 The document of a module is the content of a jobs.toml, with these further keys:
 
 - "refused", in the table of a job: why its class is no valid job.
+- "pool", in the table of a job, may declare the pool; see `formats.jobspec.declared_pools`.
 - "failed": the modules of a package that cannot be imported, each with the reason.
 - "warnings": sentences about code that does not do what it seems to do.
 - "outside": key -> "module:name" of the decorated functions in other modules.
@@ -18,10 +19,12 @@ from peercron.core.apply.jobs import checks_of_file
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.jobs import Definition
+from peercron.core.model.resources import DeclaredPool
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace as replace_row
 from peercron.core.validation.jobs import flaw
 from peercron.errors import ConfigError
+from peercron.formats.jobspec.declared_pools import split_pool
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, read_document, read_job
 
 _FURTHER_KEYS: Final = ("failed", "warnings", "outside")
@@ -48,13 +51,16 @@ def read_module(document: Mapping[str, Any], owned: Mapping[str, str]) -> Module
     found = ModuleJobs(read_document(head, may_move=False), document.get("failed", {}))
     specs: dict[str, tuple[JobSpec, str]] = {}
     refused = set()
+    pools: dict[str, DeclaredPool] = {}
     # Of two functions with one name, the one that has the job keeps it.
     for table in sorted(document["jobs"], key=lambda table: owned.get(_key(table)) != table["class"]):
         target, reason = table["class"], table.get("refused", "")
         try:
             if not reason:
-                spec = read_job(table, owner=found.document.owner)
+                plain, pool = split_pool(table)
+                spec = read_job(plain, owner=found.document.owner)
                 if (first := specs.setdefault(spec.key, (spec, target)))[0] is spec:
+                    pools |= {pool.name: pool} if pool else {}
                     continue
                 reason = f"{first[1]} is the job {spec.key} too, and only that one runs: give one another name"
         except ConfigError as error:
@@ -67,7 +73,7 @@ def read_module(document: Mapping[str, Any], owned: Mapping[str, str]) -> Module
             found.kept.add(key)
     order = {table["class"]: place for place, table in enumerate(document["jobs"])}
     in_order = sorted(specs.values(), key=lambda each: order[each[1]])
-    found.document = replace(found.document, specs=tuple(spec for spec, _ in in_order))
+    found.document = replace(found.document, specs=tuple(spec for spec, _ in in_order), resources=tuple(pools.values()))
     return found
 
 
@@ -75,10 +81,10 @@ def _key(table: Mapping[str, Any]) -> str:
     return f"{table.get('namespace', 'default')}/{table['name']}"
 
 
-def without_refused(state: ClusterState, command: ApplyJobs, refusals: list[str]) -> ApplyJobs | None:
+def without_refused(state: ClusterState, command: ApplyJobs, refusals: dict[str, str]) -> ApplyJobs | None:
     """Return the command without the changes that the cluster would refuse, or None if no change is left.
 
-    The reasons are added to `refusals`. A job whose new version or deletion is refused stays as it is.
+    The reasons are added to `refusals`, by key. A job whose new version or deletion is refused stays as it is.
     """
     owned = [job for job in state.jobs.values() if job.definition.owner == command.prune_owner]
     present = {job.key: job.definition for job in owned}
@@ -108,6 +114,10 @@ def without_refused(state: ClusterState, command: ApplyJobs, refusals: list[str]
         reasons.clear()
         accept(waiting)
         waiting = list(reasons) if len(reasons) < len(waiting) else []
-    refusals += [f"{key.removeprefix('default/')}: {reason}" for key, reason in (flaws | reasons).items()]
+    refusals |= flaws | reasons
     paused = tuple((key, is_paused) for key, is_paused in command.paused if key in accepted)
-    return None if accepted == present else replace_row(command, definitions=tuple(accepted.values()), paused=paused)
+    used = {each.pool for key, each in wanted.items() if accepted.get(key) == each}
+    pools = tuple(each for each in command.resources if each.name in used)
+    if accepted == present and not pools:
+        return None
+    return replace_row(command, definitions=tuple(accepted.values()), paused=paused, resources=pools)

@@ -19,6 +19,7 @@ from peercron.core.names import RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
 from peercron.core.queries.call_retries import progress_of
 from peercron.core.queries.calls import keep_result_ms
+from peercron.core.queries.elements import params_with_element
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.local_slots import local_slot
@@ -57,7 +58,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         attempt=attempt.n,
         token=attempt.token,
         node=node,
-        params=dict(run.params),
+        params=dict(params_with_element(state, run)),
         inherited_params=inherited_names(state, run, start.definition),
         deadline=now + timedelta(milliseconds=timeout_ms) if timeout_ms else None,
         shard_index=run.shard if is_shard else 0,

@@ -7,8 +7,9 @@ import contextlib
 import json
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
+from typing import Any
 
 from peercron.client.request_encoding import key_parts, seconds
 from peercron.clock import ManualClock
@@ -20,6 +21,7 @@ from peercron.core.commands.external_triggers import CallHook
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.leases import ExpireLease
 from peercron.core.commands.members import ExpireSession, OpenSession
+from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend, RunJob
 from peercron.core.commands.size_limits import oversize
 from peercron.core.feature_level import LEVEL
@@ -45,10 +47,11 @@ from peercron.core.reconciler.attempts import (
     decide,
 )
 from peercron.core.validation.params import only_declared
-from peercron.errors import JobNotFound
+from peercron.errors import ConfigError, JobNotFound, Problem
 from peercron.errors import Refused as RefusedError
+from peercron.formats.jobspec.declared_pools import contradictions, read_pool, split_pool
 from peercron.formats.jobspec.parse import read_job
-from peercron.jobs import AnyJob, Job, class_loader, registry
+from peercron.jobs import AnyJob, Job, Pool, class_loader, registry
 from peercron.jobs.calls import LOCAL_QUEUES
 from peercron.jobs.class_keys import job_keys
 from peercron.jobs.package_modules import import_parts
@@ -84,9 +87,12 @@ class LocalCluster:
             raises ConfigError.
         start: the initial time.
         nodes: names of the nodes. They also stand in for the workers of jobs with `workers`.
+        pools: the pools that an operator or a file would make. They replace those that the jobs declare.
     """
 
-    def __init__(self, *jobs: AnyJob | str, start: datetime = START, nodes: Sequence[str] = ("n1",)) -> None:
+    def __init__(
+        self, *jobs: AnyJob | str, start: datetime = START, nodes: Sequence[str] = ("n1",), pools: Iterable[Pool] = ()
+    ) -> None:
         self._clock = ManualClock(wall_ms=round(start.timestamp() * 1_000))
         #: The replicated state, for details that no method returns. Tests may read it, but must not modify it.
         self.state: ClusterState = ClusterState()
@@ -107,10 +113,17 @@ class LocalCluster:
         self._checkpoints_until_crash = 0
         for name in nodes:
             self._open_session(name)
+        for pool in [read_pool(asdict(each)) for each in pools]:
+            self._do(SetPool(pool.name, pool.size, rate=pool.rate))
+        tables = []
         for kind, is_of_module in {kind: isinstance(job, str) for job in jobs for kind in _classes_of(job)}.items():
             for text in class_loader.warnings_of(kind, is_of_module=is_of_module):
                 log.warning("%s", text)
-            self._add_job(kind)
+            tables.append(self._add_job(kind))
+        if reasons := contradictions(tables):
+            raise ConfigError([Problem("", reason) for reason in dict.fromkeys(reasons.values())])
+        for name in sorted({job.definition.pool for job in self.state.jobs.values()} - {"", *self.state.pools}):
+            log.warning('there is no pool %s, so its runs wait: pass pools=[peercron.Pool("%s", 1)]', name, name)
         self._planner = Planner(self.state)
         self._loop = VirtualLoop(self._clock)  # created last, so that an error above leaves no loop open
         self._driver = LoopDriver(self._loop)
@@ -147,6 +160,12 @@ class LocalCluster:
         """Run a job now, like `peercron job run`, and wait until the run has ended."""
         run_id = str(self._do(RunJob(_key(name), _texts(params))).value)
         self._run_until(lambda: self._has_ended(run_id))
+        return self._outcome(run_id)
+
+    def start(self, name: str, /, **params: object) -> Outcome:
+        """Run a job now, and return before any time passes. So several runs can compete for a lock or a pool."""
+        run_id = str(self._do(RunJob(_key(name), _texts(params))).value)
+        self.advance(0)
         return self._outcome(run_id)
 
     def flow(self, name: str, **params: object) -> FlowOutcome:
@@ -355,18 +374,24 @@ class LocalCluster:
         info = MemberInfo(name, name, f"{name}:7400", f"http://{name}:8400", role=Role.VOTER, level=LEVEL)
         self._do(OpenSession(info, self._sessions[name]))
 
-    def _add_job(self, kind: type[Job]) -> None:
+    def _add_job(self, kind: type[Job]) -> dict[str, Any]:
+        """Add a job and the pool that it declares. Returns its table."""
         is_named = registry.is_registered(kind)
         target = registry.target_of(kind) if is_named else f"{kind.__module__}:{kind.__name__}"
         if kind.__module__ == "__main__" and not all(map(str.isidentifier, target.partition(":")[0].split("."))):
             target = f"__main__:{target.partition(':')[2]}"  # no `import` can name a script such as 01-check.py
-        spec = read_job(job_keys(kind) | {"class": target})
+        table = job_keys(kind) | {"class": target}
+        plain, pool = split_pool(table)
+        spec = read_job(plain)
         if self._classes.setdefault(target, kind) is not kind:
             raise ValueError(f"two jobs are called {kind.__name__}: give one of them another name")
         present = self.state.jobs.get(self.state.job_uids.get(spec.key, ""))
         if present is not None and (other := getattr(present.definition.task, "target", target)) != target:
             raise ValueError(f"{other} and {target} are both the job {spec.key}: give one of them another name")
         self._do(PutJob(replace(spec.definition, workers=()), paused=spec.paused))
+        if pool is not None and pool.name not in self.state.pools:
+            self._do(SetPool(pool.name, pool.size, rate=pool.rate))
+        return table
 
     def do(self, command: Command) -> Done:
         """Apply a command that comes from a job or a test. Raises Refused if the cluster refuses it."""

@@ -35,6 +35,7 @@ from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.row_copies import replace as replace_row
 from peercron.errors import Refused
 from peercron.execution.job_classes.work import value_json
+from peercron.formats.jobspec.declared_pools import split_pool
 from peercron.formats.jobspec.parse import read_job
 from peercron.jobs import Facts, Job, class_loader
 from peercron.jobs.hooks import headers_json
@@ -198,7 +199,8 @@ class HeldCalls:
     def _use(self, kind: type[Job], queue: str) -> None:
         if self._consumers.get(queue) is not kind:
             namespace, _, name = queue.partition("/")
-            keys: dict[str, Any] = {key: value for key, value in class_loader.job_keys(kind).items() if key in _KEYS}
+            table, _ = split_pool(class_loader.job_keys(kind))  # an invalid pool must fail the test
+            keys: dict[str, Any] = {key: value for key, value in table.items() if key in _KEYS}
             keys |= {"name": name, "namespace": namespace, "queue": queue, "class": _TARGET}
             self.do(PutJob(read_job(keys | {"concurrency": {"per_node": LIVE_RUNS_PER_JOB_MAX}}).definition))
             self._consumers[queue] = kind

@@ -19,6 +19,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 from django.utils.functional import empty
 
+from peercron import Pool
 from peercron.core.commands.message_queues import PutItem
 from peercron.errors import Unreachable
 from peercron.testing import LocalCluster
@@ -277,3 +278,14 @@ def test_a_waiting_task_never_runs_a_namesake(cluster, deploy, before, after):
     deploy(*after.split())
     cluster.advance("1s")
     assert "site_code.shop.jobs.cleanup cannot be imported" in cluster.runs("django-default")[-1].reason
+
+
+def test_options_declare_a_pool_whose_rate_holds_for_all_queues(project, tasks):
+    backend = project.jobs.Backend("default", TASKS["default"] | {"OPTIONS": {"pool": Pool("mail", 4, rate="2/m")}})
+    with LocalCluster(*[project.jobs._job_class(backend, name) for name in backend.job_names()]) as cluster:
+        for queue_name in ("default", "default", "Bulk Mail"):
+            tasks.add.using(queue_name=queue_name).enqueue(1)
+        cluster.advance("59s")
+        assert len(tasks.seen) == 2
+        cluster.advance("2s")
+        assert len(tasks.seen) == 3

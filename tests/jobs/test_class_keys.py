@@ -125,4 +125,5 @@ def test_for_each_allows_the_keys_of_mode_parallel():
 
 
 def test_a_node_that_does_not_know_lock_per_gets_it_to_refuse():
-    assert job_keys(job_with(lock="deploy", lock_per="site"), ["lock"])["lock_per"] == "site"
+    kind = job_with(lock="deploy", lock_per="site", params={"site": "test"})
+    assert job_keys(kind, ["lock", "params"])["lock_per"] == "site"

@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 
-from tests.portable.programs import WARNING, run, started, write
+from tests.portable.programs import ROOT, WARNING, run, started, write
 
 pytestmark = pytest.mark.processes
 
@@ -211,3 +211,9 @@ def test_peers_are_refused_with_the_remedies(tmp_path):
     write(tmp_path, {"main.py": "import peercron; peercron.start_in_thread(peers='127.0.0.1:7400')"})
     output = run("darwin", tmp_path, "main.py", code=1)
     assert re.search(r"peers: needs Linux, and this is macOS: .*leave out peers.*PEERCRON_EMBEDDED=0", output)
+
+
+def test_groups_declared_pools_and_elements_work_without_posix(tmp_path):
+    write(tmp_path, {"app.py": (ROOT / "tests/e2e/work_control_app.py").read_text(encoding="utf-8")})
+    output = run("win32", tmp_path, "app.py", "inside")
+    assert (WARNING in output, "all hold" in output) == (True, True)

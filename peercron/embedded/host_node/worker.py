@@ -57,6 +57,16 @@ async def _report_skipped(
     return []
 
 
+def _with_checked_pools(modules: list[ImportedModule]) -> list[ImportedModule]:
+    """Refuse the jobs that disagree about a pool. A voter sees only one module at a time."""
+    tables = (table for each in modules if each.document for table in each.document["jobs"])
+    if not any(isinstance(table.get("pool"), dict) for table in tables):
+        return modules
+    from peercron.node.pools_from_modules import without_contradictions  # imported here, because few workers need it
+
+    return without_contradictions(modules)
+
+
 def _targets_of(tables: list[dict[str, Any]]) -> dict[str, str]:
     return ImportedModule("", {"jobs": tables}).targets()
 
@@ -132,7 +142,7 @@ class HostWorker:
     async def _import(self, executor: Executor) -> None:
         self._targets = None
         targets: dict[str, str] = {}
-        modules = await executor.scan(renew_class_processes=False)
+        modules = _with_checked_pools(await executor.scan(renew_class_processes=False))
         self._imported = [each.module for each in modules]
         for index, found in enumerate(modules, 1):
             targets |= await self._define(found, executor, [key for each in modules[index:] for key in each.targets()])
@@ -187,7 +197,7 @@ class HostWorker:
         while True:
             try:
                 request = partial(self._connection().request, again=True)
-                skipped = (await asyncio.to_thread(request, "POST", IMPORT_PATH, body)).json["skipped"]
+                answer = (await asyncio.to_thread(request, "POST", IMPORT_PATH, body)).json
             except (ConfigError, Refused):
                 raise
             except PeercronError as error:
@@ -196,10 +206,12 @@ class HostWorker:
                     log.warning("import_waits", extra={"owner": module, "reason": reason})
                 await asyncio.sleep(PAUSE_S)
                 continue
-            may_move = "moved" not in body
+            skipped, may_move = answer["skipped"], "moved" not in body
             if not (
                 moved := await _report_skipped(skipped, module, executor, may_move=may_move, imported=self._imported)
             ):
+                for text in answer.get("warnings", ()):
+                    log.warning("import_warning", extra={"reason": text})
                 keys = {each["job"] for each in skipped}
                 return {key: target for key, target in _targets_of(tables).items() if key not in keys}
             body["moved"] = moved

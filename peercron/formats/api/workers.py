@@ -154,7 +154,7 @@ class ImportBody(JsonObject):
     """The Python jobs of one module.
 
     module: its name
-    jobs: its jobs, with the keys of jobs.toml
+    jobs: its jobs, with the keys of jobs.toml; `pool` may also declare a pool, as an object with name, size and rate
     moved: keys of the jobs that it takes over from other modules of the same group
     kept: keys of jobs that are not deleted, because another module is about to take them over
     """
@@ -183,10 +183,12 @@ class Imported(TypedDict):
     """The outcome of an import.
 
     changed: how many jobs were created, changed or deleted
+    warnings: which of the declared pools keep other limits, and why
     """
 
     changed: Count
     skipped: list[SkippedImport]
+    warnings: NotRequired[list[str]]
 
 
 class RemoveOfflineBody(JsonObject):

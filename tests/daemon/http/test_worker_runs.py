@@ -285,3 +285,19 @@ async def test_its_jobs_use_only_the_pools_of_its_namespace_or_the_one_that_they
         PutJob(replace(site.node.state.jobs[site.node.state.job_uids["shop/mail"]].definition, pool="db"))
     )
     assert (await define(site, application, {"pool": "db", "every": "2h"})).json["changed"] == 1
+    assert "priority: must be at most 0" in (await define(site, application, {"pool": "db", "priority": 1})).text
+
+
+async def test_it_declares_only_pools_of_its_namespace_and_changes_none_of_an_operator(site, application):
+    def pool(name, size):
+        return {"pool": {"name": name, "size": size, "rate": "14/s"}, "priority": 5}
+
+    assert "shop.api" in (await define(site, application, pool("api", 1))).text
+    for size in (1, 2):
+        assert (await define(site, application, pool("shop.api", size))).json["warnings"] == []
+    assert (
+        "one Pool" in (await define(site, application, pool("shop.api", 3), pool("shop.api", 4) | {"name": "b"})).text
+    )
+    await site.node.do(SetPool("shop.db", 1))
+    assert "keeps size 1" in (await define(site, application, pool("shop.db", 9))).json["warnings"][0]
+    assert (site.node.state.pools, list(site.node.state.pool_rates)) == ({"shop.api": 2, "shop.db": 1}, ["shop.api"])

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
 
 from aiohttp import web
 
@@ -17,8 +19,10 @@ from peercron.daemon.http.request_parameters import fresh_state, with_namespace
 from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import workers as api
-from peercron.formats.jobspec.parse import read_document
+from peercron.formats.jobspec.declared_pools import contradictions, split_pool
+from peercron.formats.jobspec.parse import JobsDocument, read_document
 from peercron.node.jobs_from_modules import handover_command, import_command, module_of, skipped_jobs
+from peercron.node.pools_from_modules import pool_warnings
 
 
 @serves(api.IMPORT)
@@ -27,6 +31,7 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
 
     The token must have a namespace. Jobs that an earlier request has defined for the module, and that are missing now,
     are deleted, except those in `kept`. Jobs of other owners are never changed, except those in `moved`.
+    A job may declare a pool that is named after the namespace.
     """
     sender: WorkerRun | None = request.get(WORKER_RUN)
     if sender is None or not sender.group:
@@ -35,23 +40,41 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     group = f"{sender.namespace}/{sender.group}"
     owner = f"import:{body.module}@{group}"
     tables = [{**table, "workers": [sender.group]} for table in body.jobs]
-    document = await asyncio.to_thread(read_document, {"version": 1, "owner": owner, "jobs": tables})
+    document = await asyncio.to_thread(_read, owner, tables)
     state = await fresh_state(request)
     problems = [Problem(spec.key, text) for spec in document.specs for text in _beyond(state, spec.definition, sender)]
+    if foreign := [each.name for each in document.resources if not _is_own_pool(each.name, sender.namespace)]:
+        advice = f'write Pool("{sender.namespace}.{foreign[0].rpartition(".")[2]}", …)'
+        problems = [Problem("pool", f"{foreign[0]} is outside the token's namespace; {advice}")]
     if problems:
         raise ConfigError(problems)
     asked = set(body.moved)
     if moved := [spec.key for spec in document.specs if spec.key in asked and module_of(state, spec.key, group)]:
         await commit(request, handover_command(state, moved, owner))
         state = await fresh_state(request)
-    skipped, command = skipped_jobs(state, document), import_command(state, document, body.kept)
+    skipped, command = (
+        skipped_jobs(state, document),
+        import_command(state, document, body.kept, lambda other: other.endswith(f"@{group}")),
+    )
     changed = int((await commit(request, command)).value or 0) if command is not None else 0
-    return {
+    answer: api.Imported = {
         "changed": changed,
         "skipped": [
             {"job": key, "reason": why, "module": module_of(state, key, group)} for key, why in skipped.items()
         ],
     }
+    if document.resources:
+        answer["warnings"] = list(pool_warnings(await fresh_state(request), document, skipped))
+    return answer
+
+
+def _read(owner: str, tables: list[dict[str, Any]]) -> JobsDocument:
+    """Return the jobs and the pools that they declare. Raises ConfigError."""
+    if reasons := contradictions(tables):
+        raise ConfigError([Problem("", reason) for reason in dict.fromkeys(reasons.values())])
+    pairs = [split_pool(table) for table in tables]
+    document = read_document({"version": 1, "owner": owner, "jobs": [table for table, _ in pairs]})
+    return replace(document, resources=tuple({pool.name: pool for _, pool in pairs if pool}.values()))
 
 
 def _beyond(state: ClusterState, definition: Definition, sender: WorkerRun) -> Iterator[str]:
@@ -65,9 +88,11 @@ def _beyond(state: ClusterState, definition: Definition, sender: WorkerRun) -> I
             yield f"{name} is outside the token's namespace, {sender.namespace}"
     if not _may_use_pool(state, definition, sender.namespace):
         yield (
-            f"pool {definition.pool} is outside the token's namespace; ask an administrator for a pool such as "
+            f"pool {definition.pool} is outside the token's namespace; declare a peercron.Pool such as "
             f"{sender.namespace}.db, or define this job in a jobs.toml with `class` and `workers`"
         )
+    elif not _may_have_priority(state, definition, sender.namespace):
+        yield f"priority: must be at most 0, because pool {definition.pool} is outside the token's namespace"
     if not isinstance(definition.task, ClassTask):
         yield "must be a Python job"
     has_secret = isinstance(trigger, HookTrigger) and trigger.secret is not None
@@ -86,5 +111,16 @@ def _beyond(state: ClusterState, definition: Definition, sender: WorkerRun) -> I
 def _may_use_pool(state: ClusterState, definition: Definition, namespace: str) -> bool:
     """Return whether the pool is named after the namespace, or the job has it already. Pools have no namespaces."""
     pool, present = definition.pool, state.jobs.get(state.job_uids.get(definition.key, ""))
-    is_own = namespace in (pool, pool.rpartition(".")[0])
+    is_own = _is_own_pool(pool, namespace)
     return not pool or is_own or (present is not None and present.definition.pool == pool)
+
+
+def _may_have_priority(state: ClusterState, definition: Definition, namespace: str) -> bool:
+    """Return whether the job passes no runs of others, unless an administrator has given it this priority."""
+    present = state.jobs.get(state.job_uids.get(definition.key, ""))
+    granted = max(0, present.definition.priority) if present is not None else 0
+    return definition.priority <= granted or _is_own_pool(definition.pool, namespace)
+
+
+def _is_own_pool(pool: str, namespace: str) -> bool:
+    return namespace in (pool, pool.rpartition(".")[0])
