@@ -58,6 +58,7 @@ from peercron.core.queries.packed_runs import unpack_entry, unpack_run
 from peercron.core.row_copies import replace
 from tests.core.application_invariants import application_violations
 from tests.core.lock_invariants import lock_violations, valid_grants
+from tests.core.pool_invariants import pool_violations
 from tests.core.queue_invariants import queue_violations
 from tests.core.repair_invariants import repair_overlaps, repair_violations
 from tests.core.worker_invariants import worker_violations
@@ -90,6 +91,7 @@ def violations(state: ClusterState) -> list[str]:
         _dependencies,
         _flows,
         _pools,
+        pool_violations,
         _room,
         _missing_classes,
         _tokens,

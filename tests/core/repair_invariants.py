@@ -11,6 +11,7 @@ from peercron.core.limits import BACKFILLS_KEPT
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run, RunState
+from peercron.core.queries.locks import lock_of
 
 
 def repair_violations(state: ClusterState) -> Iterator[str]:
@@ -63,8 +64,10 @@ def _turns(state: ClusterState, job: Job, runs: list[Run]) -> Iterator[str]:
     for run in due:
         if run not in free or run.done_by:
             yield f"run {run.id} waits for a node, although it is paused, done or behind a flow"
+        alike = [each for each in slots if lock_of(state, job, each) == lock_of(state, job, run)]
+        rivals = alike if job.definition.overlap is Overlap.ALLOW else slots  # a value of `lock_per` holds up no other
         if run.is_repair and (
-            any(each in free for each in slots) or any(each.slot_ms == run.slot_ms for each in begun)
+            any(each in free for each in rivals) or any(each.slot_ms == run.slot_ms for each in begun)
         ):
             yield f"repair {run.id} would start before a slot, or beside another run of its own slot"
     if done := [run.id for run in begun if run.done_by]:

@@ -299,7 +299,11 @@ def runs_in_turn(state: ClusterState, job: Job) -> list[str]:
         by_lock: dict[str, list[Run]] = {}
         for run in fresh:
             by_lock.setdefault(lock_of(state, job, run), []).append(run)
-        waiting = [run for alike in by_lock.values() for run in _first_fresh(alike, taken)]
+        taken.update(run.slot_ms for run in fresh if not run.is_repair)
+        waiting: list[Run] = []
+        for alike in by_lock.values():
+            waiting += (first := _first_fresh(alike, taken))
+            taken.update(run.slot_ms for run in first)
         return [run.id for run in (*under_way, *waiting)]
     chosen = under_way or _first_fresh(fresh, taken)
     first = ([run for run in chosen if run.id in state.unplaced and not run.delivery] or chosen)[:1]

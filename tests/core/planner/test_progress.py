@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from peercron.core.apply import apply, attempts, pools
+from peercron.core.apply import apply
 from peercron.core.apply.flows import downstream_jobs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
@@ -27,6 +27,7 @@ from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, info
 from tests.core.progress import begins_flows_unmarked, overlooked
 from tests.core.random_commands import some_command
 from tests.core.random_long_runs import some_command_with_long_runs
+from tests.core.random_pools import some_pool_command
 from tests.core.random_schedules import some_command_with_schedules
 from tests.core.random_waits import first_commands, some_waiting_command
 
@@ -122,7 +123,8 @@ SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed 
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(
-    "some", [some_waiting_command, some_command, some_command_with_long_runs, some_command_with_schedules]
+    "some",
+    [some_waiting_command, some_command, some_command_with_long_runs, some_command_with_schedules, some_pool_command],
 )
 def test_nothing_that_could_start_stays_waiting(seed: int, some: Some) -> None:
     assert first_overlooked(seed, some) == ""
@@ -170,8 +172,8 @@ MUTATIONS = {
         begins_flows_unmarked,
         a_flow_ends_while_its_last_job_has_another_run,
     ),
-    "the end of an attempt in a pool": (attempts, "notify_pool_queue", lambda *_: None, a_place_becomes_free),
-    "a change of a pool": (pools, "notify_pool_queue", lambda *_: None, a_full_pool_grows),
+    "the end of an attempt in a pool": (ClusterState, "touch_pool", lambda *_: None, a_place_becomes_free),
+    "a change of a pool": (ClusterState, "touch_pool", lambda *_: None, a_full_pool_grows),
 }
 
 

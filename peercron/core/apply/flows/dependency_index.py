@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping
 from peercron.core import rules
 from peercron.core.apply.flows.edited_jobs import update_keys_in_join_slots
 from peercron.core.apply.flows.lifecycle import adopt_live_runs
+from peercron.core.apply.runs import update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FOLLOWERS_MAX
 from peercron.core.model.dependencies import cycle
@@ -79,7 +80,10 @@ def _follow(state: ClusterState, job: Job, upstream: str) -> None:
     before = state.followers.get(upstream, ())
     state.followers[upstream] = (*before, job.uid)
     if not before and upstream in state.job_uids:
-        adopt_live_runs(state, state.jobs[state.job_uids[upstream]])
+        first = state.jobs[state.job_uids[upstream]]
+        adopt_live_runs(state, first)
+        if state.level in rules.POOL_ORDER:  # a run that now waits for another flow must not block its pool
+            update_waiting_runs(state, first)
 
 
 def _unfollow(state: ClusterState, job: Job, upstream: str) -> None:
