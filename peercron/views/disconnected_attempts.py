@@ -101,10 +101,11 @@ def _first_disconnected(state: ClusterState, runs: Iterable[Run]) -> Run | None:
 
 def _awaited(state: ClusterState, run: Run) -> Iterator[Run]:
     """Yield the runs whose end a queued run waits for: holders of its lock or its pool, or earlier runs of its job."""
-    job, wait = state.jobs.get(run.job_uid), wait_of(state, run)
-    code = code_of(run.reason) if wait is None else wait.code
+    job = state.jobs.get(run.job_uid)
     if job is None:
         return
+    wait = wait_of(state, run) if job.definition.pool else None  # its size and its rate take turns as the obstacle
+    code = code_of(run.reason) if wait is None else wait.code
     ids: Iterable[str] = ()
     if code in ("lock_held", "lock_queue"):
         ids = (grant.claim.run_id for grant in state.lock_grants.get(lock_of(state, job, run), {}).values())

@@ -202,6 +202,9 @@ def _disconnections(state: ClusterState, job: Job, live: list[Run], now_ms: int 
             ]
         working = list({(run.parent or run.id, run.reason): run for run in working if not run.live_attempt}.values())
         del working[WAITING_EXAMINED:]
+    elif job.definition.pool:  # the runs in its queue all wait for the same attempts
+        queue = state.pool_lines.get(job.definition.pool, ())
+        working = list({"" if run.id in queue else run.id: run for run in working}.values())
     return found or dict.fromkeys(filter(None, (disconnection(state, run, now_ms) for run in working)))
 
 
@@ -255,7 +258,8 @@ def _working(state: ClusterState, live: list[Run]) -> Iterator[Run]:
 
 
 def _full_nodes(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
-    runs = [each for run in live for each in (run, *live_shards(state, run))]
+    in_pool_queue = state.pool_lines.get(job.definition.pool, ())
+    runs = [each for run in live for each in (run, *live_shards(state, run)) if each.id not in in_pool_queue]
     if job.definition.workers:
         runs = [run for run in runs if run.id in state.unplaced][:WAITING_EXAMINED]
     for shortage in shortages((run, full_members(state, run)) for run in runs):

@@ -27,6 +27,7 @@ from peercron.views.json_rows import instant
 from peercron.views.problems.advice import repair_of_kept_flow
 from peercron.views.problems.repairs import repair_view
 from peercron.views.shard_summaries import with_late_result
+from peercron.views.waiting_runs import wait_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.flows import FlowView, StepView
@@ -131,6 +132,8 @@ def _step_view(state: ClusterState, known: KnownFlow, key: str, after: list[str]
     now = run.state if run is not None else step.state
     found = StepState.NOT_NEEDED if step.needless else StepState(now.value)
     view = _view(key, found, after, words(reason), outcome_code(found, reason))
+    if run is not None and (wait := wait_of(state, run)) is not None:
+        view["reason"], view["reason_code"] = wait.sentence, wait.code
     _add_run(view, state, step, run)
     return view
 

@@ -43,6 +43,7 @@ from peercron.views.waiting_runs import Wait, wait_of
 if TYPE_CHECKING:
     from peercron.formats.api import jobs as jobs_api
     from peercron.formats.api.members import MemberView
+    from peercron.formats.api.overview import QueuedRun
     from peercron.formats.api.runs import AttemptView, PayloadView, RunView, ShardView
 
 
@@ -79,7 +80,7 @@ def run_view(state: ClusterState, run: Run, now_ms: int = 0) -> RunView:
         "state": run.state.value,
         "params": dict(run.params),
         "reason": _reason(state, run, wait),
-        "reason_code": outcome_code(run.state, run.reason),
+        "reason_code": wait.code if wait else outcome_code(run.state, run.reason),
         "cause": words(run.cause),
         "cancel_requested": run.cancel_requested,
         "created_at": instant(run.created_ms),
@@ -99,15 +100,15 @@ def run_view(state: ClusterState, run: Run, now_ms: int = 0) -> RunView:
         view["queue"], view["item"] = item["queue"], item["item"]
     if payload := _payload_view(state, run):
         view["payload"] = payload
-    _add_wait(view, wait)
+    add_wait(view, wait)
     _add_shards(view, state, run, now_ms)
     return view
 
 
-def _add_wait(view: RunView | ShardView, wait: Wait | None) -> None:
+def add_wait(view: RunView | ShardView | QueuedRun, wait: Wait | None) -> None:
+    """Add the place of a run in its pool, or the lock that it waits for."""
     if wait is None:
         return
-    view["reason_code"] = wait.code
     if wait.lock:
         view["waits_for_lock"] = {"lock": wait.lock, "holder": wait.holder or None}
     else:
@@ -172,10 +173,11 @@ def _add_shards(view: RunView, state: ClusterState, run: Run, now_ms: int) -> No
 
 
 def _most_notable(state: ClusterState, rows: list[ShardRow]) -> list[ShardRow]:
-    """Return SHARDS_LISTED shards: disconnected ones first, then failed ones, then running ones."""
+    """Return SHARDS_LISTED shards: disconnected ones first, then failed ones, then running and queued ones."""
 
-    def rank(row: ShardRow) -> tuple[bool, bool, bool]:
-        return not is_cut_off(state, row), row.state not in FAILED_STATES, row.state is not RunState.RUNNING
+    def rank(row: ShardRow) -> tuple[bool, ...]:
+        live = row.state is not RunState.RUNNING, row.state is not RunState.QUEUED
+        return not is_cut_off(state, row), row.state not in FAILED_STATES, *live
 
     return sorted(rows, key=rank)[:SHARDS_LISTED]
 
@@ -191,12 +193,12 @@ def shard_view(state: ClusterState, run: Run, row: ShardRow, now_ms: int = 0) ->
         "node": name_of(state, row.member),
         "state": row.state.value,
         "reason": _reason(state, live, wait) if live else with_late_result(words(row.reason), row.attempts),
-        "reason_code": outcome_code(row.state, row.reason),
+        "reason_code": wait.code if wait else outcome_code(row.state, row.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
     if run.elements:
         view["element"] = run.elements[row.n]
-    _add_wait(view, wait)
+    add_wait(view, wait)
     tail = last.output_tail if last is not None and row.state in FAILED_STATES else ""
     if error := error_line(tail, ERROR_CHARS_MAX).text:
         view["error"] = error

@@ -100,8 +100,10 @@ def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
     if ready <= pool_room(state, name):
         return ""
     sentence = f"{counted(ready, 'item waits', 'items wait')} for pool {name} of job {short_name(job.key)}"
-    # The runs in the pool's queue do not count, because items with a higher priority pass them.
-    last_ms = min(next_start_ms(state, name, now_ms, ready - 1), INSTANT_MS_MAX)
+    # The ready items follow the run that keeps the job's turn in the pool.
+    queued = [state.runs[each] for each in state.live_runs.get(job.uid, ()) if each in state.pool_lines.get(name, ())]
+    ahead = min((runs_ahead(state, name, run) + 1 for run in queued), default=0)
+    last_ms = min(next_start_ms(state, name, now_ms, ahead + ready - 1), INSTANT_MS_MAX)
     if last_ms > now_ms and state.pools[name]:
         rate = format_rate(state.pool_rates[name])
         return f"{sentence}; at its rate of {rate}, the last one cannot start before {_in_utc(last_ms)}"

@@ -71,6 +71,9 @@ async def test_parts_are_shown_by_their_elements_which_stay_text(cluster, page):
     await go(page, "#/job/default%2Fconvert", "convert")
     await page.says(".reasons", "The last of them cannot start before")
     await inspect(page, "job")
+    await page.click("button", "Run now")
+    await page.says("dialog", "file · required")
+    await inspect(page, "by-hand")
 
 
 async def test_a_queue_says_which_pool_its_items_wait_for(cluster, page):

@@ -99,6 +99,18 @@ def test_the_last_item_starts_when_the_rate_was_said_to_allow_it():
     assert instant(last.at_ms).startswith("1970-01-01T00:19:40")
 
 
+def test_the_runs_of_other_jobs_delay_the_last_item():
+    state = pooled(10, Rate(1, MINUTE))
+    sender = put(state, "send", pool="api", queue="default/mail", concurrency=Concurrency(8), **BY_HAND)
+    for _ in range(3):
+        run(state)
+        done(state, PutItem("default", "mail", b"1"))
+    list(simulate(state, from_ms=NOW, through_ms=NOW, run_ms=1))
+    assert reason_of_items(state, sender).endswith("00:21:40 UTC")
+    *_, last = simulate(state, from_ms=NOW, through_ms=NOW + 9 * MINUTE, run_ms=1)
+    assert instant(last.at_ms).startswith("1970-01-01T00:21:40")
+
+
 def test_a_simulated_flow_has_parts_that_keep_to_the_rate():
     each = {"mode": Mode.PARALLEL, "for_each": ForEach("default/list", "files", "file"), "pool": "api"}
     jobs = (

@@ -174,9 +174,10 @@ def _notes_on_lock_per(definition: Definition) -> Iterator[str]:
     if name and takes_items:
         yield "lock_per: an item sets no param, so all items take the same lock; give the items a group instead"
     elif name and definition.overlap is not Overlap.ALLOW and (for_each is None or for_each.param != name):
+        advice = "" if definition.has_numbered_shards else '; write overlap = "allow"'
         yield (
             f'lock_per: with overlap = "{definition.overlap}", a run for one value of {name} '
-            f'{_OVERLAP_EFFECTS[definition.overlap]} those for other values; write overlap = "allow"'
+            f"{_OVERLAP_EFFECTS[definition.overlap]} those for other values{advice}"
         )
 
 

@@ -10,7 +10,16 @@ import { field, select, textarea } from "../parts/fields.js";
 function paramsOf(job) {
   const defaults = new Map(Object.entries(job.params ?? {}).map(([name, value]) => [name, String(value)]));
   const declared = job.declared_params ? Object.entries(job.declared_params) : [...defaults.keys()].map(undeclared);
-  return declared.map(([name, table]) => ({ .../** @type {Declared} */ (table), name, preset: defaults.get(name) }));
+  const ofElement = job.for_each && String(job.for_each.param);
+  if (ofElement && !declared.some(([name]) => name === ofElement)) declared.unshift(undeclared(ofElement));
+  if (ofElement) defaults.delete(ofElement); // the request must name it
+  const element = { description: "The element. A run by hand has one part.", required: true };
+  return declared.map(([name, table]) => ({
+    ...(name === ofElement && element),
+    .../** @type {Declared} */ (table),
+    name,
+    preset: defaults.get(name),
+  }));
 }
 
 /** @param {string} name @returns {[string, Declared]} */

@@ -151,7 +151,7 @@ function trigger(controls) {
     case "after":
       return [
         controls.words("Jobs", "after", { width: "long", required: true }),
-        controls.text("One part for each of the list", "for_each.result", { placeholder: "None" }),
+        controls.text("Parts from the list", "for_each.result", { placeholder: "None" }),
         controls.value("for_each") && [
           controls.text("In the result of", "for_each.step", { suggestions: controls.value("after") }),
           controls.text("As the param", "for_each.param"),
@@ -318,8 +318,8 @@ function failures(controls) {
     controls.choice("If it still runs", "overlap", OVERLAPS),
     controls.text("Lock", "lock", { placeholder: "None" }),
     (controls.value("lock") || controls.value("lock_per")) &&
-      controls.text("A lock for each value of", "lock_per", {
-        placeholder: "No param",
+      controls.text("Lock per param", "lock_per", {
+        placeholder: "None",
         suggestions: controls.draft.rows.params.map(([name]) => name),
       }),
   ];
@@ -336,7 +336,7 @@ function moreKeys(controls, { calendars, pools }) {
     controls.words("Not on the days of", "calendar.exclude", { suggestions: calendars }),
     controls.text("Pool", "pool", { placeholder: "None", suggestions: pools }),
     Boolean(controls.value("pool") || controls.value("priority")) &&
-      controls.text("Priority in the pool", "priority", { number: true, placeholder: "0" }),
+      controls.text("Priority", "priority", { number: true, placeholder: "0" }),
     controls.choice("Of missed slots", "misfire.policy", [
       ["latest", "Run the latest"],
       ["earliest", "Run the earliest"],

@@ -300,7 +300,7 @@ function stepFacts({ flow, comparison, step, run }) {
     ),
     facts([
       ["Ran", started_at && [time(started_at), nodes && ` on ${nodes}`, took]],
-      [lookOf(step.state).word, !step.reason_code.startsWith("exit") && (run?.state === "queued" ? run : step).reason],
+      [lookOf(step.state).word, !step.reason_code.startsWith("exit") && step.reason],
       flow.steps.length > SMALL_FLOW && ["After", stepLinks(flow, step.after)],
       [
         "Blocks",

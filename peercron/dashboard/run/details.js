@@ -106,9 +106,16 @@ function runFacts(data) {
     ["Queue", run.queue && [link(run.queue, href("queue", run.queue)), run.item ? `, item ${run.item}` : ""]],
     ["Payload", payload && dotted(payload.event, sizeText(payload.bytes), !payload.kept && "no longer kept")],
     ["Checkpoint", run.checkpoint_bytes ? sizeText(run.checkpoint_bytes) : null],
-    ["Result", result && h("code", {}, briefJson(result))],
+    ["Result", result && resultOf(result)],
     ["Run id", h("code", {}, run.id)],
   ]);
+}
+
+/** Draw a result. One with a long list is folded. @param {unknown} result */
+function resultOf(result) {
+  const text = JSON.stringify(result);
+  const whole = h("code", {}, text);
+  return briefJson(result) === text ? whole : h("details", {}, h("summary", {}, "Show"), whole);
 }
 
 /** @param {RunData} data */

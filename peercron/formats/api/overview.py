@@ -17,6 +17,7 @@ from peercron.formats.api.locks import LockView
 from peercron.formats.api.parameters import OnlyNamespace
 from peercron.formats.api.queues import QueueView
 from peercron.formats.api.repairs import ClusterVerdict
+from peercron.formats.api.runs import LockWait, PoolWait
 from peercron.formats.api.streams import EventView
 
 #: Maximum number of rows in each table of the overview.
@@ -103,6 +104,8 @@ class QueuedRun(TypedDict):
     job: Key
     since: Instant
     reason: str
+    waits_for_pool: NotRequired[PoolWait]
+    waits_for_lock: NotRequired[LockWait]
 
 
 class ComingSlot(TypedDict):

@@ -28,6 +28,15 @@ def test_a_rate_stays_until_it_is_removed(shell: Shell) -> None:
     assert "rate" not in shell.json("pool", "set", "api", "3", "--rate", "none")
 
 
+def test_top_shows_the_position_and_the_earliest_start(shell: Shell, tmp_path: Path) -> None:
+    job = '[jobs.call]\nshell = "true"\npool = "api"\npriority = 4\noverlap = "allow"\n'
+    (file := tmp_path / "jobs.toml").write_text(f'[pools.api]\nsize = 9\nrate = "1/h"\n{job}')
+    shell.ok("apply", "-f", str(file))
+    for _ in range(3):
+        shell.ok("job", "run", "call")
+    assert "pool api #2, in ≥ " in shell.ok("top", "--once")
+
+
 def test_a_request_without_a_rate_suits_an_older_node() -> None:
     assert msgspec.to_builtins(PoolBody(3)) == {"size": 3}
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from peercron.cli.monitoring.problems import Fetched
     from peercron.formats.api.locks import LockView
     from peercron.formats.api.members import MemberView
-    from peercron.formats.api.overview import ComingSlot, JobSummary, Overview
+    from peercron.formats.api.overview import ComingSlot, JobSummary, Overview, QueuedRun
     from peercron.formats.api.queues import QueueView
     from peercron.formats.api.streams import EventView
 
@@ -361,9 +361,21 @@ def _run_rows(overview: Overview) -> list[_RunRow]:
         state, attempt = "disconnected" if row.get("disconnected") else row["state"], str(row["attempt"])
         rows.append(_RunRow(job=row["job"], node=row["node"], state=state, since=row["since"], attempt=attempt, why=""))
     for run in overview.get("queued", ()):
-        why = in_zone(run["reason"])
+        why = _why_queued(run, parse_instant_ms(overview["at"]))
         rows.append(_RunRow(job=run["job"], node="–", state="queued", since=run["since"], attempt="–", why=why))
     return rows
+
+
+def _why_queued(run: QueuedRun, at_ms: int) -> str:
+    """Return the reason of a run. That of a pool or a lock is brief, because the column is narrow."""
+    if (lock := run.get("waits_for_lock")) and lock["holder"]:
+        return f"lock {short_name(lock['lock'])}: {lock['holder']} has it"
+    if (pool := run.get("waits_for_pool")) is None:
+        return in_zone(run["reason"])
+    start = pool["earliest_start"]
+    when = f", in ≥ {short_duration(max(0, parse_instant_ms(start) - at_ms))} (rate)" if start else ""
+    priority = f", priority {pool['priority']}" if pool["priority"] else ""
+    return f"pool {pool['pool']} #{pool['position']}{when}{priority}"
 
 
 def _runs(at_ms: int, shown: Sequence[_RunRow]) -> Sequence[Column[_RunRow]]:

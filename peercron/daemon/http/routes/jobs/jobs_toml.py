@@ -43,6 +43,7 @@ from peercron.daemon.http.job_file_resources import (
     without_kept_resources,
 )
 from peercron.daemon.http.jobs_toml_commit import commit_job_file
+from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.older_imports import is_older_import
 from peercron.daemon.http.request_parameters import (
     fresh_state,
@@ -85,6 +86,7 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     state = await fresh_state(request)
     document, kept = without_kept_resources(request, state, document)
     document, command = await _for_cluster(request, state, document, query, is_file=is_file)
+    refuse_newer_keys(state, command)
     owned = await _owned_jobs(state, document, query.prune)
     await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
@@ -139,6 +141,7 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     document, kept = without_kept_resources(request, state, document)
     document, command = await _for_cluster(request, state, document, query, is_file=is_file)
     await authorize_resources(request, command.resources)
+    refuse_newer_keys(state, command)
     changes = await _changes(request, state, document, await _owned_jobs(state, document, query.prune), command)
     of_resources = await resource_changes(request, state, document.resources, command) + kept
     done = await commit_job_file(request, command)

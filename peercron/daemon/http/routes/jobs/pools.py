@@ -12,6 +12,7 @@ from peercron.core.queries.pool_queues import pool_queue
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused
@@ -49,7 +50,10 @@ async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
     """Create a pool, or change its size or rate."""
     name = request.match_info["name"]
     rate = None if body.rate is None else parse_rate(body.rate)
-    await commit(request, SetPool(name, body.size, expected_existence(request, "pool"), rate))
+    command = SetPool(name, body.size, expected_existence(request, "pool"), rate)
+    if rate is not None:
+        refuse_newer_keys(await fresh_state(request), command)
+    await commit(request, command)
     return pool_view(node_of(request).state, name)
 
 

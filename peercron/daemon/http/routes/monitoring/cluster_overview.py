@@ -34,7 +34,7 @@ from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
 from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.views import json_rows as views
-from peercron.views.waiting_runs import present_reason
+from peercron.views.waiting_runs import present_reason, wait_of
 
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
 NEXT_SLOTS_REUSED_S: Final = 1.0
@@ -170,7 +170,9 @@ def _queued_views(state: ClusterState, queued: list[Run], limit: int, at_ms: int
 
 def _queued_view(state: ClusterState, run: Run, at_ms: int) -> api.QueuedRun:
     reason = present_reason(state, run, at_ms)
-    return {"id": run.id, "job": run.job_key, "since": views.instant(run.created_ms), "reason": reason}
+    view: api.QueuedRun = {"id": run.id, "job": run.job_key, "since": views.instant(run.created_ms), "reason": reason}
+    views.add_wait(view, wait_of(state, run, at_ms))
+    return view
 
 
 def _longest_queues(state: ClusterState, limit: int) -> list[str]:
