@@ -330,8 +330,7 @@ class LocalCluster:
         )
         self._running[run.id, token] = attempt
         attempt.start(self._loop)
-        if start.attempt.state is AttemptState.ASSIGNED:
-            self._do(AttemptStarted(run.id, token, self._clock.wall_ms()))
+        self._do(AttemptStarted(run.id, token, self._clock.wall_ms(), is_running=True))
 
     def _report_not_started(self, run_id: str, token: int, reason: str) -> None:
         now_ms = self._clock.wall_ms()

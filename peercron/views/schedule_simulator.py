@@ -35,6 +35,7 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.workers import Worker
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.packed_runs import unpack_entry
+from peercron.core.queries.pool_rates import awaits_start
 from peercron.core.queries.runs import runs_of
 from peercron.core.queries.workers import worker_named
 from peercron.core.reasons import words
@@ -261,7 +262,8 @@ class _Simulation:
                 )
 
     def _start(self, run_id: str, token: int, member: Member, now_ms: int) -> SimulatedEvent:
-        self._apply(AttemptStarted(run_id, token, now_ms), now_ms)
+        is_awaited = awaits_start(self._state, self._state.runs[run_id])
+        self._apply(AttemptStarted(run_id, token, now_ms, is_running=is_awaited), now_ms)
         self._end_later(run_id, token, now_ms + self._duration_ms(run_id))
         run = self._state.runs[run_id]
         return SimulatedEvent(now_ms, run.job_key, run.slot_ms, "starts", member.info.name)

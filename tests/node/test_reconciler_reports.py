@@ -14,10 +14,12 @@ from peercron.core.apply import apply
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.members import OpenSession
+from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptReady, AttemptStarted, CancelRun, Contend
 from peercron.core.feature_level import level_of
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_UNSTARTED_MAX
 from peercron.core.model.policies import Guarantee, Mode
+from peercron.core.model.rates import Rate
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import HttpTask
 from peercron.errors import NoLeader
@@ -41,6 +43,7 @@ class Stage:
 
     def __init__(self, runs: int, **changes: object) -> None:
         state = cluster("a")
+        apply(state, SetPool("api", 9, rate=Rate(9, 1_000)), NOW)
         for n in range(runs):
             put(state, f"job-{n}", **changes)
         for n in range(runs):
@@ -81,7 +84,7 @@ class Stage:
 
     def launch(self, spec: AttemptSpec, lost_after_s: float) -> None:
         self.launched.append((spec.run_id, spec.token))
-        self.running[spec.run_id, spec.token] = None
+        self.running[spec.run_id, spec.token] = spec
 
     def submit(self, command: Command, timeout_s: float) -> Future[Verdict]:
         if not self.has_leader:
@@ -126,6 +129,21 @@ async def test_a_longer_attempt_reports_its_start(monkeypatch: pytest.MonkeyPatc
     stage.start(key)
     assert await settled(stage) == [AttemptStarted]
     assert stage.state.runs[key[0]].attempts[0].started_ms == NOW + 1_500
+
+
+@pytest.mark.parametrize("guarantee", Guarantee)
+async def test_a_rate_learns_of_the_real_start_at_once_also_after_a_refusal(guarantee, monkeypatch) -> None:
+    monkeypatch.setattr(dispatching, "SHORT_S", 3_600)
+    monkeypatch.setattr(dispatching, "REPORT_PAUSE_S", 0)
+    stage = Stage(1, pool="api", guarantee=guarantee)
+    (key,) = stage.running
+    stage.running[key] = stage.reconciler._source.spec(key, held=False)
+    if guarantee is Guarantee.AT_MOST_ONCE:
+        apply(stage.state, AttemptStarted(*key, NOW), NOW)
+    stage.refusals.append(Refused(0, Refusal.STALE_SESSION, ""))
+    stage.start(key)
+    await until_idle()
+    assert (len(stage.reports), stage.state.pool_starts) == (2, {"api": {0: NOW + 2_000}})
 
 
 async def test_a_start_is_reported_until_the_cluster_knows_it(monkeypatch: pytest.MonkeyPatch) -> None:

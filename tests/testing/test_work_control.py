@@ -30,6 +30,20 @@ def test_a_rate_holds_over_all_nodes_and_the_pool_of_the_test_replaces_that_of_t
         assert [call.result_sync() for call in calls] == expected
 
 
+def test_a_long_run_with_at_most_once_counts_against_the_rate_from_its_start():
+    starts = []
+
+    @job(pool=Pool("api", 10, rate="1/m"), guarantee="at_most_once", concurrency={"per_node": 2})
+    async def charge():
+        starts.append(second(cluster))
+        await asyncio.sleep(600)
+
+    with LocalCluster(charge) as cluster:
+        charge.enqueue_sync(), charge.enqueue_sync()
+        cluster.advance("1h")
+    assert starts == [0, 60]
+
+
 def test_the_priorities_of_a_job_and_of_a_call_add_up():
     seen, pool = [], Pool("api", 1)
 

@@ -33,7 +33,7 @@ from peercron.core.apply.job_moves import (
 )
 from peercron.core.apply.jobs_by_topic import index_triggers, too_many_listeners, unindex_triggers
 from peercron.core.apply.modes.slice_mode import arrange
-from peercron.core.apply.pool_queues import follow_priority, leave_pool_queue
+from peercron.core.apply.pool_queues import leave_pool_queue, rank_again
 from peercron.core.apply.queue_item_runs import move_waiting_runs
 from peercron.core.apply.resources import refusal_of_count, refusal_of_resource, store_owners, store_resources
 from peercron.core.apply.run_params import follow_default_params
@@ -516,7 +516,7 @@ def _follow_pool_and_lock(state: ClusterState, job: Job, before: Definition) -> 
         for run in live_runs_and_shards(state, job.uid):
             leave_pool_queue(state, run)
     if now.pool and (now.pool, now.priority, now.mode) != (before.pool, before.priority, before.mode):
-        follow_priority(state, job, live_runs_and_shards(state, job.uid))
+        rank_again(state, job, live_runs_and_shards(state, job.uid))
     if now.lock != before.lock or now.lock_per or before.lock_per:
         for run in live_runs_and_shards(state, job.uid):
             leave_lock_queue(state, run, but=lock_of(state, job, run))

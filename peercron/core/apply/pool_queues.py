@@ -12,7 +12,7 @@ from peercron.core.model.runs import Run
 from peercron.core.placement.shard_actions import SHARED
 from peercron.core.queries.admission import review_pending
 from peercron.core.queries.capacity import job_full, pool_full
-from peercron.core.queries.pool_queues import pool_index, priority_of, rank_of
+from peercron.core.queries.pool_queues import comes_last, pool_index, priority_of, rank_of
 from peercron.core.queries.retries import start_delay
 
 
@@ -95,12 +95,12 @@ def leave_pool_queue(state: ClusterState, run: Run) -> None:
             del state.pool_ranks[name], state.pool_indexes[name]
 
 
-def follow_priority(state: ClusterState, job: Job, runs: Iterable[Run]) -> None:
-    """Give these runs of an edited job ranks with its present priority. Those that have a rank keep their arrival."""
+def rank_again(state: ClusterState, job: Job, runs: Iterable[Run]) -> None:
+    """Give these runs of the job their present ranks. Those that have a rank keep their arrival."""
     name = job.definition.pool
     for run in [run for run in runs if run.id in state.unplaced and give_rank(state, job, run)]:
         is_last, _, arrival = state.pool_ranks[name][run.id]
-        state.pool_ranks[name][run.id] = (is_last, -priority_of(state, run), arrival)
+        state.pool_ranks[name][run.id] = (is_last and comes_last(state, run), -priority_of(state, run), arrival)
     state.pool_indexes.pop(name, None)
     state.touch_pool(name)
 

@@ -43,7 +43,7 @@ from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.modes.queue import put_item_for_run
 from peercron.core.apply.node_capacity_queues import stop_waiting, wait_for_room
 from peercron.core.apply.pool_order import earlier_run
-from peercron.core.apply.pool_queues import give_rank, leave_pool_queue
+from peercron.core.apply.pool_queues import give_rank, leave_pool_queue, rank_again
 from peercron.core.apply.queue_deliveries import settle_item_of_run
 from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.workers.room_queues import first_waiting, wait_for_workers
@@ -349,6 +349,8 @@ def begin(state: ClusterState, job: Job, run: Run, *, granting: bool = True) -> 
     state.record_event("run", "created", run.job_key, run=run.id, by=by, flow=_flow_of(run))
     state.live_runs[job.uid] = (*state.live_runs.get(job.uid, ()), run.id)
     if has_repairs(state, job.uid):
+        if not run.is_repair and job.definition.pool in state.pool_ranks:  # see `comes_last`
+            rank_again(state, job, live_runs_and_shards(state, job.uid))
         update_turns(state, job, granting=granting)
     elif granting:
         take_turn(state, job, run)

@@ -8,7 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands.locks import GrantLock
 from peercron.core.limits import GRANTS_PER_LOCK_MAX, GRANTS_PER_PLAN_MAX, JOBS_SEEN_PER_PLAN_MAX
-from peercron.core.planner.constants import REST_MS
+from peercron.core.planner.constants import REST_MS, SESSION_REST_MS
 from peercron.core.queries.locks import grant_due_ms, grantable
 from peercron.core.timer_queue import TimerQueue
 
@@ -63,8 +63,8 @@ class LockPlanner:
             return
         self._pending.pop(key, None)
         self._schedule(key)
-        if isinstance(verdict, Refused) and verdict.code not in (Refusal.NOT_READY, Refusal.STALE_SESSION):
-            self._due.put(key, now_ms + REST_MS)
+        if isinstance(verdict, Refused) and verdict.code is not Refusal.NOT_READY:
+            self._due.put(key, now_ms + (SESSION_REST_MS if verdict.code is Refusal.STALE_SESSION else REST_MS))
 
     def next_ms(self) -> int | None:
         """Return when `plan` will have something to propose, or None if the state must change first."""

@@ -42,7 +42,7 @@ from peercron.core.placement.shard_actions import (
 )
 from peercron.core.planner.backfill_reviews import BackfillPlanner
 from peercron.core.planner.blocked_shards import BlockedShards
-from peercron.core.planner.constants import AT_ONCE, REST_MS
+from peercron.core.planner.constants import AT_ONCE, REST_MS, SESSION_REST_MS
 from peercron.core.planner.cursors import backlog_fire, is_pending, next_fire
 from peercron.core.planner.held_slots import lacks_process, waits_for_application
 from peercron.core.planner.joins import JoinPlanner
@@ -73,7 +73,7 @@ REST_AFTER_MS = {
     Refusal.STALE_PLAN: 0,
     Refusal.NOT_FOUND: 0,
     Refusal.NOT_READY: 0,
-    Refusal.STALE_SESSION: 100,
+    Refusal.STALE_SESSION: SESSION_REST_MS,
     Refusal.LIMIT: 100,
 }
 #: No command wakes a run that finds the queue of its lock full. So the planner looks at such a run this often.

@@ -9,7 +9,7 @@ from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands.message_queues import TakeItem
 from peercron.core.limits import TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
 from peercron.core.placement.modes.queue import free_capacity, next_priority
-from peercron.core.planner.constants import AT_ONCE, REST_MS
+from peercron.core.planner.constants import AT_ONCE, REST_MS, SESSION_REST_MS
 from peercron.core.queries.capacity import pool_room
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.timer_queue import TimerQueue
@@ -67,7 +67,7 @@ class QueuePlanner:
             if count:
                 self._pending[uid] = count
                 takes += [TakeItem(uid)] * count
-            elif self._state.pool_ranks and uid in self._queue_of:
+            elif uid in self._queue_of:
                 self._schedule(uid)
         if self._state.pools:  # the first items get the free places
             takes.sort(key=lambda take: -next_priority(self._state, self._state.jobs[take.job_uid]))
@@ -85,12 +85,8 @@ class QueuePlanner:
             return
         self._pending.pop(uid, None)
         self.examine(uid)
-        if isinstance(verdict, Refused) and verdict.code not in (
-            Refusal.NOT_READY,
-            Refusal.STALE_SESSION,
-            Refusal.NOT_FOUND,
-        ):
-            self._due.put(uid, now_ms + REST_MS)
+        if isinstance(verdict, Refused) and verdict.code not in (Refusal.NOT_READY, Refusal.NOT_FOUND):
+            self._due.put(uid, now_ms + (SESSION_REST_MS if verdict.code is Refusal.STALE_SESSION else REST_MS))
 
     def next_ms(self) -> int | None:
         """Return when `plan` will have something to propose, or None if the state must change first."""

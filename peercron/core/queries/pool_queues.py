@@ -13,6 +13,7 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.pool_queues import PoolIndex, Rank
 from peercron.core.model.runs import Run
+from peercron.core.queries.runs import live_runs
 
 
 def priority_of(state: ClusterState, run: Run) -> int:
@@ -20,6 +21,17 @@ def priority_of(state: ClusterState, run: Run) -> int:
     delivery = state.deliveries.get(run.delivery)
     of_item = state.items[delivery.queue][delivery.items[0]].priority if delivery is not None else 0
     return state.jobs[run.job_uid].definition.priority + of_item
+
+
+def comes_last(state: ClusterState, run: Run) -> bool:
+    """Return whether the run is a repair that has not begun, or such a shard of a repair.
+
+    The shards do not give way if they must start together, or if another run of their job waits for their end.
+    """
+    whole = state.runs.get(run.parent, run)
+    if run.attempts or not whole.is_repair or whole.barrier_by_ms:
+        return False
+    return not run.parent or all(each.is_repair for each in live_runs(state, run.job_uid))
 
 
 def new_rank(state: ClusterState, name: str, priority: int, *, is_last: bool = False) -> Rank:
@@ -31,7 +43,7 @@ def new_rank(state: ClusterState, name: str, priority: int, *, is_last: bool = F
 def rank_of(state: ClusterState, name: str, run: Run) -> Rank:
     """Return the run's rank in the pool, or the one that it would get now."""
     known = state.pool_ranks.get(name, {}).get(run.id)
-    return known or new_rank(state, name, priority_of(state, run), is_last=run.is_repair and not run.attempts)
+    return known or new_rank(state, name, priority_of(state, run), is_last=comes_last(state, run))
 
 
 def pool_index(state: ClusterState, name: str) -> PoolIndex:

@@ -113,6 +113,17 @@ def test_a_run_that_an_edit_puts_behind_another_flow_does_not_block_its_pool():
     assert sorted(scene.work_off()) == ["job 1", "job 2", "next 1", "next 2"]
 
 
+def test_the_parts_of_a_repair_come_last_until_they_hold_up_a_run_of_their_own_job():
+    scene = Scene()
+    scene.job("part", shards=2, priority=1, **PARTS)
+    scene.job("other")
+    scene.do(Backfill("default/part", (1,)))
+    scene.run("other", "other")
+    scene.do(finished(scene.live[0]))
+    scene.run("part")
+    assert scene.work_off() == ["other", "part", "part", "part", "other"]
+
+
 def test_of_slots_that_are_due_together_the_most_urgent_gets_the_place():
     scene = Scene()
     scene.job("low", trigger=EveryTrigger(SECOND))

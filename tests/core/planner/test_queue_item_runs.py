@@ -168,12 +168,12 @@ def test_a_result_that_arrives_twice_does_not_stop_the_job() -> None:
     [
         (None, 0),
         (Refused(0, Refusal.NOT_READY, "a race"), 0),
-        (Refused(0, Refusal.STALE_SESSION, "a race"), 0),
+        (Refused(0, Refusal.STALE_SESSION, "the leader has no session yet"), 100),
         (Refused(0, Refusal.NOT_FOUND, "a race"), 0),
         (Refused(0, Refusal.INTERNAL, "a bug"), REST_MS),
     ],
 )
-def test_only_an_unexpected_refusal_delays_the_next_item(verdict: Verdict | None, rest_ms: int) -> None:
+def test_only_a_refusal_that_would_come_again_delays_the_next_item(verdict: Verdict | None, rest_ms: int) -> None:
     state = cluster("a")
     take = TakeItem(worker(state).uid)
     put(state)

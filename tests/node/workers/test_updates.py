@@ -7,8 +7,10 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.command_result import Done
+from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun
-from peercron.core.model.policies import Keep
+from peercron.core.model.policies import Guarantee, Keep
+from peercron.core.model.rates import Rate
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.reconciler.attempt_specs import AttemptSpec
@@ -114,6 +116,17 @@ def test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output(single, lev
     single.assign(line, job_of(keep=Keep(output_bytes_max=5 << 20)))
     (message,) = line.all(Spec)
     assert (message.spec.output_bytes_max, len(to_plain(AttemptSpec, message.spec))) == (sent, fields)
+
+
+@pytest.mark.parametrize("level", [5, 6])
+def test_only_a_worker_that_can_read_it_learns_that_a_rate_waits_for_the_real_start(single, level) -> None:
+    line = single.join("w", info=replace(hello_of("w").info, level=level))
+    single.do(SetPool("api", 1, rate=Rate(1, 1_000)))
+    key = single.assign(line, job_of(pool="api", guarantee=Guarantee.AT_MOST_ONCE))
+    assert [message.spec.has_rate for message in line.all(Spec)] == [level == 6]
+    for is_running in (False, True):
+        single.verdict(line, AttemptStarted(*key, 1, is_running=is_running))
+        assert bool(single.state.pool_starts) is is_running
 
 
 @pytest.mark.parametrize(("level", "name"), [(5, ""), (6, "a.sh")])
