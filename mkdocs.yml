@@ -46,6 +46,7 @@ nav:
       - retries.md
       - triggers.md
       - flows.md
+      - work-control.md
       - repairs.md
       - logs.md
       - placement.md
@@ -95,6 +96,7 @@ nav:
           - reference/output-rules.md
           - reference/file-rules.md
           - reference/flow-rules.md
+          - reference/pool-rules.md
           - reference/mode-rules.md
           - reference/coordination-rules.md
           - reference/alert-rules.md
