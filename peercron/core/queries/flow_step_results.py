@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import islice
 from typing import Final
 
@@ -93,9 +94,14 @@ class EarlierResults:
 
     def _plain_values(self) -> Iterator[tuple[str, str, str]]:
         for key, result in self.found.items():
-            for name, value in json.loads(without_deep_parts(result)).items():
-                if not isinstance(value, dict | list):
-                    yield self.name(key), name, value if isinstance(value, str) else json.dumps(value)
+            for name, text in _plain_values_of(result):
+                yield self.name(key), name, text
+
+
+@lru_cache(maxsize=16)  # thousands of parts get the same results, with their own long list among them
+def _plain_values_of(result: str) -> tuple[tuple[str, str], ...]:
+    plain = [pair for pair in json.loads(without_deep_parts(result)).items() if not isinstance(pair[1], dict | list)]
+    return tuple([(name, value if isinstance(value, str) else json.dumps(value)) for name, value in plain])
 
 
 def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:

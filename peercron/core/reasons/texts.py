@@ -361,7 +361,7 @@ TEXTS: Final[dict[str, str]] = {
     "for_each_step": "for_each.step: must be one of the jobs in `after`; got {0}",
     "for_each_param": "for_each.param: must have 1 to {0} letters, digits or underscores, and must not begin with a digit; got {1}",
     "for_each_param_case": "for_each.param: differs from the param {0} only in its case; use the same spelling",
-    "element_required": "params.{0}: required, because a run by hand has no list for `for_each`; give one element, or run {1}",
+    "element_required": "params.{0}: required, because a run by hand has no list for `for_each`; give one element, or start the job {1}",
     "element_invalid": "for_each: element {0} of the list, {1}, is no valid param: {2}; for a new list, retry the flow with --from {3}",
     "elements_unchecked": "for_each: the pattern of params.{0} is too large to check so long a list; use + instead of large counts in it",
     "list_empty": "the list for `for_each` was empty, so the run had no parts",

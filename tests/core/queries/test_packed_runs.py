@@ -53,12 +53,11 @@ def test_a_packed_run_is_unpacked_unchanged(name: tuple[str, int, bool], row: Ru
     newer += [row.shards, shards, row.barrier_by_ms, row.opened_ms, row.posted, row.payload_bytes, row.flow]
     newer += [row.absent, row.earlier, row.revision_number]
     newer += [row.is_repair, row.is_forced, row.origin, row.done_by, row.failed_on]
-    if row.signature_defaults is not None:
-        newer += [row.given_count, row.inherited, row.signature_defaults]
-    elif row.inherited is not None:
-        newer += [row.given_count, row.inherited]
-    else:
-        newer = _without_defaults(newer) if row.given_count == -1 else [*newer, row.given_count]
+    newest = [(row.given_count, -1), (row.inherited, None), (row.signature_defaults, None), (row.elements, None)]
+    newest += [(row.list_source, ()), (row.part_results, ()), (row.keeps_successes, False)]
+    while newest and newest[-1][0] == newest[-1][1]:
+        newest.pop()
+    newer = [*newer, *(value for value, _ in newest)] if newest else _without_defaults(newer)
     plain = json.dumps([*fields, int(row.cancel_requested), *newer], separators=(",", ":"), ensure_ascii=False)
     assert packed == plain.encode()
 

@@ -9,7 +9,7 @@ import pytest
 
 from peercron.core.apply import apply
 from peercron.core.commands.jobs import ApplyJobs
-from peercron.core.commands.members import ExpireSession
+from peercron.core.commands.members import ExpireSession, OpenSession
 from peercron.core.commands.runs import Backfill, CancelRun, RetryFlow, RunJob
 from peercron.core.limits import FLOWS_KEPT_PER_JOB, RESULTS_PER_FLOW_BYTES_MAX, RUNS_KEPT_PER_JOB, SHARDS_MAX
 from peercron.core.model.params import DeclaredParam
@@ -18,7 +18,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.reasons import code_of, words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.apply.flows.part_cluster import CONVERT, FILES, SLOT, PartCluster, converted
-from tests.core.builders import attempt_of, definition, finished, put, started
+from tests.core.builders import attempt_of, definition, finished, info, put, started
 
 KEY = "default/convert"
 ABC = ["a", "b", "c"]
@@ -232,6 +232,16 @@ def test_a_lost_part_keeps_its_element_on_another_node():
     cluster.lists(ABC)
     cluster.do(ExpireSession("id-n1", 1))
     assert (cluster.converts(), cluster.publishes()) == (ABC, converted(*ABC))
+
+
+def test_a_disconnected_part_is_adopted_and_its_result_counts():
+    cluster = PartCluster(nodes=("n1",), lost_after_ms=60_000)
+    cluster.lists(["a"])
+    (part,) = cluster.running()
+    cluster.do(replace(started(part), lost_after_ms=60_000))
+    cluster.do(ExpireSession("id-n1", 1))
+    cluster.do(OpenSession(info("n1"), 2, adopt=((part.id, attempt_of(part).token),)))
+    assert (cluster.converts(), len(cluster.last().tries), cluster.publishes()) == (["a"], 1, converted("a"))
 
 
 def test_a_success_that_was_reported_late_is_not_repeated_and_its_missing_result_is_told():
