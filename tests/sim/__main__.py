@@ -8,6 +8,7 @@ python -m tests.sim --work flows --seeds 100       backfills of chains of jobs, 
 python -m tests.sim --work workers --seeds 100     jobs on workers, which have their own faults; short seeds
 python -m tests.sim --work operator --seeds 300    an operator copies, moves, removes, recovers and restores
 python -m tests.sim --work days --seeds 500        stalls, slow syncs, jumping clocks and upgrades; short seeds
+python -m tests.sim --work control --seeds 500     rates, priorities, keys and parts, with edits and repairs
 python -m tests.sim --only consensus --faults pk   only the consensus, with partitions (p) and killed members (k)
 """
 
@@ -70,7 +71,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--families",
         default="",
-        help="only these, separated by commas: families of --work modes, mistakes of operator, or troubles of days",
+        help="only these, with commas: families of modes, mistakes of operator, troubles of days, actions of control",
     )
     parser.add_argument(
         "--members",
@@ -85,7 +86,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--seconds",
         type=float,
-        help="virtual seconds with faults; default: 600; workers 30; operator 60; days 10; consensus 20",
+        help="virtual seconds with faults; default: 600; workers 30; operator 60; days 10; control 15; consensus 20",
     )
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="number of processes")
     parser.add_argument("--keep-going", action="store_true", help="whole nodes: run all seeds, even if one finds a bug")

@@ -44,7 +44,7 @@ class Plan:
     work: str = "plain"
     #: For `--work modes`: names of the job families (`modes/jobs.py`) and client programs (`modes/workload.py`)
     #: that run. For `--work operator`: names of mistakes (`operator/mistakes.py`). For `--work days`: names of
-    #: troubles (`days/troubles.py`). Empty: the seed chooses them.
+    #: troubles (`days/troubles.py`). For `--work control`: actions (`control/users.py`). Empty: the seed chooses.
     families: tuple[str, ...] = ()
 
 
@@ -102,6 +102,8 @@ class Cluster:
         self.alive: dict[int, AttemptRecord] = {}
         #: Called with the state after each log entry, when the first member has applied it.
         self.on_commit: Callable[[ClusterState], None] = lambda _: None
+        #: Called in the same way after each command, with the state, the command and its verdict.
+        self.on_command: Callable[[ClusterState, Any, Any], None] | None = None
         #: The log index of the entry for which `on_commit` was called last.
         self.commit_index = 0
         #: Called with each attempt that starts.
@@ -168,7 +170,20 @@ class Cluster:
         node.process = process
         name = process.host.name
         self._watch(name, node.machine, node.driver.replica)
+        if self.on_command is not None:
+            self._watch_commands(node.machine)
         return node
+
+    def _watch_commands(self, machine: StateMachine) -> None:
+        apply = machine._apply
+
+        def watched(index: int, proposal: Any, now_ms: int) -> Any:
+            verdict = apply(index, proposal, now_ms)
+            if index not in self._entries:
+                self.on_command(machine.state, proposal.command, verdict)
+            return verdict
+
+        machine._apply = watched  # type: ignore[method-assign]
 
     def _watch(self, name: str, machine: StateMachine, replica: Any) -> None:
         """Observe what a node applies. An installed snapshot must equal the state of other nodes at the same index."""

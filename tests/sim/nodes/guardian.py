@@ -18,7 +18,7 @@ import asyncio
 import json
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from peercron.execution.constants import LAST_LEASE_S
@@ -66,6 +66,11 @@ class AttemptRecord:
     struck: bool = False
     #: True: the attempt is a slice, which needs no session.
     is_slice: bool = False
+    #: The variables of the command, and the results of earlier steps as JSON.
+    variables: dict[str, str] = field(default_factory=dict, repr=False)
+    results: str = field(default="{}", repr=False)
+    #: What the command leaves for later steps if it succeeds. `Cluster.on_begin` may set it.
+    result: str = field(default="", repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +215,8 @@ class Guardian:
             is_slice=bool(order["until"]),
             shard=int(variables.get("PEERCRON_SHARD_INDEX", 0)),
             shards=int(variables.get("PEERCRON_SHARD_COUNT", 0)),
+            variables=variables,
+            results=order.get("results", "{}"),
         )
         duration_s, code, term_s = self._host.cluster.task(order["argv"])
         attempt = Attempt(order, ran, duration_s, code, term_s)
@@ -300,7 +307,8 @@ class Guardian:
             return
         if by_itself:
             outcome, reason = ("succeeded", "") if attempt.code == 0 else ("failed", f"exit code {attempt.code}")
-            ended = self._say_ended(attempt.key, outcome, reason, attempt.code, attempt.started_ms)
+            left = {"result": attempt.ran.result} if attempt.ran.result and attempt.code == 0 else {}
+            ended = self._say_ended(attempt.key, outcome, reason, attempt.code, attempt.started_ms, **left)
         else:
             assert attempt.planned_end is not None
             ended = self._say_ended(attempt.key, *attempt.planned_end, None, attempt.started_ms)
@@ -308,7 +316,7 @@ class Guardian:
             self.results[attempt.key] = attempt.describe(), ended
 
     def _say_ended(
-        self, key: str, outcome: str, reason: str, code: int | None, started_ms: int | None, **more: bool
+        self, key: str, outcome: str, reason: str, code: int | None, started_ms: int | None, **more: bool | str
     ) -> dict[str, Any]:
         line = {"key": key, "outcome": outcome, "reason": reason, "exit_code": code, "started_ms": started_ms} | more
         ended = {"is": "ended", **line, "finished_ms": self._host.wall_ms(), "output_tail": ""}

@@ -22,6 +22,7 @@ from tests.sim.check_fault_letters import check_letters
 from tests.sim.nodes.checker import MARGIN_MS, HistoryEntry, Ledgers, violations_of, wall_ms
 from tests.sim.nodes.clients import Clients, commit
 from tests.sim.nodes.cluster import Cluster, Finding, Plan
+from tests.sim.nodes.control.course import ControlWork
 from tests.sim.nodes.copied_data import CopiedData
 from tests.sim.nodes.days.course import DaysWork
 from tests.sim.nodes.faults import EVERYTHING, Faults
@@ -62,6 +63,8 @@ WORKERS_TIMERS = (
     Timers(700, 2_200, 3_200, 6_000, 1_500, 3_600, 5_200, worker_lease_ms=15_000),
     Timers(600, 1_900, 2_600, 5_500, 1_200, 3_400, 4_800, worker_lease_ms=10_000),
 )
+#: The same for `--work control`. With the first, a new leader can come within the period of a rate.
+CONTROL_TIMERS = (Timers(250, 800, 1_600, 4_000, 800, 2_400, 3_400, worker_lease_ms=8_000), *WORKERS_TIMERS)
 
 #: Pairs of the shortest and the longest latency of the network. The seed chooses one pair.
 LATENCIES_S = ((0.000_1, 0.001), (0.000_5, 0.01), (0.01, 0.06))
@@ -111,6 +114,7 @@ WORKS: dict[str, type[Work]] = {
     "workers": WorkersWork,
     "operator": OperatorWork,
     "days": DaysWork,
+    "control": ControlWork,
 }
 
 
@@ -125,6 +129,9 @@ def plan_of(
         members, latency_s = members or rng.choice((1, 3, 3)), rng.choice(LATENCIES_S[:2])
         journal = rng.choice(((3_000, 0), *JOURNALS))  # a short seed needs the first one to send snapshots
         return Plan(seed, members, PROFILES["lan"], *journal, latency_s, "", seconds, work=work)
+    if work == "control":  # this work has its own troubles too, unless `faults` is empty
+        timers, latency_s = rng.choice(CONTROL_TIMERS), rng.choice(LATENCIES_S)
+        return Plan(seed, members or 3, timers, journal_bytes_max, tail_entries, latency_s, faults, seconds, work=work)
     narrow = rng.random() < 0.25
     if work == "modes":
         members = members or random.Random(f"modes members {seed}").choice(MODES_MEMBERS)
@@ -189,7 +196,7 @@ class Simulation:
         self.faults.settle_hosts()
         for host in cluster.hosts.values():
             time.at(rng.uniform(0, 2), host.start)
-        if isinstance(self.work, OperatorWork | DaysWork):
+        if isinstance(self.work, OperatorWork | DaysWork | ControlWork):
             self.work.play(self.faults)
             return self._result()
         self.work.start()

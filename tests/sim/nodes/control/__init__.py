@@ -1,0 +1,1 @@
+"""`--work control`: rates, priorities, keys and parts, under faults, edits and repairs."""
