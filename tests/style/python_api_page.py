@@ -24,7 +24,7 @@ The signatures of the decorators, the node, the clients and the tools for tests.
 #: What a program calls it -> the function or class.
 NAMES: dict[str, Any] = {
     **{f"peercron.{name}": getattr(peercron, name) for name in ("cron", "every", "once", "job", "start_in_thread")},
-    **{f"peercron.{name}": getattr(peercron, name) for name in ("Node", "Job")},
+    **{f"peercron.{name}": getattr(peercron, name) for name in ("Node", "Job", "Pool")},
     "A decorated function": CallableClass,
     **{f"peercron.{name}": getattr(peercron, name) for name in ("Call", "RunContext", "Client")},
     "Client.jobs": Jobs,
@@ -38,7 +38,7 @@ _SUMMARIES = {
     "peercron.Job": "A job as a class, with a method `run`. Most [keys of a job](job-keys.md) can be attributes too.",
 }
 #: Classes whose attributes are listed.
-_WITH_ATTRIBUTES = {"Job", "RecordedCall"}
+_WITH_ATTRIBUTES = {"Job", "Pool", "RecordedCall"}
 #: Methods without an underscore that only peercron calls, or that are kept for older programs.
 _LEFT_OUT = {
     "Node": {"running_addresses"},

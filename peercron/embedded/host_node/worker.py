@@ -85,6 +85,8 @@ def _log_refusal(module: str, prefix: str, error: Exception) -> None:
     advice = "the token needs --namespace; or define the jobs in a jobs.toml"
     hint = {"advice": advice} if isinstance(error, Refused) and error.code == "forbidden" else {}
     reason = "; ".join(line.removeprefix("jobs[0].") for line in str(error).splitlines())
+    if "pool: must be text in quotes; got a table" in reason:  # the words of release 0.5.0
+        hint = {"advice": "this voter is too old for peercron.Pool; upgrade all members, and restart the application"}
     log.error("import_refused", extra={"owner": module, "reason": prefix + reason} | hint)
 
 
