@@ -731,6 +731,8 @@ def begin_waiting_flows(state: ClusterState, job_uid: str) -> None:
         if job is not None and run is not None and run.state is RunState.QUEUED and run.id not in state.unplaced:
             take_turn(state, job, run)
             state.touch(job_uid)  # if the command has already started another run, the planner must place this one
+            if run.delivery and state.level in rules.POOL_ORDER:  # it may have taken the turn of a later run
+                update_waiting_runs(state, job)
 
 
 def update_waiting_runs(state: ClusterState, job: Job) -> None:

@@ -124,6 +124,18 @@ def test_the_parts_of_a_repair_come_last_until_they_hold_up_a_run_of_their_own_j
     assert scene.work_off() == ["other", "part", "part", "part", "other"]
 
 
+def test_a_run_that_loses_its_turn_to_the_run_of_an_item_does_not_block_its_pool():
+    scene = Scene()
+    scene.job("job", queue="default/q", concurrency=Concurrency(2), flow=FlowPolicy(Overlap.QUEUE_ALL))
+    scene.job("next", after=("default/job",), pool="")
+    scene.do(item(1), item(2), SetPool("api", 0))
+    scene.do(finished(scene.live[0]))
+    scene.job("job", overlap=Overlap.QUEUE_ALL)
+    scene.run("job")
+    scene.do(finished(scene.live[0]), SetPool("api", 2))
+    assert sorted(scene.work_off()) == ["2", "job", "next", "next"]
+
+
 def test_of_slots_that_are_due_together_the_most_urgent_gets_the_place():
     scene = Scene()
     scene.job("low", trigger=EveryTrigger(SECOND))
