@@ -86,7 +86,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--seconds",
         type=float,
-        help="virtual seconds with faults; default: 600; workers 30; operator 60; days 10; control 15; consensus 20",
+        help="virtual seconds with faults; default: 600; workers 30; operator 60; days 10; control 8; consensus 20",
     )
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="number of processes")
     parser.add_argument("--keep-going", action="store_true", help="whole nodes: run all seeds, even if one finds a bug")

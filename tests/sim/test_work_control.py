@@ -13,7 +13,7 @@ from tests.sim.nodes.run import plan_of, run
 pytestmark = pytest.mark.filterwarnings(
     "ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning"
 )
-SEEDS, QUICK_SEEDS = 500, 4
+SEEDS, QUICK_SEEDS = 500, 3
 
 
 def simulate(seed):

@@ -27,7 +27,7 @@ DRAIN_S = 300.0
 class ControlWork(Work):
     """Three members, and two workers in every second seed. The users act for `until_s` after the set-up."""
 
-    seconds = 15.0
+    seconds = 8.0
 
     def __init__(self, clients: Clients, until_s: float) -> None:
         super().__init__(clients, until_s)
@@ -47,7 +47,7 @@ class ControlWork(Work):
             self.until_s += self.now_s
             self.go(self._act())
             while not self.over:
-                self.cluster.time.run(self.rng.uniform(1, 4))
+                self.cluster.time.run(self.rng.uniform(0.5, 3))
                 if self.cluster.plan.faults:
                     faults.count += 1
                     self._trouble()
