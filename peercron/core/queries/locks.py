@@ -8,12 +8,12 @@ from itertools import islice
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LOCK_DIGEST_LENGTH, LOCK_WAITERS_MAX
-from peercron.core.model.jobs import Job
+from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.locks import Claim, Lock, LockKind, Waiter, has_room
 from peercron.core.model.params import variable
 from peercron.core.model.runs import Run
 from peercron.core.names import is_valid_name
-from peercron.core.queries.elements import params_with_element
+from peercron.core.queries.elements import element_of, params_with_element
 from peercron.core.reasons import coded
 
 
@@ -72,12 +72,22 @@ def lock_of(state: ClusterState, job: Job, run: Run) -> str:
     definition = job.definition
     if not definition.lock_per:
         return definition.lock
-    # A run that began before an edit may lack the param.
-    wanted, params = variable(definition.lock_per), (*params_with_element(state, run), *definition.params)
-    value = next((value for name, value in params if variable(name) == wanted), "")
+    value = _value_of_lock(state, definition, run)
     if not is_valid_name(f"{definition.lock.partition('/')[2]}.{value}"):
         value = sha256(value.encode("utf-8", "surrogatepass")).hexdigest()[:LOCK_DIGEST_LENGTH]
     return f"{definition.lock}.{value}"
+
+
+def _value_of_lock(state: ClusterState, definition: Definition, run: Run) -> str:
+    """Return the run's value for `lock_per`. A run that began before an edit may have it under another name."""
+    is_per_element = definition.for_each is not None and definition.for_each.param == definition.lock_per
+    if is_per_element and (element := element_of(state, run)) is not None:
+        return element
+    values = {variable(name): value for name, value in params_with_element(state, run)}
+    for name in (definition.lock_per, (run.definition or definition).lock_per):
+        if (value := values.get(variable(name))) is not None:
+            return value
+    return dict(definition.params).get(definition.lock_per, "")
 
 
 def waits_in_lock_queue(state: ClusterState, run_id: str) -> bool:

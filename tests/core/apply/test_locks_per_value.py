@@ -7,7 +7,7 @@ import pytest
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.runs import RunJob
 from peercron.core.model.params import DeclaredParam
-from peercron.core.model.policies import Concurrency, Mode
+from peercron.core.model.policies import Concurrency, Mode, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.names import is_valid_name
 from tests.core.builders import (
@@ -77,6 +77,15 @@ def test_a_waiting_run_follows_a_new_default_and_the_others_keep_their_turn():
     scene.run("deploy")
     scene.job("deploy", **KEYS | {"params": (("site", "stage"),)})
     assert (scene.running, scene.state.lock_waiters["ops/deploy.test"]) == (["deploy test", "deploy stage"], waiters)
+
+
+def test_a_retry_keeps_its_value_when_the_param_is_renamed():
+    scene = deploying("paris", retry=Retry(1))
+    scene.do(finished(scene.live[0], AttemptState.FAILED))
+    scene.job("deploy", **KEYS | {"lock_per": "city", "params": (("city", "test"),)})
+    scene.run("deploy", city="paris")
+    scene.wait(60 * SECOND)
+    assert (scene.running, list(scene.state.lock_waiters)) == (["deploy paris"], ["ops/deploy.paris"])
 
 
 @pytest.mark.parametrize(

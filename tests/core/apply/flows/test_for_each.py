@@ -287,6 +287,14 @@ def test_parts_that_wait_for_one_value_hold_up_no_other(per_job):
     assert (cluster.converts(), cluster.publishes()) == (list("aaaab"), converted(*"aaaab"))
 
 
+@pytest.mark.parametrize("before", ["file", ""])
+def test_a_part_takes_the_lock_of_its_element_when_the_param_is_renamed(before):
+    cluster = PartCluster(lock="default/file", lock_per=before)
+    cluster.lists(list("xaab"))
+    cluster.edit(lock="default/file", lock_per="path", for_each=replace(FILES, param="path"))
+    assert [cluster.file_of(part) for part in cluster.running()] == ["x", "a", "b"]
+
+
 @pytest.mark.parametrize("shards", [3, 40])
 @pytest.mark.parametrize(("odd", "code"), [("", ""), ("1", "results_left_out")])
 def test_another_parallel_run_says_when_it_leaves_out_different_results(shards, odd, code):
