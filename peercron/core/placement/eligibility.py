@@ -122,6 +122,8 @@ def _why_not_member(state: ClusterState, definition: Definition, member: Member)
 
 def _level_to_run(definition: Definition) -> int:
     """Return the level that a worker needs for the job. An older worker gets a script without its name."""
+    if definition.priority or definition.lock_per or definition.for_each:  # only the voters read these
+        definition = replace(definition, priority=0, lock_per="", for_each=None)
     task = without_script_name(definition.task)
     return level_of(definition if task is definition.task else replace(definition, task=task))
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from peercron.core.model.policies import Mode
+from peercron.core.model.policies import ForEach, Mode
 from peercron.core.model.task_kinds import CommandTask
+from peercron.core.placement.eligibility import is_candidate
 from peercron.core.reasons import code_of
-from tests.core.builders import done
+from tests.core.builders import definition, done
 from tests.core.worker_builders import busy_names, opening, run_on_workers, with_workers
 
 
@@ -22,3 +23,10 @@ def test_the_name_of_a_script_keeps_no_worker_from_it():
     state = with_workers("old", level=5)
     run_on_workers(state, task=CommandTask(script="date\n", script_name="a.sh"), mode=Mode.PARALLEL)
     assert busy_names(state) == ["old"]
+
+
+def test_keys_that_only_the_voters_read_keep_no_worker_from_a_job():
+    state = with_workers("old", level=5)
+    (worker,) = state.workers.values()
+    keys = {"priority": 1, "lock_per": "file", "for_each": ForEach("default/list", "files", "file")}
+    assert is_candidate(state, definition(workers=(worker.group,), **keys), worker)
