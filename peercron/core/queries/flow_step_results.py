@@ -122,6 +122,9 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
     first = state.jobs.get(first_uid)
     if (join_slot := find_join_slot(state, first_uid, run.slot_ms)) is not None:
         _add_join_slot(results, state, first_uid, join_slot)
+        if first is not None and (for_each := first.definition.for_each) is not None:
+            is_later = run.job_uid != first_uid and first.key in steps
+            _keep_list(results, state, for_each.step, find_run(state, steps[first.key].run_id) if is_later else run)
         after = tuple([key for key in after if first is None or key not in first.definition.after])
     elif first is not None and is_join(state, first) and run.slot_ms < (flow or run).created_ms:
         results.missing.append(
@@ -202,6 +205,19 @@ def _add_join_slot(results: EarlierResults, state: ClusterState, join_uid: str, 
             results.missing.append(
                 f"the flow of {results.name(end.job_key)} is no longer kept, and neither is its result"
             )
+
+
+def _keep_list(results: EarlierResults, state: ClusterState, key: str, join: Run | None) -> None:
+    """If the job `key` was repeated after a join took its list, go back to the result to which the parts belong."""
+    source_id = join.list_source[0] if join is not None and join.list_source else ""
+    if source_id == results.run_ids.get(key) or source_id.partition("/")[0] != state.job_uids.get(key):
+        return
+    results.run_ids[key] = source_id
+    if (source := find_run(state, source_id)) is not None:
+        results.found[key] = result_of_run(source)
+    else:
+        results.found.pop(key, None)
+        results.missing.append(f"{results.name(key)} was repeated, and the list of the parts is no longer kept")
 
 
 def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> dict[str, Step] | None:

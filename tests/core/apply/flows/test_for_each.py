@@ -215,13 +215,31 @@ def test_a_move_of_the_earlier_job_keeps_the_successes():
     assert cluster.converts() == ["b"]
 
 
-def test_a_join_has_parts_and_is_repaired():
+def joined():
     cluster = PartCluster()
     put(cluster.state, "rates")
     cluster.edit(after=("default/list", "default/rates"))
     cluster.do(Backfill("default/rates", (SLOT,)))
     cluster.lists(ABC)
     cluster.ends("rates")
+    return cluster
+
+
+@pytest.mark.parametrize(("repetitions", "listed"), [(1, {"files": ABC}), (RUNS_KEPT_PER_JOB, None)])
+def test_the_step_after_a_join_never_gets_its_parts_beside_a_newer_list(repetitions, listed):
+    cluster = joined()
+    for _ in range(repetitions):
+        cluster.do(RetryFlow(cluster.flow, "default/list"))
+        cluster.lists(["x"])
+    assert cluster.converts() == ABC
+    assert json.loads(cluster.spec(cluster.last("publish")).results).get("list") == listed
+    assert (bool(cluster.missing()), cluster.publishes()) == (listed is None, converted(*ABC))
+    cluster.do(RetryFlow(cluster.last().flow, KEY))
+    assert cluster.converts() == ["x"]
+
+
+def test_a_join_has_parts_and_is_repaired():
+    cluster = joined()
     assert cluster.converts("b") == ABC
     cluster.do(RetryFlow(cluster.last().flow))
     assert (cluster.converts(), cluster.publishes()) == (["b"], converted(*ABC))
