@@ -38,6 +38,7 @@ from peercron.views.problems.repairs import Look, SuggestedRepair, repair_view
 from peercron.views.repair_texts import repair_text
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
 from peercron.views.shard_summaries import ERROR_CHARS_MAX, shard_rows, shard_summary
+from peercron.views.waiting_runs import present_reason
 from peercron.views.worker_faults import fault_lines
 from peercron.views.workers import missed_workers
 
@@ -212,7 +213,7 @@ def _run_lines(
         yield from _live_steps(state, problem.run_id)
         return
     if run is not None and run.state is RunState.QUEUED and run.reason and problem.kind is not ProblemKind.STALLED:
-        yield f"it waits: {sentence(run.reason)}"
+        yield f"it waits: {sentence(present_reason(state, run))}"
     code = f", exit code {row.exit_code}" if row.exit_code is not None else ""
     if run is not None and (_is_large(run) or (run.elements and not run.parent)):
         yield from _shard_lines(state, run)

@@ -58,6 +58,7 @@ from peercron.core.queries.packed_runs import unpack_entry, unpack_run
 from peercron.core.row_copies import replace
 from tests.core.application_invariants import application_violations
 from tests.core.lock_invariants import lock_violations, valid_grants
+from tests.core.part_invariants import part_violations
 from tests.core.pool_invariants import pool_violations
 from tests.core.queue_invariants import queue_violations
 from tests.core.repair_invariants import repair_overlaps, repair_violations
@@ -92,6 +93,7 @@ def violations(state: ClusterState) -> list[str]:
         _flows,
         _pools,
         pool_violations,
+        part_violations,
         _room,
         _missing_classes,
         _tokens,
@@ -317,8 +319,10 @@ def _next_shards(state: ClusterState, run: Run) -> set[str]:
     if run.definition is not None and (run.definition.mode is Mode.CONTEND or run.definition.order):
         return set(queued[:1]) if len(queued) == len(live) else set()
     rolls = run.definition is not None and (
-        run.definition.max_failures is not None or run.definition.shards or run.definition.workers
+        run.definition.max_failures is not None or run.definition.has_numbered_shards or run.definition.workers
     )
+    if run.elements and run.id in state.shard_counts:  # parts that wait for a lock of their own fill no window
+        return set(queued) & {each.id for each in live if each.shard < state.shard_counts[run.id].next}
     if rolls and run.definition.concurrency.per_job:
         return set(queued) & {each.id for each in live[: run.definition.concurrency.per_job]}
     return set(queued)

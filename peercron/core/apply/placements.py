@@ -78,8 +78,9 @@ def _place(state: ClusterState, run_id: str) -> Verdict:
         return refuse(state.index, Refusal.NOT_READY, "run_not_waiting", run.id, run.state.value)
     job = state.jobs[run.job_uid]
     waits_for = held_up(state, job, run)
-    if job.definition.pool and (blocks_pool(state, job, run) if waits_for else earlier_run(state, job, run)):
-        place(state, run)
+    earlier = earlier_run(state, job, run) if state.pool_ranks and not waits_for else None
+    if earlier is not None or (waits_for and blocks_pool(state, job, run)):
+        place(state, earlier or run)
         return Done(state.index, state.last_token)
     awaited = awaited_members(state, run.id)
     if waits_for and not (

@@ -21,14 +21,17 @@ from peercron.core.queries.locks import waits_in_lock_queue
 from peercron.core.queries.pool_queues import pool_index, rank_of
 
 
-def earlier_run(state: ClusterState, job: Job, run: Run) -> Run | None:
-    """If the run could start now, return the first run before it in its pool that could too. Otherwise return None."""
+def earlier_run(state: ClusterState, job: Job, run: Run, *, can_start: bool = False) -> Run | None:
+    """If the run could start now, return the first run before it in its pool that could too. Otherwise return None.
+
+    `can_start`: the caller has already found that the run could start.
+    """
     name = job.definition.pool
     if name not in state.pool_ranks or is_shared(job, run):
         return None
     waiting = pool_index(state, name).waiting
     ahead = waiting.ahead_of(rank_of(state, name, run))
-    if not ahead or held_up(state, job, run) or not _has_node(state, job, run):
+    if not ahead or not (can_start or (not held_up(state, job, run) and _has_node(state, job, run))):
         return None
     blocked = set[str]()
     for _, run_id in islice(waiting.entries, ahead):

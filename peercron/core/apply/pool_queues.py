@@ -19,6 +19,8 @@ from peercron.core.queries.retries import start_delay
 def join_pool_queue(state: ClusterState, run: Run) -> None:
     """Put the run into its pool's queue if it waits for the pool. Otherwise remove it from the queue."""
     job = state.jobs[run.job_uid]
+    if not job.definition.pool and state.level in rules.POOL_ORDER:
+        return
     waits = not (start_delay(state, job, run) or job_full(state, job, run)) and bool(pool_full(state, job, run))
     if state.level in rules.POOL_ORDER:
         if give_rank(state, job, run):

@@ -157,6 +157,8 @@ def _make_way(state: ClusterState, job: Job, run_id: str, *, is_retry: bool) -> 
         for run in _overlapping_runs(state, job):
             if not run.is_repair or is_under_way(run):
                 cancel(state, run, coded("replaced", run_id))
+        if job.definition.mode is Mode.QUEUE and state.level in rules.POOL_ORDER:
+            update_waiting_runs(state, job)  # a run from before that mode is not replaced, and may be the next one
     return why_not
 
 
@@ -461,7 +463,7 @@ def take_turn(state: ClusterState, job: Job, run: Run) -> None:
 
 def _gives_way(state: ClusterState, job: Job, run: Run) -> bool:
     """Let a run that could start wait for a PlaceRun, if an earlier run of its pool could start too."""
-    if not state.pool_ranks or earlier_run(state, job, run) is None:
+    if not state.pool_ranks or earlier_run(state, job, run, can_start=True) is None:
         return False
     wait(state, run, NEXT_GRANT)
     state.touch_run(run)

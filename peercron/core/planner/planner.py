@@ -385,7 +385,9 @@ class Planner:
             self._place(places, first)
         for first in self._workers.runs_to_place(min(self._room_to_place(), PLACEMENTS_PER_PLAN_MAX), self._placing):
             self._place(places, first)
-        while self._room_to_place() and (due := self._pools.due_run(self._now_ms)) is not None:
+        while (
+            self._state.pool_rates and self._room_to_place() and (due := self._pools.due_run(self._now_ms)) is not None
+        ):
             if due not in self._placing:
                 self._place(places, due)
         examined = joined = 0
@@ -396,7 +398,7 @@ class Planner:
             examined += 1
             if not needs_leader(self._state, run_id):
                 continue
-            if self._finds_lock_queue_full(run_id) and not self._blocks_pool(run_id):
+            if self._finds_lock_queue_full(run_id):
                 self._waiting.put(run_id, self._now_ms + FULL_QUEUE_REST_MS)
             elif self._can_go_on(run_id):
                 joined += self._place(places, run_id)
@@ -405,17 +407,19 @@ class Planner:
         return places.commands()
 
     def _can_go_on(self, run_id: str) -> bool:
-        return self._blocks_pool(run_id) or (not self._waits_for_room(run_id) and self._has_node(run_id))
-
-    def _blocks_pool(self, run_id: str) -> bool:
-        run = self._state.runs[run_id]
-        job = self._state.jobs.get(run.job_uid) if self._state.pool_lines else None
-        return job is not None and blocks_pool(self._state, job, run)
+        state = self._state
+        run = state.runs[run_id]
+        job = state.jobs.get(run.job_uid) if state.pool_ranks else None
+        if job is not None and run_id in state.pool_lines.get(job.definition.pool, ()):
+            return not pool_full(state, job, run)  # it must then start, or make way for the runs behind it
+        return not self._waits_for_room(run_id) and self._has_node(run_id)
 
     def _finds_lock_queue_full(self, run_id: str) -> bool:
         run = self._state.runs[run_id]
         job = self._state.jobs.get(run.job_uid)
-        return job is not None and run.state is RunState.QUEUED and finds_lock_queue_full(self._state, job, run)
+        if job is None or not job.definition.lock or run.state is not RunState.QUEUED:
+            return False
+        return finds_lock_queue_full(self._state, job, run) and not blocks_pool(self._state, job, run)
 
     def _place(self, places: Placements, run_id: str) -> bool:
         """Add the run to the plan. Return whether it shares the command of another one."""

@@ -136,6 +136,15 @@ def test_a_run_that_loses_its_turn_to_the_run_of_an_item_does_not_block_its_pool
     assert sorted(scene.work_off()) == ["2", "job", "next", "next"]
 
 
+def test_a_run_of_an_earlier_mode_joins_the_pool_when_the_run_before_it_is_replaced():
+    scene, posting = Scene(0), {"mode": Mode.QUEUE, "queue": "default/q", "concurrency": Concurrency(1)}
+    runs = []
+    for keys in (posting, {"overlap": Overlap.QUEUE_ALL}, posting | {"overlap": Overlap.REPLACE}):
+        scene.job("job", **keys)
+        runs.append(scene.run("job"))
+    assert list(pool_queue(scene.state, "api")) == [runs[1]]
+
+
 def test_of_slots_that_are_due_together_the_most_urgent_gets_the_place():
     scene = Scene()
     scene.job("low", trigger=EveryTrigger(SECOND))

@@ -52,6 +52,8 @@ def free_capacity(state: ClusterState, job: Job) -> int:
         busy = [run for run in busy if index.ranks.get(run.id, rank)[1] <= rank[1]]
         places = max(0, pool_room(state, pool) - index.queue.ahead_of(rank))
         of_pool = places + 1 - sum(index.ranks.get(run.id, rank) < rank for run in busy)
+        if of_pool <= 0:
+            return 0
     waiting = sum(run.live_attempt is None for run in busy)
     consumers = _consumers(state, job, waiting + TAKEN_PER_JOB_MAX)
     free = sum(
