@@ -20,7 +20,17 @@ from tests.core.random_commands import some_command
 from tests.core.random_long_runs import some_command_with_long_runs
 from tests.core.random_schedules import some_command_with_schedules
 
-DURATIONS = {"ttl_ms", "delay_ms", "lease_ms", "cpu_ms", "lost_after_ms", "slice_ms", "visibility_ms", "every_ms"}
+DURATIONS = {
+    "period_ms",
+    "ttl_ms",
+    "delay_ms",
+    "lease_ms",
+    "cpu_ms",
+    "lost_after_ms",
+    "slice_ms",
+    "visibility_ms",
+    "every_ms",
+}
 DURATIONS |= {"awaited_grace_ms", "token_offset_ms", "lost_after_max_ms", "retry_after_ms"}
 #: The modules `deadlines` and `slots` handle these.
 MOVED = {
