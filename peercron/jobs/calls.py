@@ -104,6 +104,8 @@ class Call(int, Generic[R]):
             why = f"; its last attempt failed: {error}" if error else ""
             if first := view.get("behind"):  # an older node does not send it
                 why = f"; it waits behind call {first} in its group {view['group']!r}"
+            elif reason := view.get("reason"):
+                why = f": {reason}{why}"
             elif not error and status == "queued":
                 why = "; unless it is delayed or others are before it, check that a process has its job in Node(jobs=…)"
             raise TimeoutError(f"{name} is still {status}{why}")

@@ -9,10 +9,12 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.core.model.call_results import CallResult, CallStatus, Tries
 from peercron.core.model.message_queues import Item
-from peercron.core.queries.calls import CANCELLED, tries_with
+from peercron.core.model.runs import Run
+from peercron.core.queries.calls import CANCELLED, consumer_of, tries_with
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
+from peercron.views.waiting_runs import reason_of_items, wait_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
@@ -40,14 +42,14 @@ def call_view(state: ClusterState, queue: str, id_: int, now_ms: int) -> CallVie
     """Return the JSON of a call. `now_ms` is the reader's clock, because the time of an idle state stands still."""
     queue = queue_of_call(state, queue, id_)
     if is_pending(state, queue, id_):
-        return _pending(state, queue, state.items[queue][id_])
+        return _pending(state, queue, state.items[queue][id_], now_ms)
     row = state.call_results.get(id_)
     if row is None or row.queue != queue or row.expires_ms <= max(now_ms, state.now_ms):
         return _view(queue, id_, CallStatus.EXPIRED, None)
     return _finished(id_, row)
 
 
-def _pending(state: ClusterState, queue: str, item: Item) -> CallView:
+def _pending(state: ClusterState, queue: str, item: Item, now_ms: int) -> CallView:
     delivery = state.deliveries.get(item.token)
     run = state.runs.get(delivery.owner.removeprefix("run ")) if delivery is not None else None
     if run is not None and run.delivery != item.token:  # a client has chosen an owner that looks like a run
@@ -64,9 +66,21 @@ def _pending(state: ClusterState, queue: str, item: Item) -> CallView:
         view["group"] = item.group
         if (first := queue_index(state, queue).first_of_group(item.group)) and first != item.id:
             view["behind"] = first
+    if not is_running and "behind" not in view and (reason := _why_held_up(state, queue, item, run, now_ms)):
+        view["reason"] = reason
     if not item.binary and len(item.payload) <= ITEM_VARIABLE_BYTES_MAX:
         view["arguments"] = _decoded(item.payload)
     return view
+
+
+def _why_held_up(state: ClusterState, queue: str, item: Item, run: Run | None, now_ms: int) -> str:
+    if run is not None:
+        wait = wait_of(state, run, now_ms)
+        return wait.sentence if wait is not None else ""
+    job = consumer_of(state, queue) if state.pools and item.not_before_ms <= state.now_ms else None
+    if job is None or state.pool_lines.get(job.definition.pool, {}).keys().isdisjoint(state.live_runs.get(job.uid, ())):
+        return ""  # no run keeps the job's turn in a pool, so the obstacle is another one, such as a missing node
+    return reason_of_items(state, job, now_ms)
 
 
 def _finished(id_: int, row: CallResult) -> CallView:

@@ -398,7 +398,8 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
     queue, pool = job.definition.queue, job.definition.pool
     if queue:
         items = queue_index(state, queue)
-        yield f"queue {queue}: {items.ready} ready, {items.delayed} delayed, {items.in_flight} in flight"
+        behind = f", {items.behind} behind" if items.behind else ""
+        yield f"queue {queue}: {items.ready} ready, {items.delayed} delayed, {items.in_flight} in flight{behind}"
     if pool in state.pools:
         waiting = len(state.pool_lines.get(pool, ()))
         places = f"{pool_use(state, pool)} of {counted(state.pools[pool], 'place')}"

@@ -94,10 +94,13 @@ def _wait_for_lock(state: ClusterState, job: Job, run: Run) -> Wait:
 
 
 def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
-    """Return how the job's pool holds up the ready items of its queue, or "" if it does not."""
+    """Return how the job's pool holds up the items of its queue, or "" if it does not."""
     name, now_ms = job.definition.pool, max(now_ms, state.now_ms)
-    ready = queue_index(state, job.definition.queue).ready if name in state.pools else 0
-    if ready <= pool_room(state, name):
+    if name not in state.pools:
+        return ""
+    items, room = queue_index(state, job.definition.queue), pool_room(state, name)
+    ready = items.ready + (0 if room else items.behind)  # while the pool has room, only their group holds these up
+    if ready <= room:
         return ""
     sentence = f"{counted(ready, 'item waits', 'items wait')} for pool {name} of job {short_name(job.key)}"
     # The ready items follow the run that keeps the job's turn in the pool.

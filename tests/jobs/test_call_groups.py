@@ -6,7 +6,7 @@ from uuid import UUID
 
 import pytest
 
-from peercron import DoNotRetry, job
+from peercron import DoNotRetry, Pool, job
 from peercron.core.commands.message_queues import ReplayItems
 from peercron.jobs.calls import group_text
 from peercron.testing import InlineCalls, LocalCluster
@@ -23,6 +23,11 @@ async def sync_account(ctx, name: str, failures: int = 0, seconds: int = 0):
         raise DoNotRetry("gone")
     if ctx.attempt <= failures:
         raise OSError("away")
+
+
+@job(pool=Pool("mail", 5, rate="1/h"))
+async def send_mail():
+    pass
 
 
 def call(name, failures=0, seconds=0, **options):
@@ -49,6 +54,15 @@ def test_a_group_takes_one_place_and_leaves_the_others_to_other_groups():
         assert sorted(SEEN) == ["a1", "b1"]
         cluster.advance("10s")
         assert sorted(SEEN[2:]) == ["a2", "b2"]
+
+
+def test_the_timeout_of_a_call_names_the_rate_that_holds_it_up():
+    with LocalCluster(send_mail) as cluster:
+        calls = [send_mail.using(group=n).enqueue_sync() for n in range(3)]
+        cluster.advance("1s")
+        for each in calls[1:]:
+            with pytest.raises(TimeoutError, match="rate of 1/h"):
+                each.result_sync(timeout=0)
 
 
 def test_a_call_that_waits_for_its_retry_holds_up_only_its_group(settle):

@@ -7,11 +7,13 @@ from peercron.core.model.policies import Concurrency, ForEach, Mode, Overlap
 from peercron.core.model.rates import Rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
+from peercron.views.calls import call_view
 from peercron.views.explain import WAITS_EXPLAINED, explain
 from peercron.views.json_rows import instant, run_view
 from peercron.views.schedule_simulator import simulate, simulated_cluster
 from peercron.views.waiting_runs import reason_of_items, wait_of
 from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, job, place, put, started
+from tests.core.pool_scenes import Scene
 
 MINUTE = 60 * SECOND
 BY_HAND = {"overlap": Overlap.ALLOW, "trigger": ManualTrigger()}
@@ -97,6 +99,27 @@ def test_the_last_item_starts_when_the_rate_was_said_to_allow_it():
     assert explain(state, job(state))["why"][0].endswith("cannot start before 1970-01-01 00:19:40 UTC")
     *_, last = simulate(state, from_ms=NOW, through_ms=NOW + 9 * MINUTE, run_ms=1)
     assert instant(last.at_ms).startswith("1970-01-01T00:19:40")
+
+
+def test_the_items_behind_the_first_of_their_group_count_too():
+    state = pooled(10, Rate(1, MINUTE), queue="default/mail", concurrency=Concurrency(8))
+    for _ in range(5):
+        done(state, PutItem("default", "mail", b"1", group="a"))
+    list(simulate(state, from_ms=NOW, through_ms=NOW + SECOND, run_ms=1))
+    why = "\n".join(explain(state, job(state))["why"])
+    assert "1 in flight, 3 behind" in why
+    assert "the last one cannot start before 1970-01-01 00:20:40 UTC" in why
+    *_, last = simulate(state, from_ms=NOW + SECOND, through_ms=NOW + 9 * MINUTE, run_ms=1)
+    assert instant(last.at_ms).startswith("1970-01-01T00:20:40")
+
+
+def test_only_a_call_that_its_pool_holds_up_names_the_pool():
+    scene = Scene()
+    scene.job("job", queue="default/job", concurrency=Concurrency(8))
+    for delay_ms in (0, 0, 0, MINUTE):
+        scene.do(PutItem("default", "job", b"1", delay_ms=delay_ms))
+    views = [call_view(scene.state, "default/job", id_, NOW) for id_ in scene.state.items["default/job"]]
+    assert ["pool api" in view.get("reason", "") for view in views] == [False, True, True, False]
 
 
 def test_the_runs_of_other_jobs_delay_the_last_item():

@@ -194,6 +194,7 @@ class CallView(TypedDict):
     expires_at: when the result expires; it is dropped earlier if newer results need its room
     group: the group of a call that waits or runs; missing: it has none
     behind: id of the first call of its group, which must end before this one can start; missing: it waits for no call
+    reason: how a pool or a lock holds up the call; missing: neither does
     """
 
     queue: Key
@@ -213,6 +214,7 @@ class CallView(TypedDict):
     expires_at: Instant | None
     group: NotRequired[str]
     behind: NotRequired[Number]
+    reason: NotRequired[str]
 
 
 class ItemBody(JsonObject):
