@@ -31,6 +31,8 @@ POSITIONAL: Final = "*"
 _VALUES: Final = (str, int, float, bytes, list, dict, tuple, set, date, timedelta)
 #: Those of them that arrive as another type, because JSON lacks them.
 _NOT_IN_JSON: Final = (tuple, set, date, timedelta)
+#: The options of a call that only `using` takes.
+_OPTIONS: Final = ("at", "priority", "group")
 _SCALARS: Final = (str, int, float, bool, type(None))
 _BY_POSITION: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _VARIADIC: Final = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
@@ -76,6 +78,12 @@ class Parameters:
         filled = [each.name for each in self._positional[: len(args)]]
         return name in self._open and self._open[name].kind not in _VARIADIC and name not in filled
 
+    def can_receive(self, name: str) -> bool:
+        """Return whether a param of this name reaches the function: as an argument, or in its context."""
+        untyped = self._untyped
+        wants_context = untyped is not None and (untyped is self._rest or untyped.name == "context")
+        return self.lacks(name, ()) or self._more is not None or len(self._open) < len(self._all) or wants_context
+
     def is_given(self, name: str, args: Sequence[object], named: Mapping[str, object]) -> bool:
         """Return whether these arguments have a value for the parameter of this name."""
         return any(each == name for _, each, _ in self._pairs(args, named))
@@ -98,7 +106,8 @@ class Parameters:
             return {}
         for name, value in named.items():
             if name not in self._open and (self._more is None or any(each.name == name for each in self._all)):
-                raise TypeError(f"{self._name} has no parameter {name}")
+                advice = f"; for the option, write {self._name}.using({name}=…).enqueue(…)" if name in _OPTIONS else ""
+                raise TypeError(f"{self._name} has no parameter {name}{advice}")
             if name == POSITIONAL and isinstance(value, list | tuple | set | frozenset):
                 raise TypeError(f"{self._name}: the keyword {name!r} cannot have a list: give it another name")
         try:
@@ -213,7 +222,10 @@ class Parameters:
         rest, more = [], {}
         for parameter, name, value in self._pairs(args, given):
             is_text = name in params and name not in fields
-            converted = self._argument(parameter, name, value, is_call=is_call, is_text=is_text)
+            if name in ctx.facts.typed_params:
+                converted = self._element(parameter, name, ctx.facts.typed_params[name])
+            else:
+                converted = self._argument(parameter, name, value, is_call=is_call, is_text=is_text)
             if parameter is self._rest:
                 rest.append(converted)
             elif parameter is self._more:
@@ -228,6 +240,16 @@ class Parameters:
             command = f"peercron job run {ctx.job.removeprefix('default/')} --param {name}=VALUE"
             raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
         return self._as_call(values, rest, more)
+
+    def _element(self, parameter: Parameter, name: str, value: object) -> object:
+        """Convert the element of a part like the argument of a call. A number also fits a parameter for text."""
+        try:
+            return self._argument(parameter, name, value, is_call=True)
+        except ArgumentError:
+            if type(value) in (int, float):
+                with suppress(ArgumentError):
+                    return self._argument(parameter, name, str(value), is_call=True)
+            raise
 
     def _wanted(self, params: Mapping[str, str], inherited: Sequence[str]) -> dict[str, Any]:
         """Return the run's params. A default of the flow's first job only fills a parameter that has none."""
@@ -255,7 +277,7 @@ class Parameters:
 
     def _gets_only_context(self, ctx: Any, given: Mapping[str, object]) -> bool:
         """Return whether the context goes to a parameter that does not ask for it by its name or its annotation."""
-        if (untyped := self._untyped) is None:
+        if (untyped := self._untyped) is None or untyped.name in ctx.facts.typed_params:
             return False
         if not ctx.facts.is_call:  # the sender of a webhook or of an item may have a field of this name by chance
             return POSITIONAL not in given and (ctx.payload is not None or given.keys() != {untyped.name})

@@ -139,11 +139,20 @@ def job_keys(kind: type[Job], keys: Iterable[str] = ()) -> dict[str, Any]:
             found |= definition_json({key: value})
         except (TypeError, ValueError) as error:
             problems.append(Problem(path, f"{key}: {error}"))
-    if problem := _add_param_of_lock(kind, found):
+    if problem := _flaw_of_element(kind, found) or _add_param_of_lock(kind, found):
         problems.append(Problem(path, problem))
     if problems:
         raise ConfigError(problems)
     return found
+
+
+def _flaw_of_element(kind: type[Job], table: dict[str, Any]) -> str:
+    """Return what to write if the param of `for_each` cannot reach the job's function, or else ""."""
+    name = table.get("for_each", {}).get("param")
+    if not isinstance(name, str) or not _keywords(kind) or vars(kind)["_parameters"].can_receive(name):
+        return ""
+    advice = "add it or a parameter ctx, or name another param"
+    return f"for_each: {kind.__name__} has no parameter {name}, so no part would get its element; {advice}"
 
 
 def _add_param_of_lock(kind: type[Job], table: dict[str, Any]) -> str:

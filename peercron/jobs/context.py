@@ -94,6 +94,8 @@ class Facts:
     headers: Mapping[str, str] = field(default_factory=dict)
     #: The names in `params` that are only defaults of the flow's first job.
     inherited_params: tuple[str, ...] = ()
+    #: With `for_each`: its param, with the element as the list had it. `params` has the element as text.
+    typed_params: Mapping[str, JsonValue] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if self.slot_local is _NOT_GIVEN:
@@ -125,6 +127,7 @@ class _FactsAsAttributes:
     is_call: bool
     headers: Mapping[str, str]
     inherited_params: tuple[str, ...]
+    typed_params: Mapping[str, JsonValue]
     #: Writes to the output of the attempt.
     log: logging.Logger
 

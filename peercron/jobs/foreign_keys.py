@@ -1,9 +1,13 @@
-"""The options of tasks in Celery, huey, RQ and APScheduler, each with what to write in a Python job instead."""
+"""The options of tasks in Celery, huey, RQ, APScheduler and Airflow, each with what to write here instead."""
 
 from __future__ import annotations
 
+import math
+import re
 from typing import Final
 
+_POOL: Final = 'write pool=peercron.Pool("api", 10, rate="{0}"), which holds for the whole cluster'
+_RATES: Final = ("rate_limit", "rate")
 #: Advice -> the options that it is for.
 _OPTIONS: Final = {
     'write retry={"max": 3}': ("max_retries", "retries", "retry_kwargs", "max_attempts"),
@@ -27,7 +31,9 @@ _OPTIONS: Final = {
     'write keep_result="1d"': ("result_expires", "result_ttl", "failure_ttl"),
     'calls do not expire; for slots, write misfire={"window": "10m"}': ("expires", "ttl"),
     'write misfire={"window": "10m"}': ("misfire_grace_time", "coalesce"),
-    'write pool=peercron.Pool("api", 10, rate="14/s"), which holds for the whole cluster': ("rate_limit",),
+    _POOL.format("14/s"): _RATES,
+    'write priority=5, with pool="NAME"': ("priority_weight",),
+    'give it to each call: using(group="customer-17").enqueue(…)': ("group",),
     'write concurrency={"per_job": 2}': ("max_instances",),
     "give it to each call: using(priority=5).enqueue(…)": ("at_front",),
     'give it to each call: using(delay="5m").enqueue(…)': ("countdown", "delay"),
@@ -65,6 +71,7 @@ _WITH_NUMBER: Final = {
     **dict.fromkeys(("time_limit", "job_timeout"), 'write timeout="{0}s"'),
     "soft_time_limit": 'write timeout="{0}s", and kill_grace="30s" for the time to clean up',
     **dict.fromkeys(("result_expires", "result_ttl", "failure_ttl"), 'write keep_result="{0}s"'),
+    "priority_weight": 'write priority={0}, with pool="NAME"',
     "max_instances": 'write concurrency={{"per_job": {0}}}',
 }
 
@@ -77,4 +84,17 @@ def advice_for(option: str, value: object) -> str:
     """
     if type(value) is int and value >= 0 and option in _WITH_NUMBER:
         return _WITH_NUMBER[option].format(value)
+    if option in _RATES and isinstance(value, str | int | float) and (rate := _as_rate(str(value))):
+        return _POOL.format(rate)
     return ADVICE.get(option, "")
+
+
+def _as_rate(text: str) -> str:
+    """Return a rate of Celery with whole numbers, or "" if the text is none. A bare number counts per second."""
+    if not (found := re.fullmatch(r"(\d{1,9})(?:\.(\d{1,3}))?(?:/([1-9]\d{0,8})?(ms|[smhd]))?", text)):
+        return ""
+    whole, decimals, periods, unit = found.groups("")
+    count, scale = int(whole + decimals), 10 ** len(decimals)
+    common = math.gcd(count, scale)
+    length = int(periods or 1) * scale // common
+    return f"{count // common}/{length if length > 1 else ''}{unit or 's'}" if count else ""

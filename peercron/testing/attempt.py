@@ -18,8 +18,8 @@ from peercron.core.model.runs import AttemptState, Run
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
 from peercron.core.queries.call_retries import progress_of
-from peercron.core.queries.calls import keep_result_ms
-from peercron.core.queries.elements import params_with_element
+from peercron.core.queries.calls import reports_any_value
+from peercron.core.queries.elements import params_with_element, typed_params_json
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import payload_of
 from peercron.core.queries.local_slots import local_slot
@@ -60,6 +60,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         node=node,
         params=dict(params_with_element(state, run)),
         inherited_params=inherited_names(state, run, start.definition),
+        typed_params=json.loads(typed_params_json(state, run) or "{}"),
         deadline=now + timedelta(milliseconds=timeout_ms) if timeout_ms else None,
         shard_index=run.shard if is_shard else 0,
         shard_count=run.shards if is_shard else 1,
@@ -113,7 +114,7 @@ class LocalAttempt(TakesDefaults):
         self.facts = facts
         #: The id of this run. In mode contend, `facts.run_id` can be an id that all runs of the slot share.
         self.run_id: str = holder_of(cluster.state, facts.run_id, facts.token)
-        self._is_call = keep_result_ms(cluster.state, cluster.state.runs[self.run_id]) > 0
+        self._is_call = reports_any_value(cluster.state, cluster.state.runs[self.run_id])
         self._progress = progress_of(cluster.state, cluster.state.runs[self.run_id])
         run = cluster.state.runs[self.run_id]
         self.variables = variables_for_report(cluster.state, run, run.definition) if run.definition else {}

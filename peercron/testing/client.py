@@ -25,7 +25,7 @@ from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.shared_state import Key
 from peercron.core.placement.shard_actions import holder_of
-from peercron.errors import Refused
+from peercron.errors import ConfigError, Problem, Refused
 from peercron.jobs import Facts
 from peercron.system.serialization.json_conversion import from_json
 from peercron.units import Duration
@@ -183,7 +183,7 @@ class LocalQueue:
     ) -> int:
         binary = isinstance(payload, bytes)
         content = payload if isinstance(payload, bytes) else as_json(payload, "payload")
-        options = {"priority": priority, "group": group or "", "delay_ms": _ms(delay)}
+        options = {"priority": checked_priority(priority), "group": group or "", "delay_ms": _ms(delay)}
         item = PutItem(self._namespace, self._name, content, binary, key or "", **options)  # type: ignore[arg-type]
         return int(self._cluster.do(item).value or 0)
 
@@ -261,6 +261,13 @@ def _default_kind(permits: int, shared: bool) -> LockKind:
 
 def _ms(duration: Duration | None) -> int:
     return 0 if duration is None else round(seconds(duration) * 1_000)
+
+
+def checked_priority(priority: object) -> int:
+    """Return a priority as a node would read it from a request. Raises ConfigError as a real cluster does."""
+    if type(sent := decoded(as_json(priority, "priority"))) is not int:
+        raise ConfigError([Problem("priority", f"must be a whole number; got {sent!r:.80}")])
+    return sent
 
 
 def decoded(value: bytes) -> Any:

@@ -116,7 +116,10 @@ class LocalCluster:
         for pool in [read_pool(asdict(each)) for each in pools]:
             self._do(SetPool(pool.name, pool.size, rate=pool.rate))
         tables = []
-        for kind, is_of_module in {kind: isinstance(job, str) for job in jobs for kind in _classes_of(job)}.items():
+        kinds = {kind: isinstance(job, str) for job in jobs for kind in _classes_of(job)}
+        for text in class_loader.flow_warnings(kinds):
+            log.warning("%s", text)
+        for kind, is_of_module in kinds.items():
             for text in class_loader.warnings_of(kind, is_of_module=is_of_module):
                 log.warning("%s", text)
             tables.append(self._add_job(kind))

@@ -45,7 +45,7 @@ from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.serialization.exception_json import class_path, exception_json
 from peercron.testing.attempt import facts_of
-from peercron.testing.client import BlockingProxy, LocalClient
+from peercron.testing.client import BlockingProxy, LocalClient, checked_priority
 from peercron.testing.inline_runs import Ending, wait_for
 from peercron.views.calls import call_view
 
@@ -82,7 +82,7 @@ class HeldCalls:
             name,
             as_json(arguments, "payload"),
             key=options.key or "",
-            priority=options.priority,
+            priority=checked_priority(options.priority),
             group=options.group,
             delay_ms=delay_ms(options),
             marks_duplicate=True,

@@ -16,7 +16,7 @@ from peercron.errors import Refused
 from peercron.jobs.hooks import headers_json
 from peercron.jobs.interfaces import Options, Put
 from peercron.jobs.name_clashes import Consumer, check_callee, target_of
-from peercron.testing.client import ClusterAccess
+from peercron.testing.client import ClusterAccess, checked_priority
 from peercron.testing.loop_driver import LoopDriver
 from peercron.testing.virtual_time_loop import VirtualLoop
 from peercron.views.calls import call_view, is_pending
@@ -56,7 +56,7 @@ class LocalQueues:
             name,
             as_json(arguments, "payload"),
             key=options.key or "",
-            priority=options.priority,
+            priority=checked_priority(options.priority),
             group=options.group,
             delay_ms=_delay_ms(options),
             marks_duplicate=True,

@@ -13,3 +13,9 @@ def measure(file: str = "none") -> dict[str, object]:
 @peercron.job
 def gather(ctx: peercron.Context) -> dict[str, object]:
     return {name: [part["file"] for part in ctx.results[name]["parts"]] for name in ("convert", "measure")}
+
+
+@peercron.job
+def double(ctx, file):
+    assert ctx.attempt == 2
+    return file and file * 2

@@ -87,3 +87,17 @@ def test_after_the_repair_each_element_has_succeeded_once_and_the_next_steps_hav
     assert sorted((tmp_path / "done").read_text().splitlines()) == sorted(server.files) == sorted(FILES)
     parts = json.loads((tmp_path / "got").read_text())["convert"]["parts"]
     assert parts == [{"file": file, "padding": PADDING} for file in FILES]
+
+
+@pytest.mark.parametrize("where", [{}, {"workers": ["web"]}], ids=["member", "worker"])
+def test_a_python_part_gets_and_leaves_json_values(tmp_path, where):
+    listing = {"shell": """echo '{"files": [1, "1", null, ["é"]]}' > $PEERCRON_RESULT"""}
+    double = EACH | {"class": "tests.e2e.part_jobs:double", "retry": {"max": 1, "base": "100ms"}}
+    with fleet_in(tmp_path) as fleet:
+        if where:
+            wait_connected(fleet.spawn("w1"))
+        for name, keys in {"list": listing, "double": double}.items():
+            fleet.request("PUT", f"/v1/jobs/{name}", {"name": name} | keys | where)
+        path = f"/v1/flows/{fleet.start_run('list')}"
+        wait_for(lambda: fleet.request("GET", path)["finished_at"], "the flow")
+        assert fleet.request("GET", path)["steps"][1]["result"] == {"parts": [2, "11", None, ["é", "é"]]}

@@ -35,7 +35,7 @@ from peercron.core.queries.call_retries import call_of_run, waits_after_loss
 from peercron.core.queries.calls import keep_result_ms
 from peercron.core.queries.capacity import count_as_started, release
 from peercron.core.queries.counted_shards import find_for_report
-from peercron.core.queries.elements import element_fact
+from peercron.core.queries.elements import element_fact, element_of
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import is_of, pack_run
 from peercron.core.queries.retries import due_ms
@@ -172,6 +172,8 @@ def _retry_after_ms(command: AttemptFinished) -> int:
 
 def _result_for_flow(state: ClusterState, run: Run, command: AttemptFinished) -> str:
     """Return the result that the attempt keeps for later steps. A call also reports other values, and exceptions."""
+    if command.outcome is not AttemptState.SUCCEEDED and element_of(state, run) is not None:
+        return ""  # a Python part reports its exception as a call does
     is_for_flow = bool(run.flow) and command.outcome is AttemptState.SUCCEEDED and command.result.startswith("{")
     if len(command.result) > RESULT_BYTES_MAX or (not is_for_flow and keep_result_ms(state, run)):
         return ""

@@ -91,6 +91,7 @@ def with_plan(state: ClusterState, job: Job, run: Run, plan: PartPlan) -> Run:
         ended=tuple(done),
         earlier=(),
         elements=plan.elements,
+        elements_are_json=plan.elements_are_json,
         list_source=plan.list_source,
         part_results=plan.part_results,
     )

@@ -18,11 +18,13 @@ from peercron.core.reasons import ReasonError, coded
 _as_json: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
-def elements_of(for_each: ForEach, result: str) -> tuple[str, ...]:
-    """Return the list in a step's result as texts of params. Raises ReasonError if there is none, or it is too long.
+def elements_of(for_each: ForEach, result: str) -> tuple[tuple[str, ...], tuple[bool, ...]]:
+    """Return the list in a step's result as texts of params, and which of them are JSON.
+
+    Raises ReasonError if there is no list, or it is too long.
 
     >>> elements_of(ForEach("default/list", "files", "file"), '{"files": ["a.csv", 7, {"id": null}]}')
-    ('a.csv', '7', '{"id":null}')
+    (('a.csv', '7', '{"id":null}'), (False, True, True))
     """
     name, step = quoted(for_each.result, rules.NEWEST), short_name(for_each.step)
     if is_too_deep(result):
@@ -31,14 +33,15 @@ def elements_of(for_each: ForEach, result: str) -> tuple[str, ...]:
         values = json.loads(result)[for_each.result]
         size = len(_as_json(values).encode())
     except (ValueError, KeyError, TypeError):
-        raise ReasonError(coded("list_missing", name, step)) from None
+        raise ReasonError(coded("list_missing", name, step, f"{{{_as_json(for_each.result)}: […]}}")) from None
     if not isinstance(values, list):
         raise ReasonError(coded("list_invalid", name, step, part_name(_as_json(values))))
     if len(values) > SHARDS_MAX:
         raise ReasonError(coded("list_too_long", name, step, len(values), SHARDS_MAX))
     if size > RESULT_BYTES_MAX:  # the result of a step with `for_each` can be longer
         raise ReasonError(coded("list_too_large", step, RESULT_BYTES_MAX))
-    return tuple([value if isinstance(value, str) else _as_json(value) for value in values])
+    texts = tuple([value if isinstance(value, str) else _as_json(value) for value in values])
+    return texts, tuple([not isinstance(value, str) for value in values])
 
 
 def result_of_parts(results: Sequence[str]) -> str:

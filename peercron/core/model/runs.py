@@ -208,6 +208,8 @@ class Run:
     part_results: tuple[str, ...] | None = since(6, default=())
     #: True: the run leaves out the elements that have succeeded in the run before it; see `queries.part_plans`.
     keeps_successes: bool = since(6, default=False)
+    #: For each of `elements`: True if it is JSON, and False if the list had this text. Empty: there was no list.
+    elements_are_json: tuple[bool, ...] = since(6, default=())
 
     @property
     def is_pinned_shard(self) -> bool:

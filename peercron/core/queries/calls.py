@@ -11,6 +11,7 @@ from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask
+from peercron.core.queries.elements import element_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import coded
 
@@ -58,6 +59,11 @@ def keep_result_ms(state: ClusterState, run: Run) -> int:
     if definition is None or not isinstance(definition.task, ClassTask):
         return 0
     return _keep_result_ms(definition)
+
+
+def reports_any_value(state: ClusterState, run: Run) -> bool:
+    """Return whether the run's result may be any JSON value, as for a call or a part. Other runs leave an object."""
+    return keep_result_ms(state, run) > 0 or element_of(state, run) is not None
 
 
 def keep_cancellation_ms(state: ClusterState, queue: str, item: Item) -> int:

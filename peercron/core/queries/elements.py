@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.params import Params, merged
 from peercron.core.model.runs import Run
@@ -26,3 +28,13 @@ def params_with_element(state: ClusterState, run: Run) -> Params:
     if parent is None or not parent.elements or run.definition is None or run.definition.for_each is None:
         return run.params
     return merged(run.params, ((run.definition.for_each.param, parent.elements[run.shard]),))
+
+
+def typed_params_json(state: ClusterState, run: Run) -> str:
+    """Return a JSON object with the param of a live shard, and its element as the list had it. Empty: it has none."""
+    parent = state.runs.get(run.parent)
+    if parent is None or not parent.elements_are_json or run.definition is None or run.definition.for_each is None:
+        return ""
+    text = element_of(state, run)
+    value = text if parent.elements_are_json[run.shard] else json.dumps(text, ensure_ascii=False)
+    return f'{{"{run.definition.for_each.param}":{value}}}'

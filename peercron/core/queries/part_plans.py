@@ -36,6 +36,7 @@ class PartPlan(NamedTuple):
     done: tuple[Shard, ...] = ()
     #: Why the run must fail instead. Empty: it need not.
     problem: str = ""
+    elements_are_json: tuple[bool, ...] = ()
 
     @property
     def has_work(self) -> bool:
@@ -59,26 +60,30 @@ def _plan(state: ClusterState, for_each: ForEach, run: Run) -> PartPlan:
     if (element := _given_element(for_each, run)) is not None:
         before = _run_before(state, run, ()) if run.keeps_successes else None
         is_same = before is not None and before.elements == (element,)
-        return _continued(state, before) if before and is_same else _fresh((element,), ())
+        return _continued(state, before) if before and is_same else _fresh((element,), (), ())
     results = earlier_results(state, run) or EarlierResults("")
     source = _source(for_each, results)
     before = _run_before(state, run, source) if run.is_repair else None
     if before is not None:
-        return _continued(state, before) if run.keeps_successes else _fresh(before.elements or (), before.list_source)
-    elements = elements_of(for_each, _result(for_each.step, results))
+        if run.keeps_successes:
+            return _continued(state, before)
+        return _fresh(before.elements or (), before.elements_are_json, before.list_source)
+    elements, are_json = elements_of(for_each, _result(for_each.step, results))
     source_id = results.run_ids.get(for_each.step, "")
     if run.keeps_successes and (run_id := forgotten_run(state, run.job_uid, run.slot_ms, source_id)):
         raise ReasonError(coded("parts_unknown", run_id))
-    return _fresh(elements, source)
+    return _fresh(elements, are_json, source)
 
 
-def _fresh(elements: tuple[str, ...], source: tuple[str, ...]) -> PartPlan:
-    return PartPlan(elements, source, ("",) * len(elements))
+def _fresh(elements: tuple[str, ...], are_json: tuple[bool, ...], source: tuple[str, ...]) -> PartPlan:
+    return PartPlan(elements, source, ("",) * len(elements), elements_are_json=are_json)
 
 
 def _continued(state: ClusterState, before: Run) -> PartPlan:
     done = tuple([shard for shard in before.ended if is_shard_done(shard, state.level)])
-    return PartPlan(before.elements, before.list_source, before.part_results, done)
+    return PartPlan(
+        before.elements, before.list_source, before.part_results, done, elements_are_json=before.elements_are_json
+    )
 
 
 def _given_element(for_each: ForEach, run: Run) -> str | None:

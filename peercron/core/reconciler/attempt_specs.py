@@ -56,7 +56,7 @@ class AttemptSpec:
     results: str | None = None
     #: Exit codes that count as success, besides 0.
     success_codes: tuple[int, ...] = ()
-    #: True: the run is a call whose caller gets the job's value or exception.
+    #: True: the attempt reports the job's value or exception, because it is a call, or a part of `for_each`.
     is_call: bool = False
     #: How much of the output is kept. 0: `limits.ATTEMPT_OUTPUT_BYTES`.
     output_bytes_max: int = since(5, default=0)

@@ -14,8 +14,8 @@ from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.call_retries import progress_of
-from peercron.core.queries.calls import keep_result_ms
-from peercron.core.queries.elements import params_with_element
+from peercron.core.queries.calls import reports_any_value
+from peercron.core.queries.elements import params_with_element, typed_params_json
 from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
 from peercron.core.queries.local_slots import local_slot
@@ -60,6 +60,8 @@ def build_spec(
     }
     if isinstance(task, ClassTask) and (inherited := inherited_names(state, run, definition)):
         env["PEERCRON_INHERITED_PARAMS"] = " ".join(inherited)
+    if isinstance(task, ClassTask) and (typed := typed_params_json(state, run)):
+        env["PEERCRON_TYPED_PARAMS"] = typed
     return AttemptSpec(
         run_id=run.id,
         token=attempt.token,
@@ -79,7 +81,7 @@ def build_spec(
         processes_max=definition.processes_max,
         success_codes=definition.exit_codes.success,
         results=results.as_json if results else None,
-        is_call=keep_result_ms(state, run) > 0,
+        is_call=isinstance(task, ClassTask) and reports_any_value(state, run),
         output_bytes_max=_output_bytes_max(definition.keep),
         has_rate=definition.pool in state.pool_rates,
     )

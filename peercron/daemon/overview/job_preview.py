@@ -70,6 +70,7 @@ def preview(
     `planned`: the other definitions of the same file, by key. `runs`: how many of the next runs are shown.
     """
     found = [*notes_on_join(state, definition, planned or {}, now_ms), *notes(state, definition, now_ms, new=new)]
+    found += _notes_on_flows_of_items(state, definition, planned or {})
     found[:0] = notes_on_edit(state, uid, definition, now_ms)
     view = schedule_view(state, definition, now_ms, uid, runs)
     return view | {"notes": found} if found else view
@@ -227,6 +228,23 @@ def _notes_on_flows(state: ClusterState, definition: Definition) -> Iterator[str
         yield (
             "flow: this key applies only to the job that begins a flow; "
             f"{definition.name} has `after`, so it begins a flow only when you run it by hand"
+        )
+
+
+def _notes_on_flows_of_items(
+    state: ClusterState, definition: Definition, planned: Mapping[str, Definition]
+) -> Iterator[str]:
+    """Yield a note for a job whose items begin flows that do not wait for each other, and for its next steps."""
+    key = definition.after[0] if len(definition.after) == 1 else definition.key
+    if key == definition.key:
+        steps = (state.jobs[uid].definition for uid in state.followers.get(key, ()))
+        first = definition if any(planned.get(step.key, step).after == (key,) for step in steps) else None
+    else:
+        first = planned.get(key) or (state.jobs[state.job_uids[key]].definition if key in state.job_uids else None)
+    if first is not None and first.queue and first.mode is not Mode.QUEUE and first.flow.overlap is None:
+        yield (
+            f"flow: if calls or items of {first.name} come faster than their flows end, later steps can be skipped "
+            f'with any overlap; give {first.name} flow = {{overlap = "queue_all"}}, so that the items wait'
         )
 
 

@@ -15,6 +15,7 @@ from peercron.core.limits import FLOWS_KEPT_PER_JOB, RESULTS_PER_FLOW_BYTES_MAX,
 from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import Concurrency, Guarantee, MaxFailures, Overlap, Require
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.reasons import code_of, words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.apply.flows.part_cluster import CONVERT, FILES, SLOT, PartCluster, converted
@@ -40,6 +41,16 @@ def failed(failing="b", **changes):
 
 def refusal(cluster, command):
     return code_of(apply(cluster.state, command, cluster.state.now_ms).detail)
+
+
+@pytest.mark.parametrize("repair", [*REPAIRS.values(), lambda cluster: RunJob(KEY, again=cluster.last().id)])
+def test_a_repair_tells_a_python_job_which_elements_were_text(repair):
+    cluster = PartCluster(task=ClassTask("shop:convert"))
+    cluster.lists([1, "1"])
+    cluster.converts("1")
+    cluster.do(repair(cluster))
+    typed = [cluster.spec(part).env["PEERCRON_TYPED_PARAMS"] for part in cluster.running()]
+    assert typed == ['{"file":1}', '{"file":"1"}']
 
 
 def test_a_text_is_the_param_as_it_is_and_any_other_value_is_json():
