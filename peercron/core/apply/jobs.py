@@ -450,7 +450,7 @@ def _run_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[int, Run
         return refuse(state.index, Refusal.NOT_FOUND, "no_such_run_of_job", job.key, run_id)
     if lacks_given_params(state, run_id, flow):
         return refuse(state.index, Refusal.NOT_FOUND, "given_params_dropped", run_id, short_name(job.key))
-    return entry.slot_ms, kept_params(state, job, None, flow)
+    return entry.slot_ms, kept_params(state, job, None, flow, run_id)
 
 
 def find(state: ClusterState, key: str) -> Job | None:

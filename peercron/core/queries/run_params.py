@@ -19,7 +19,7 @@ from peercron.core.model.runs import Run
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.revisions import find_revision, revisions_of
 from peercron.core.queries.runs import find_entry, find_run
-from peercron.core.queries.signature_defaults import signature_defaults
+from peercron.core.queries.signature_defaults import defaults_for_old_step, signature_defaults
 from peercron.core.row_copies import replace
 from peercron.core.validation.params import flaw_of_run, names_of, only_declared
 
@@ -135,8 +135,11 @@ def lacks_given_params(state: ClusterState, run_id: str, flow: Flow | None) -> b
     return entry is not None and entry.had_params and find_run(state, run_id) is None
 
 
-def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | None) -> RunParams:
-    """Return the params that a run keeps in a retry, or after an edit. None stands for a run or flow that is gone."""
+def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | None, run_id: str = "") -> RunParams:
+    """Return the params that a run keeps in a retry, or after an edit. None stands for a run or flow that is gone.
+
+    `run_id` is needed only if both are gone.
+    """
     of_flow = params_of_step(state, flow, job) if flow is not None else RunParams()
     if state.level not in rules.GIVEN_PARAMS:
         return of_flow if run is None else RunParams(_with_old_defaults(state, job, run))
@@ -146,7 +149,7 @@ def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | Non
     if run is not None:
         return RunParams(given_params(state, job, run), run.inherited)
     first = state.jobs[state.job_uids[first_job(state, job.key)]]
-    defaults = merged(signature_defaults(state, first, None), first.definition.params)
+    defaults = merged(defaults_for_old_step(state, first, run_id), first.definition.params)
     return RunParams(inherited=defaults if first.uid != job.uid else None)
 
 

@@ -11,16 +11,33 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import Params
 from peercron.core.model.policies import Mode
+from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
 from peercron.core.queries.jobs_of_flow import first_job
+from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
+from peercron.core.queries.runs import find_entry
 
 
 def signature_defaults(state: ClusterState, job: Job, run: Run | None) -> Params:
     """Return the defaults that a run of the job passes on. None stands for a run that is gone."""
     own = job.signature_defaults if run is None or run.signature_defaults is None else run.signature_defaults
     return own if own and _passes_on(state, job, run) else ()
+
+
+def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Params:
+    """Return the defaults for the retry of a step whose run and flow are gone: none, if a call may have begun it."""
+    defaults = signature_defaults(state, first, None)
+    if not defaults or not first.definition.queue or (step := find_entry(state, run_id)) is None:
+        return defaults
+    of_slot = [
+        unpack_entry(first.uid, each) for each in state.ledger.get(first.uid, ()) if slot_ms_of(each) == step.slot_ms
+    ]
+    are_no_calls = [
+        each.manual or each.run_id.partition("/")[2].isdecimal() or backfill_of(each.run_id) for each in of_slot
+    ]
+    return defaults if of_slot and all(are_no_calls) else ()
 
 
 def variables_for_report(state: ClusterState, run: Run, definition: Definition) -> dict[str, str]:

@@ -277,7 +277,7 @@ def _has_refused_params(state: ClusterState, job: Job, run_id: str) -> bool:
         return False
     known = find_flow(state, flow_to_repeat(state, job, run_id))
     flow = known.flow if known is not None else None
-    passed = kept_params(state, job, find_run(state, run_id), flow).passed_to(job.definition)
+    passed = kept_params(state, job, find_run(state, run_id), flow, run_id).passed_to(job.definition)
     return lacks_given_params(state, run_id, flow) or bool(flaw_of_run(job.definition, passed))
 
 

@@ -8,6 +8,7 @@ from peercron.core.command_result import Refusal
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.runs import Backfill, ReportDefaults, RunJob
+from peercron.core.limits import FLOWS_KEPT_PER_JOB
 from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Require
 from peercron.core.model.runs import AttemptState
@@ -107,6 +108,16 @@ def test_a_call_passes_on_no_default_that_its_arguments_may_have_replaced():
     cluster = Cluster(replace(FIRST, trigger=ManualTrigger(), **QUEUE), LATER)
     cluster.after(RunJob(FIRST.key))
     assert cluster.after(PutItem("default", "q", b'{"db":"test"}')) == ["prod", None]
+
+
+@pytest.mark.parametrize(("start", "db"), [(RunJob(FIRST.key), "prod"), (PutItem("default", "q", b'{"db":"x"}'), None)])
+def test_the_retry_of_a_step_whose_flow_is_gone_gets_defaults_only_if_no_call_began_it(start, db):
+    cluster = Cluster(replace(FIRST, trigger=ManualTrigger(), **QUEUE), LATER)
+    cluster.after(start)
+    cluster.run_until(MONDAY + HOUR)
+    for _ in range(FLOWS_KEPT_PER_JOB + 1):
+        cluster.after(RunJob(FIRST.key))
+    assert cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs))))[-1] == db
 
 
 def test_a_stale_or_invalid_report_is_refused():
