@@ -192,3 +192,14 @@ def shortened(line: str, chars_max: int) -> str:
     if len(line) <= chars_max:
         return line
     return f"{line[: chars_max // 2]}…{line[len(line) - (chars_max - 1) // 2 :]}"
+
+
+def with_error_line(reason: str, line: str) -> str:
+    """Return a reason with its error line, unless it ends with it: the reason of a Python job is its exception.
+
+    >>> with_error_line("exit code 1", "disk full"), with_error_line("part '1' failed: Late: 1h", "shop.Late: 1h")
+    ('exit code 1: disk full', "part '1' failed: Late: 1h")
+    """
+    without_module = re.sub(r"\A(?:\w+\.)+(?=[A-Z])", "", line)
+    is_repeated = f": {reason}".endswith((f": {line}", f": {without_module}"))
+    return reason if is_repeated else ": ".join(filter(None, [reason, line]))

@@ -7,10 +7,12 @@ from heapq import nlargest
 from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import with_error_line
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.history_rows import Repeats
 from peercron.core.model.runs import RunState
 from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
+from peercron.core.reasons import code_of
 from peercron.core.struct_rows import as_struct
 from peercron.units import span
 from peercron.views.history import nodes_in_words
@@ -69,9 +71,10 @@ class ReportLine:
 def problem_line(state: ClusterState, problem: ListedProblem, since_ms: int) -> ReportLine:
     """Return the line of a problem. `since_ms`: the start of the report's period."""
     row = problem.row
-    why = ": ".join(filter(None, [problem.reason, error_of(state, problem, LAST_LINE_LENGTH_MAX).text]))
+    why = with_error_line(problem.reason, error_of(state, problem, LAST_LINE_LENGTH_MAX).text)
     if row is not None and row.nodes and row.run_id == problem.run_id and problem.kind == ProblemKind.FAILED:
-        why += f" (on {nodes_in_words(row)})"
+        is_of_part = code_of(row.reason).startswith(("part_ended", "parts_ended"))  # the row has the nodes of all parts
+        why += "" if is_of_part else f" (on {nodes_in_words(row)})"
     return ReportLine(
         what="lost" if problem.kind == ProblemKind.NODE_LOST else problem.kind,
         name=problem.subject,

@@ -55,7 +55,14 @@ from peercron.views.json_rows import upcoming_slot
 from peercron.views.name_lists import first_names
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line
 from peercron.views.shard_summaries import nodes_by_reason, shard_rows, shard_summary
-from peercron.views.waiting_runs import obstacle_of, present_reason, reason_of_items, wait_of
+from peercron.views.waiting_runs import (
+    items_before_pool,
+    obstacle_of,
+    present_reason,
+    reason_of_groups,
+    reason_of_items,
+    wait_of,
+)
 
 if TYPE_CHECKING:
     from peercron.formats.api.jobs import Explanation
@@ -249,6 +256,8 @@ def _waits(state: ClusterState, job: Job, live: list[Run], now_ms: int) -> Itera
         yield f"runs wait for {counted(len(alike) - WAITS_EXPLAINED, 'more lock')}; see `peercron lock list`"
     if job.definition.queue and (reason := reason_of_items(state, job, now_ms)):
         yield reason
+    if job.definition.queue and (reason := reason_of_groups(state, job.definition.queue)):
+        yield reason
 
 
 def _working(state: ClusterState, live: list[Run]) -> Iterator[Run]:
@@ -401,7 +410,7 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
         behind = f", {items.behind} behind" if items.behind else ""
         yield f"queue {queue}: {items.ready} ready, {items.delayed} delayed, {items.in_flight} in flight{behind}"
     if pool in state.pools:
-        waiting = len(state.pool_lines.get(pool, ()))
+        waiting = len(state.pool_lines.get(pool, ())) + items_before_pool(state, pool)
         places = f"{pool_use(state, pool)} of {counted(state.pools[pool], 'place')}"
         rate = f", rate {format_rate(state.pool_rates[pool])}" if pool in state.pool_rates else ""
         yield f"pool {pool}: {places} taken, {waiting:,} waiting{rate}"

@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import with_error_line
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, NO_RUN_STATES, RunState
@@ -131,7 +132,7 @@ def _outcomes(rows: Sequence[HistoryRow], zone: str) -> Iterator[str]:
 def _outcome(row: HistoryRow, zone: str) -> str:
     """Say how a slot ended, or that its run is still live."""
     slot, reason = _local(row.slot_ms, zone), words(row.reason)
-    why = ": ".join(part for part in (reason, row.last_line) if part)
+    why = with_error_line(reason, row.last_line)
     if row.outcome in NO_RUN_STATES:
         return f"{slot}: the job did not run: {why}"
     where = f" on {nodes_in_words(row)}" if row.nodes else ""

@@ -6,14 +6,17 @@ The stored reason of a run tells how things were when it began to wait. Queues m
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.message_queues import Item
 from peercron.core.model.rates import format_rate
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
+from peercron.core.part_names import part_name
 from peercron.core.queries.capacity import pool_room, pool_use
 from peercron.core.queries.locks import lock_of, lock_taken, waiter_id_of
 from peercron.core.queries.pool_queues import priority_of, runs_ahead
@@ -23,6 +26,8 @@ from peercron.core.reasons import code_of, coded, words
 from peercron.units import counted
 
 LOCK_CODES: Final = ("lock_held", "lock_queue", "lock_delayed")
+#: At most this many groups or items of a queue are examined, the oldest first.
+EXAMINED_MAX: Final = 1_000
 
 
 class Wait(NamedTuple):
@@ -99,18 +104,51 @@ def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
     if name not in state.pools:
         return ""
     items, room = queue_index(state, job.definition.queue), pool_room(state, name)
-    ready = items.ready + (0 if room else items.behind)  # while the pool has room, only their group holds these up
+    ready = items.ready if room else due_items(state, job.definition.queue)  # with room, a group waits only for itself
     if ready <= room:
         return ""
     sentence = f"{counted(ready, 'item waits', 'items wait')} for pool {name} of job {short_name(job.key)}"
-    # The ready items follow the run that keeps the job's turn in the pool.
+    # The ready items follow the job's queued runs, unless they all have a higher priority.
     queued = [state.runs[each] for each in state.live_runs.get(job.uid, ()) if each in state.pool_lines.get(name, ())]
-    ahead = min((runs_ahead(state, name, run) + 1 for run in queued), default=0)
+    oldest = islice(items.items.values(), EXAMINED_MAX)
+    due = (item.priority for item in oldest if not item.token and item.not_before_ms <= now_ms)
+    lowest = job.definition.priority + min(due, default=0)
+    ahead = max((runs_ahead(state, name, run) + 1 for run in queued if priority_of(state, run) >= lowest), default=0)
     last_ms = min(next_start_ms(state, name, now_ms, ahead + ready - 1), INSTANT_MS_MAX)
     if last_ms > now_ms and state.pools[name]:
         rate = format_rate(state.pool_rates[name])
         return f"{sentence}; at its rate of {rate}, the last one cannot start before {_in_utc(last_ms)}"
     return sentence
+
+
+def due_items(state: ClusterState, queue: str) -> int:
+    """Return how many items wait in a queue, without the delayed ones and those behind them."""
+    items = queue_index(state, queue)
+    return items.ready + items.behind - sum(behind for _, behind in delayed_groups(state, queue))
+
+
+def items_before_pool(state: ClusterState, name: str) -> int:
+    """Return how many items wait for a pool in the queues of its jobs, which take only few of them as runs."""
+    jobs = (state.jobs[uid] for uid in {state.runs[each].job_uid for each in state.pool_lines.get(name, ())})
+    return sum(due_items(state, queue) for queue in {job.definition.queue for job in jobs if not job.paused} if queue)
+
+
+def delayed_groups(state: ClusterState, queue: str) -> list[tuple[Item, int]]:
+    """Return each delayed item that holds up others of its group, with their number. The soonest comes first."""
+    items = queue_index(state, queue)
+    groups = islice(items.groups(), EXAMINED_MAX if items.behind and items.delayed else 0)
+    found = [(first, behind) for first, behind in groups if behind and first.not_before_ms > state.now_ms]
+    return sorted(found, key=lambda group: group[0].not_before_ms)
+
+
+def reason_of_groups(state: ClusterState, queue: str) -> str:
+    """Return how delayed items hold up the others of their groups, or "" if none does."""
+    if not (groups := delayed_groups(state, queue)):
+        return ""
+    (first, behind), *others = groups
+    items = f"{counted(behind, 'item')} of group {part_name(first.group)} {'waits' if behind == 1 else 'wait'}"
+    more = f"; {counted(len(others), 'more group waits', 'more groups wait')} like this" if others else ""
+    return f"{items} behind item {first.id}, which is delayed until {_in_utc(first.not_before_ms)}{more}"
 
 
 def _in_utc(at_ms: int) -> str:

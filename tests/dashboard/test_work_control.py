@@ -85,6 +85,31 @@ async def test_a_queue_says_which_pool_its_items_wait_for(cluster, page):
     await inspect(page, "queue")
 
 
+async def test_home_and_the_pools_count_all_work_that_waits(cluster, page):
+    cluster.request("PUT", "/v1/pools/bank", {"size": 0})
+    cluster.add_job({"name": "pay", "queue": "pay", "pool": "bank", "shell": "true"})
+    for n in range(10):
+        cluster.request("POST", "/v1/queues/default/pay/items", {"payload": n})
+    await page.says("main", "10 wait for pool bank")
+    await inspect(page, "home")
+    await go(page, "#/pools", "Settings")
+    await page.says("tbody tr:nth-child(2)", "10")
+
+
+async def test_home_counts_failed_parts_and_a_failure_is_not_over_while_its_item_waits(cluster, page):
+    retry = {"max": 0, "base": "1h"}
+    cluster.add_job({"name": "later", "queue": "later", "retry": retry, "shell": "false"})
+    cluster.request("POST", "/v1/queues/default/later/items", {"payload": 1})
+    wait_for(lambda: cluster.request("GET", "/v1/jobs/later")["last"], "a failure", 60)
+    cluster.add_job({"name": "due", "script": """#!/bin/sh\necho '{"files": [1, 2, 3, 4]}' > $PEERCRON_RESULT"""})
+    step = {"after": ["due"], "for_each": FOR_EACH | {"step": "due"}}
+    cluster.add_job({"name": "charge", "shell": 'test "$PEERCRON_PARAM_FILE" != 2', **step})
+    cluster.add_job({"name": "total", "after": ["charge"], "shell": "true"})
+    cluster.request("POST", "/v1/jobs/due:run", {})
+    await page.says("main", "1 of 4 parts failed")
+    assert cluster.request("GET", "/v1/problems")["ended"] == []
+
+
 async def test_a_rate_is_set_and_removed(cluster, page):
     cluster.request("PUT", "/v1/pools/db", {"size": 2})
     await go(page, "#/pools", "Settings")

@@ -41,3 +41,11 @@ def test_an_invalid_list_is_retried_only_after_an_edit():
     assert repair_of_ended_run(cluster.state, cluster.last().id).kind == "look"
     cluster.edit()
     assert repair_of_ended_run(cluster.state, cluster.last().id).kind == "retry_flow"
+
+
+def test_the_reason_of_a_run_begins_with_its_failed_part():
+    for failing, start in (("b", "part 'b' failed"), ("bc", "part 'c' failed, like 1 more")):
+        cluster = PartCluster(nodes=("n1",))
+        cluster.lists(["a", "b", "c"])
+        cluster.converts(failing)
+        assert find_run_view(cluster.state, cluster.last().id)["reason"].partition(":")[0] == start

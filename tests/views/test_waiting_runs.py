@@ -7,11 +7,12 @@ from peercron.core.model.policies import Concurrency, ForEach, Mode, Overlap
 from peercron.core.model.rates import Rate
 from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
+from peercron.views.backlogs import backlog_of
 from peercron.views.calls import call_view
 from peercron.views.explain import WAITS_EXPLAINED, explain
 from peercron.views.json_rows import instant, run_view
 from peercron.views.schedule_simulator import simulate, simulated_cluster
-from peercron.views.waiting_runs import reason_of_items, wait_of
+from peercron.views.waiting_runs import items_before_pool, reason_of_items, wait_of
 from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, job, place, put, started
 from tests.core.pool_scenes import Scene
 
@@ -145,3 +146,53 @@ def test_a_simulated_flow_has_parts_that_keep_to_the_rate():
     events = list(simulate(state, from_ms=NOW, through_ms=NOW + 9 * MINUTE, run_ms=1))
     assert [(event.at_ms - NOW) // MINUTE for event in events] == [0, 0, 1, 2, 2]
     assert events[-1].job == "default/publish"
+
+
+def with_items(*priorities):
+    state = pooled(4, Rate(1, MINUTE), queue="default/mail", concurrency=Concurrency(8))
+    for priority in priorities:
+        done(state, PutItem("default", "mail", b"1", priority=priority))
+        list(simulate(state, from_ms=state.now_ms, through_ms=state.now_ms + 2, run_ms=1))
+    return state
+
+
+def test_the_last_item_follows_all_queued_runs_that_it_cannot_pass():
+    state = with_items(0, 0, 0, 0, 5)
+    assert reason_of_items(state, job(state)).endswith("00:20:40 UTC")
+    *_, last = simulate(state, from_ms=state.now_ms, through_ms=NOW + 9 * MINUTE, run_ms=1)
+    assert instant(last.at_ms).startswith("1970-01-01T00:20:40")
+    state = with_items(0, 0, 5, 5)
+    assert reason_of_items(state, job(state)).endswith("00:18:40 UTC")
+
+
+def with_delayed_groups(*groups):
+    state = pooled(0, queue="default/mail", concurrency=Concurrency(8))
+    for group in groups:
+        for delay_ms in (MINUTE, 0, 0):
+            done(state, PutItem("default", "mail", b"1", group=group, delay_ms=delay_ms))
+    return state
+
+
+def test_items_behind_a_delayed_one_wait_for_their_group_and_not_for_the_pool():
+    state = with_delayed_groups("a\n", "b")
+    why = explain(state, job(state))["why"][0]
+    assert why.startswith(r"2 items of group 'a\n' wait behind item ")
+    assert why.endswith("which is delayed until 1970-01-01 00:17:40 UTC; 1 more group waits like this")
+    assert reason_of_items(state, job(state)) == ""
+
+
+def test_the_backlog_of_a_pool_has_the_items_that_are_no_runs_yet():
+    state = with_items(*[0] * 10, 5)
+    assert (len(state.pool_lines["api"]), items_before_pool(state, "api")) == (2, 8)
+    backlog = backlog_of(state, job(state), NOW)
+    assert (backlog["text"], backlog["earliest_start"]) == ("10 wait for pool api", instant(NOW + MINUTE))
+
+
+def test_a_backlog_names_groups_and_locks():
+    state = with_delayed_groups("a", "b")
+    assert backlog_of(state, job(state), NOW)["text"] == "4 wait behind their groups"
+    state = keyed()
+    run(state, site="eu")
+    assert backlog_of(state, job(state), NOW) is None
+    run(state, site="eu")
+    assert backlog_of(state, job(state), NOW)["text"] == "1 waits for lock deploy.eu"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
@@ -321,7 +322,9 @@ def peek(name: str, count: int) -> None:
     """Show the next items of a queue without receiving them."""
     options = options_of()
     peeked: Peeked = options.get(queue_path(name, "/items"), limit=count)
-    print_rows(options, peeked["items"], _PEEK_COLUMNS, name="id")
+    has_groups = any(item["group"] for item in peeked["items"])
+    columns = [replace(each, wide=False) if has_groups and each.title == "GROUP" else each for each in _PEEK_COLUMNS]
+    print_rows(options, peeked["items"], columns, name="id")
 
 
 @queue.command()

@@ -12,6 +12,7 @@ from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_record
 from peercron.client.request_encoding import checked_name
+from peercron.errors import PeercronError, Refused
 
 if TYPE_CHECKING:
     from peercron.formats.api.pools_and_calendars import Pool
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 _COLUMNS: tuple[Column[Pool], ...] = (
     Column("SIZE", lambda row: str(row["size"])),
     Column("USED", lambda row: str(row["used"])),
-    Column("WAITING", lambda row: str(len(row["waiting"])), priority=1),
+    Column("WAITING", lambda row: str(len(row["waiting"]) + row.get("waiting_items", 0)), priority=1),
     Column("RATE", lambda row: row.get("rate", "–")),
     Column("NEXT", lambda row: row["waiting"][0] if row["waiting"] else "–", wide=True),
 )
@@ -34,7 +35,7 @@ pool = table_group(
 
 @pool.command("set")
 @named("name")
-@click.argument("size", type=click.IntRange(0))
+@click.argument("size", type=click.IntRange(0), required=False)
 @click.option(
     "--rate",
     metavar="RATE",
@@ -42,12 +43,28 @@ pool = table_group(
     " [default: no change]",
 )
 @common()
-def set_pool(name: str, size: int, rate: str | None) -> None:
-    """Create a pool, or change its size or rate. With size 0 no run of the pool starts."""
+def set_pool(name: str, size: int | None, rate: str | None) -> None:
+    """Create a pool, or change its size or rate. With size 0 no run of the pool starts.
+
+    Without SIZE, the pool must exist, and keeps its size.
+    """
     from peercron.formats.api import pools_and_calendars as api
 
+    if size is None and rate is None:
+        raise click.UsageError("nothing to set: give SIZE, --rate, or both")
+    size = _present_size(name) if size is None else size
     options, body = options_of(), api.PoolBody(size, rate)
     with upgrade_advice({"pools": [{"name": name, "size": size, "rate": rate}]}):
         row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
     limit = f", rate {row['rate']}" if "rate" in row else ""
     print_record(options, row, [("pool", f"{name}: {row['used']} of {row['size']} used{limit}")])
+
+
+def _present_size(name: str) -> int:
+    try:
+        row: Pool = options_of().get(f"/v1/pools/{checked_name('pool', name)}")
+    except PeercronError as error:
+        if error.code != "not_found":
+            raise
+        raise Refused("not_found", f"pool {name} does not exist; to create it, give its SIZE") from None
+    return row["size"]

@@ -87,9 +87,11 @@ def kind_text(kind: str, wording: Wording | None) -> str:
 
 def why_text(reason: str, error_line: str) -> str:
     """Return a reason with the error line, before the notes that follow the reason."""
+    from peercron.core.error_lines import with_error_line
+
     first = _NOTES.sub("", reason)
     error_line = "" if first.endswith(error_line) else error_line  # the reason of a Python job is its exception
-    return plain_reason(": ".join(filter(None, [in_zone(first), error_line])) + reason[len(first) :]) or "–"
+    return plain_reason(with_error_line(in_zone(first), error_line) + reason[len(first) :]) or "–"
 
 
 def problem_rows(problems: Fetched) -> list[ProblemRow]:

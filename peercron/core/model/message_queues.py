@@ -6,7 +6,7 @@ The index is not replicated, because each member can build it from the items.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from heapq import heapify, heappop, heappush, nsmallest
 from itertools import islice
@@ -262,6 +262,10 @@ class QueueIndex:
     def first_of_group(self, group: str) -> int | None:
         """Return the id of the item for which the others of its group wait. None: the group has no items."""
         return next(iter(self._groups.get(group, ())), None)
+
+    def groups(self) -> Iterator[tuple[Item, int]]:
+        """Yield the first item of each group, and the number of items behind it."""
+        return ((self.items[next(iter(ids))], len(ids) - 1) for ids in self._groups.values())
 
     def take(self) -> None:
         """Mark the next item as in flight. The caller updates the item in `items`."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from fractions import Fraction
 from typing import Final
 
 from peercron.core.struct_rows import as_struct
@@ -29,7 +30,7 @@ def parse_rate(text: str) -> Rate:
     """
     if text == "none":
         return NO_RATE
-    problem = ValueError(f"{text!r:.80} is not {RATE_FORM}")
+    problem = ValueError(f"{text!r:.80} is not {RATE_FORM}{_advice(text)}")
     found = re.fullmatch(r" *([0-9]{1,9}) */ *(?:([a-z]+)|([0-9][0-9a-z.]*)) *", text)
     if found is None:
         raise problem
@@ -40,6 +41,17 @@ def parse_rate(text: str) -> Rate:
     if rate == NO_RATE:
         raise problem
     return rate
+
+
+def _advice(text: str) -> str:
+    """Return how to write a rate that has a decimal count or a long unit, or "" for any other text."""
+    unit = "ms|[smhd]|(?:sec|second|min|minute|hr|hour|day)s?"
+    found = re.fullmatch(rf" *([0-9]{{1,9}}(?:\.[0-9]{{1,4}})?) */ *(?:([1-9][0-9]{{0,4}}) *)?({unit}) *", text)
+    if found is None or not (count := Fraction(found[1])):
+        return ""
+    periods = count.denominator * int(found[2] or 1)
+    short_unit = found[3] if found[3] == "ms" else found[3][0]
+    return f'; write "{count.numerator}/{periods if periods > 1 else ""}{short_unit}"'
 
 
 def format_rate(rate: Rate) -> str:

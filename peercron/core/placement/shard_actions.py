@@ -351,10 +351,22 @@ def _outcome(state: ClusterState, run: Run, definition: Definition) -> tuple[Run
     first = next(shard for shard in run.ended if shard.state is worst)
     if worst is RunState.CANCELLED and run.barrier_by_ms == GIVEN_UP:
         worst = RunState.TIMED_OUT  # the shards were cancelled because the barrier never opened
+    if run.elements and quorum_size == run.shards:
+        return worst, _reason_of_parts(shard_name(state, run, first), first, _count(run, first.state) - 1)
     missed = (done, run.shards, quorum_size, quorum, shard_name(state, run, first), first.state.value)
     if first.reason:
         return worst, coded("quorum_missed_because", *missed, first.reason)
     return worst, coded("quorum_missed", *missed)
+
+
+def _reason_of_parts(name: str, first: Shard, more: int) -> str:
+    """Name the first part that has not succeeded. `more`: how many others have its outcome."""
+    outcome, why = first.state.value.replace("_", " "), first.reason
+    if more:
+        return (
+            coded("parts_ended_because", name, outcome, more, why) if why else coded("parts_ended", name, outcome, more)
+        )
+    return coded("part_ended_because", name, outcome, why) if why else coded("part_ended", name, outcome)
 
 
 def _contended(state: ClusterState, run: Run, definition: Definition, live: Sequence[Run]) -> ShardActions:

@@ -23,6 +23,7 @@ from peercron.core.queries.late_founders import joined_members, real_problems
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.daemon.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
 from peercron.daemon.metrics.workers import worker_metrics
+from peercron.views.waiting_runs import items_before_pool
 
 #: Only this many queues have samples of their own: those that were created first. The items of all other queues are
 #: summed into one sample, whose namespace and queue name are those in OTHER.
@@ -203,6 +204,8 @@ def _pools(state: ClusterState) -> Iterator[Metric]:
     yield gauges("peercron_pool_used", "Live attempts of the pool's jobs.", labels, by_one_label(used))
     waiting = {name: len(state.pool_lines.get(name, ())) for name in sizes}
     yield gauges("peercron_pool_waiting", "Runs that wait for a place or for the rate.", labels, by_one_label(waiting))
+    items = by_one_label({name: items_before_pool(state, name) for name in sizes})
+    yield gauges("peercron_pool_waiting_items", "Items that wait for the pool too, but are no runs yet.", labels, items)
 
 
 def _locks(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:

@@ -22,6 +22,7 @@ from peercron.node.history.failed_slots import Usual
 from peercron.node.history.queries import Window, count_outcomes
 from peercron.node.history_queries import missing
 from peercron.node.port import NodePort
+from peercron.views.backlogs import backlog_of
 from peercron.views.disconnected_attempts import disconnection
 from peercron.views.error_lines import FAILURES
 from peercron.views.json_rows import instant
@@ -62,6 +63,8 @@ async def activity_since(node: NodePort, since_ms: int, now_ms: int, step_ms: in
     still = iterate_cooperatively(filter(_is_running, filter(None, (state.runs.get(run.id) for run in oldest))))
     running = [_running_view(state, run, usual.get(run.job_key), now_ms) async for run in still]
     coming, frequent = await _next_slots(state, now_ms)
+    jobs = iterate_cooperatively(filter(None, map(state.jobs.get, tuple(state.jobs))))
+    backlogs = [backlog async for job in jobs if (backlog := backlog_of(state, job, now_ms))]
     return {
         "step_ms": step_ms,
         "steps": steps,
@@ -69,6 +72,8 @@ async def activity_since(node: NodePort, since_ms: int, now_ms: int, step_ms: in
         "missing": lacking,
         "running": sorted(running, key=lambda run: not run["overdue"])[:RUNNING_NAMED],
         "running_count": len(await filter_cooperatively(_is_running, state.runs.values())),
+        "backlogs": backlogs[:RUNNING_NAMED],
+        "backlog_count": len(backlogs),
         "next": coming,
         "frequent": frequent,
     }

@@ -19,6 +19,7 @@ from peercron.formats.api import overview as api
 from peercron.formats.jobspec.triggers import render_trigger
 from peercron.system.redaction.credentials import shown_address
 from peercron.system.shell.scripts import script_summary
+from peercron.views.backlogs import backlog_of
 from peercron.views.json_rows import instant, pause_view
 from peercron.views.long_runs import started_ms
 from peercron.views.recent_slots import recent_slots
@@ -59,6 +60,8 @@ def summary_of(state: ClusterState, job: Job, now_ms: int, unwell: Unwell, slots
         summary["last_line"] = line
     if running:
         summary["running_since"] = instant(started_ms(state, running[0]))
+    if backlog := backlog_of(state, job, now_ms):
+        summary["backlog"] = backlog
     if slots:
         summary["slots"] = recent_slots(state, job.uid, slots)
     return summary

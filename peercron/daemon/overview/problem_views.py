@@ -5,12 +5,15 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from operator import attrgetter
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.error_lines import with_error_line
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
+from peercron.core.model.policies import Mode
 from peercron.core.model.problem_kinds import RANKS
 from peercron.core.model.runs import RunState
 from peercron.core.model.task_kinds import ApplicationTask
@@ -19,7 +22,7 @@ from peercron.core.queries.history_rows import named_nodes, row_of_run
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.revisions import last_change
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs import find_run, last_entry
 from peercron.core.queries.streaks import last_success_ms, problem_of
 from peercron.daemon.overview.problem_groups import Cause, Groups, group_problems
 from peercron.daemon.overview.problem_list import ProblemList, verdict_for
@@ -36,12 +39,15 @@ from peercron.node.cooperative_iteration import (
 from peercron.node.history.failed_slots import Usual
 from peercron.node.history.queries import count_outcomes
 from peercron.node.port import NodePort
+from peercron.units import counted
+from peercron.views.error_lines import FAILURES
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
 from peercron.views.problems.problem import AWAY, DISCONNECTED, ListedProblem, Standing, error_of, wording_of
 from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
 from peercron.views.problems.repairs import repair_view
 from peercron.views.recent_slots import recent_slots
+from peercron.views.waiting_runs import EXAMINED_MAX
 
 #: Maximum number of jobs that a problem lists, and of those that it lists if it is asked for alone.
 JOBS_NAMED: Final = 10
@@ -96,7 +102,17 @@ def _has_ended(state: ClusterState, problem: ListedProblem) -> bool:
         return False
     if problem.standing is not Standing.OVER or problem.kind not in (ProblemKind.FAILED, ProblemKind.MISSED):
         return problem.kind == AWAY
-    return problem.subject in state.job_uids
+    job = state.jobs.get(state.job_uids.get(problem.subject, ""))
+    return job is not None and not (problem.kind == ProblemKind.FAILED and _awaits_retry(state, job))
+
+
+def _awaits_retry(state: ClusterState, job: Job) -> bool:
+    """Return whether failed work is still in the job's queue. That needs no attention, but it is not over either."""
+    if not (items := state.items.get(job.definition.queue)):
+        return False
+    last = last_entry(state, job.uid)
+    is_failing = last is not None and last.outcome in FAILURES
+    return is_failing or any(item.reason for item in islice(items.values(), EXAMINED_MAX))
 
 
 def _slot_or_start_ms(problem: ListedProblem) -> int:
@@ -110,7 +126,7 @@ def _ended_view(state: ClusterState, problem: ListedProblem) -> api.EndedProblem
         "at": instant(_slot_or_start_ms(problem)),
         "count": problem.times,
         "run": problem.run_id,
-        "reason": problem.with_notes(": ".join(filter(None, [problem.reason, error_of(state, problem).text]))),
+        "reason": problem.with_notes(with_error_line(problem.reason, error_of(state, problem).text)),
     }
 
 
@@ -220,6 +236,12 @@ def _job_view(
         "open_slots": open_slots,
         "repair": repair_view(repair) if repair is not None else None,
     }
+    if job.definition.mode is Mode.PARALLEL:
+        view["failed_shards"] = ""
+        if run is not None and (failed := sum(shard.state in FAILURES for shard in run.ended)):
+            view["failed_shards"] = (
+                f"{failed:,} of {counted(run.shards, 'part' if job.definition.for_each else 'shard')}"
+            )
     if job.key in usual:
         view["usual_ms"] = usual[job.key].median_ms
     return view

@@ -110,13 +110,14 @@ function bars({ steps, step_ms }, width, eveningMs = 0) {
 
 /** @param {Result} result */
 export function runningCard(result) {
-  const { running_count: count = 0, running = [] } = known(result);
+  const { running_count: count = 0, running = [], backlog_count: waiting } = known(result);
+  const idle = waiting ? `Nothing runs. The work of ${counted(waiting, "job")} waits.` : "No run is live.";
   const end = h("a", { class: "link", href: href("runs") }, "All runs");
   const foot =
     count > running.length && h("span", { class: "small" }, `and ${numberText(count - running.length)} more`);
   return card(
     { title: "Running now", note: count > 0 && numberText(count), end, foot },
-    loaded(result, () => (count ? h("ul", { class: "items" }, running.map(runningItem)) : remark("No run is live."))),
+    loaded(result, () => (count ? h("ul", { class: "items" }, running.map(runningItem)) : remark(idle))),
   );
 }
 
@@ -146,7 +147,7 @@ function runningItem({ id, job, started_at, usual_ms, overdue, disconnected, sha
 
 /** @param {Result} result */
 export function nextCard(result) {
-  const { frequent = 0, next = [] } = known(result);
+  const { frequent = 0, next = [], backlogs = [], backlog_count = 0 } = known(result);
   const end = h("a", { class: "link", href: href("timeline") }, "Timeline");
   const without = `Without ${counted(frequent, "job that runs", "jobs that run")} every few minutes`;
   const seconds = next.some(({ at }) => toMs(at) % MINUTE && toMs(at) < now() + MINUTE);
@@ -159,8 +160,21 @@ export function nextCard(result) {
       h("span"),
     ),
   );
+  const more = backlog_count - backlogs.length;
+  const lists = [
+    backlogs.length > 0 && h("ul", { class: "items" }, backlogs.map(backlogItem)),
+    more > 0 && remark(`and ${counted(more, "more job")} whose work waits`),
+    items.length > 0 && h("ul", { class: "items plain" }, items),
+  ];
   return card(
     { title: "Next up", end, foot: frequent > 0 && h("span", { class: "small" }, without), class: "grow" },
-    loaded(result, () => (items.length ? h("ul", { class: "items plain" }, items) : remark("No run is planned."))),
+    loaded(result, () => (lists.some(Boolean) ? lists : remark("No run is planned."))),
   );
+}
+
+/** @param {Api.Backlog} backlog */
+function backlogItem({ job, text, earliest_start }) {
+  const when = earliest_start && [" · not before ", time(earliest_start)];
+  const below = h("span", { class: "below small muted" }, text, when);
+  return h("li", { key: job, "data-row": true }, stateIcon("waiting"), nameLink(job), h("span"), below);
 }

@@ -77,11 +77,9 @@ function details({ kind, since, last, reason, last_line, flow, change, jobs: [jo
   }
   if (!job || job_count > 1 || !(flow || kind === "failed")) return [start, why, changed];
   const also = job.also.map((each) => `also ${each.replaceAll("_", " ")}`);
+  const failed = job.failed_shards ?? (job.attempts > 1 && `${job.attempts} attempts`);
   const facts = flow
-    ? [
-        job.attempts > 1 && `${job.attempts} attempts failed`,
-        flow.skipped > 0 && `${counted(flow.skipped, "later step")} skipped`,
-      ]
+    ? [failed && `${failed} failed`, flow.skipped > 0 && `${counted(flow.skipped, "later step")} skipped`]
     : [
         job.count > 1 && job.count !== job.open_slots && counted(job.count, "time"),
         (job.open_slots ?? 0) > 1 && `${counted(job.open_slots ?? 0, "slot")} undone`,

@@ -38,7 +38,7 @@ const POOL_COLUMNS = [
   ["Pool", ({ name }) => h("b", {}, name)],
   ["Running", ({ used, size }) => `${numberText(used)} of ${numberText(size)}`, "num"],
   ["Rate", ({ rate }) => rate ?? muted("None"), "num"],
-  ["Waiting", ({ waiting }) => numberText(waiting.length), "num"],
+  ["Waiting", ({ waiting, waiting_items = 0 }) => numberText(waiting.length + waiting_items), "num"],
   [
     "Actions",
     (pool) => [

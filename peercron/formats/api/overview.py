@@ -181,6 +181,18 @@ class JobSettings(TypedDict, total=False):
     description: str
 
 
+class Backlog(TypedDict):
+    """The work of a job that waits for a pool, for a lock, or behind a delayed item of its group.
+
+    text: how many runs, shards and items wait, and for what
+    earliest_start: none of them starts earlier; null: unknown
+    """
+
+    job: Key
+    text: str
+    earliest_start: Instant | None
+
+
 class JobSummary(JobSettings, PauseView):
     """The summary of a job. It has the keys of jobs.toml that say what starts the job, such as `schedule` or `after`.
 
@@ -189,6 +201,7 @@ class JobSummary(JobSettings, PauseView):
     condition: the most urgent condition of the job; if nothing else applies, the outcome of its last slot
     in_words: the schedule in plain English; missing if the job has no time-based trigger
     last_line: the error line of the run with which the job is failing; missing: there is none
+    backlog: missing: nothing waits in this way
     running_since: start of its oldest running run; missing: none is running
     slots: the last slots, the oldest first, and then live runs; only if the request has `slots`
     paused_until: when the job resumes automatically; missing unless the job is paused for a limited time
@@ -214,6 +227,7 @@ class JobSummary(JobSettings, PauseView):
     condition: ValueOf[Condition]
     in_words: NotRequired[str]
     last_line: NotRequired[str]
+    backlog: NotRequired[Backlog]
     running_since: NotRequired[Instant]
     slots: NotRequired[list[RecentSlot]]
 

@@ -52,6 +52,7 @@ class Pool(TypedDict):
 
     used: number of its live attempts
     waiting: ids of the runs that wait for the pool, the next one first
+    waiting_items: number of the items that wait for it too, but are no runs yet; missing: none
     rate: how many attempts may start in any period; missing: any number
     """
 
@@ -59,6 +60,7 @@ class Pool(TypedDict):
     size: _Size
     used: Count
     waiting: list[str]
+    waiting_items: NotRequired[Count]
     rate: NotRequired[_Rate]
 
 

@@ -8,7 +8,7 @@ from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Endpoint
 from peercron.formats.api.field_types import Count, Instant, Key, Query
 from peercron.formats.api.history import SINCE, MissingTime, RepeatedRuns, Since
-from peercron.formats.api.overview import ComingSlot, RecentSlot, polled
+from peercron.formats.api.overview import Backlog, ComingSlot, RecentSlot, polled
 from peercron.formats.api.parameters import QueryDuration
 from peercron.formats.api.repairs import ClusterVerdict, RepairView, Wording
 
@@ -22,6 +22,7 @@ class AffectedJob(TypedDict):
     run: id of its last run, slot or flow with the problem; empty: none is involved
     count: how often it has had the problem
     outcome: the state of that run; empty: unknown
+    failed_shards: like "1 of 4 parts"; empty: none, or unknown; missing: the job has no shards
     nodes: some of the nodes that had attempts of that run
     started_at: when that run started; null: it has not, or that is unknown
     usual_ms: median duration of the job's successful runs; only for a run that takes too long
@@ -41,6 +42,7 @@ class AffectedJob(TypedDict):
     reason: str
     outcome: str
     attempts: Count
+    failed_shards: NotRequired[str]
     nodes: list[str]
     started_at: Instant | None
     usual_ms: NotRequired[Count]
@@ -199,6 +201,8 @@ class Activity(TypedDict):
     history_error: why this node cannot read its history; empty: it can
     missing: periods whose runs were deleted or may be missing; empty: there are none
     running: overdue runs first, then the oldest
+    backlogs: of the first jobs whose work waits
+    backlog_count: number of all such jobs
     next: the soonest first
     frequent: number of the jobs that `next` leaves out, because they run at least every five minutes
     """
@@ -209,6 +213,8 @@ class Activity(TypedDict):
     missing: list[MissingTime]
     running: list[RunningRun]
     running_count: Count
+    backlogs: NotRequired[list[Backlog]]
+    backlog_count: NotRequired[Count]
     next: list[ComingSlot]
     frequent: Count
 

@@ -85,7 +85,7 @@ class QueueView(TypedDict):
     visibility: how long a received item is hidden from other receivers (visibility timeout)
     max_attempts: how often an item is received before it becomes a dead letter; 0: no limit
     dead_letters: name of the dead-letter queue
-    reason: how the pool of its job holds up the ready items; only if it does, and not in lists
+    reason: how the pool of its job, or a delayed item of a group, holds up items; only if so, and not in lists
     """
 
     namespace: str

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
 from unicodedata import normalize
 
@@ -54,7 +55,7 @@ def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
         "concurrency": Concurrency(table.concurrency.per_node or int(bool(table.queue)), table.concurrency.per_job),
         "pool": table.pool or "",
         "priority": table.priority,
-        "lock": _lock(table.lock or ""),
+        "lock": _lock(table.lock or "", add_problem),
         "lock_per": table.lock_per or "",
         "queue": _queue(table),
         "include": table.calendar.include,
@@ -125,8 +126,12 @@ def _queue(table: JobTable) -> str:
     return table.queue if "/" in table.queue else f"{table.namespace}/{table.queue}"
 
 
-def _lock(name: str) -> str:
+def _lock(name: str, add_problem: AddProblem) -> str:
     """Return the key of the lock. A name without a namespace belongs to "default", as on the command line."""
+    if found := re.match(r"([\w./-]{0,200})\$?\{+ *(?:params?\.)?(\w{1,64}) *\}", name):
+        keys = f'lock = "{found[1].rstrip("-_./") or "NAME"}" and lock_per = "{found[2]}"'
+        add_problem("lock", f"cannot have a placeholder; for one lock for each value of a param, write {keys}")
+        return ""
     return name if "/" in name or not name else f"default/{name}"
 
 

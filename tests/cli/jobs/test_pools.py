@@ -55,3 +55,15 @@ def test_an_overlap_that_concerns_the_other_values_of_a_lock_is_noted(shell: She
     keys = ("--lock", "deploy", "--lock-per", "site", "--param", "site=a", "--overlap", overlap)
     notes = shell.json("job", "add", "deploy", "--shell", "true", *keys)["notes"]
     assert [f"site {effect} those" in note for note in notes if note.startswith("lock_per")] == [True] * bool(effect)
+
+
+def test_only_a_new_pool_needs_a_size(shell: Shell) -> None:
+    unknown = shell("pool", "set", "bank", "--rate", "2/s")
+    assert (unknown.exit_code, "SIZE" in unknown.output, shell.json("pool", "list")) == (3, True, [])
+    shell.ok("pool", "set", "bank", "7")
+    assert shell.ok("pool", "set", "bank", "--rate", "2/s") == "pool  bank: 0 of 7 used, rate 2/s\n"
+    assert shell("pool", "set", "bank").exit_code == 2
+
+
+def test_a_placeholder_in_a_lock_leads_to_lock_per(shell: Shell) -> None:
+    assert 'lock = "l" and lock_per = "x"' in shell("job", "add", "a", "--shell", "true", "--lock", "l-{x}").output

@@ -16,6 +16,7 @@ import sys
 import termios
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -435,3 +436,21 @@ def test_waiting_runs_are_listed_with_their_reasons(shell: Shell) -> None:
     of_old_node = overview(shell)
     del of_old_node["queued"], of_old_node["counts"]["queued"]
     assert "runs  2, 1 of them waiting" in "".join(drawn(draw("n1", of_old_node, rows=5)))
+
+
+@pytest.mark.parametrize("width", [80, 100, 110, 160])
+def test_both_screens_say_why_work_waits(shell: Shell, tmp_path: Path, width: int) -> None:
+    shell.ok("pool", "set", "slow", "0")
+    jobs_toml = '[jobs.mail]\nshell = "true"\npool = "slow"\n[jobs.sync]\nshell = "true"\nqueue = "sync"\n'
+    (file := tmp_path / "jobs.toml").write_text(jobs_toml)
+    shell.ok("apply", "-f", str(file))
+    shell.ok("job", "run", "mail")
+    shell.ok("queue", "put", "sync", "1", "--group", "ann", "--delay", "1h")
+    shell.ok("queue", "put", "sync", "2", "--group", "ann")
+    assert "ann" in shell.ok("queue", "peek", "sync")
+    latest = ("a:1", overview(shell))
+    assert "pool slow #1" in "".join(drawn(draw_to_fit(latest, "", width, 40), width))
+    jobs = JobList(rows=OverviewSource(Options(given_addresses=(shell.url,))).fetch_jobs())
+    first = "".join(drawn(draw_jobs(latest, jobs, "", width, 40), width))
+    assert "1 waits for pool slow" in first
+    assert "1 waits behind group 'ann', next in ≥ " in first

@@ -159,3 +159,19 @@ def test_other_texts_are_no_rates(text):
 @pytest.mark.parametrize("text", ["14/s", "100/15m", "1/200ms", "10000/d", "2/1h30m", "1/ms", "none"])
 def test_a_rate_is_written_as_it_is_read(text):
     assert format_rate(parse_rate(text)) == text
+
+
+@pytest.mark.parametrize(
+    ("text", "meant"),
+    [
+        ("0.5/s", "1/2s"),
+        ("100/min", "100/m"),
+        ("1.5/hour", "3/2h"),
+        ("5/10 seconds", "5/10s"),
+        ("1/month", ""),
+        ("0.0/s", ""),
+    ],
+)
+def test_a_rate_in_another_notation_is_translated_in_its_refusal(text, meant):
+    with pytest.raises(ValueError, match=f'; write "{meant}"$' if meant else '200ms"$'):
+        parse_rate(text)

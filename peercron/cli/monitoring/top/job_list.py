@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.cli.monitoring.problems import why_text
-from peercron.cli.output import relative_time, short_name
+from peercron.cli.output import relative_time, short_duration, short_name
 from peercron.core.model.runs import RunState
 from peercron.units import parse_instant_ms
 
@@ -194,4 +194,14 @@ def cells_of(row: JobSummary, at_ms: int) -> tuple[str, str, str, str]:
         reason = why_text(row["last"]["reason"], row.get("last_line", "") if is_failing(row) else "").removeprefix("–")
         is_fine = row["last"]["outcome"] == RunState.SUCCEEDED
         last = ended if is_fine else f"{row['last']['outcome'].replace('_', ' ')} {ended}: {reason}"
+    if waiting := _waiting_text(row, at_ms):
+        last = f"{last}; {waiting}" if row["running"] else f"{waiting}; {last}" if is_failing(row) else waiting
     return short_name(row["key"]), upcoming, signs, last
+
+
+def _waiting_text(row: JobSummary, at_ms: int) -> str:
+    if (backlog := row.get("backlog")) is None:
+        return f"{row['queued']} queued" if row.get("queued") else ""
+    start = backlog["earliest_start"]
+    when = f", next in ≥ {short_duration(max(0, parse_instant_ms(start) - at_ms))}" if start else ""
+    return backlog["text"] + when

@@ -385,7 +385,7 @@ def _runs(at_ms: int, shown: Sequence[_RunRow]) -> Sequence[Column[_RunRow]]:
         Column("STATE", lambda row: row["state"]),
         Column("FOR", lambda row: short_duration(max(0, at_ms - parse_instant_ms(row["since"]))), priority=2),
         Column("TRY", lambda row: row["attempt"], priority=3),
-        Column("WHY", lambda row: row["why"], priority=2, min_width=16),
+        Column("WHY", lambda row: row["why"], min_width=28, below=True),
     )
     return columns if any(row["why"] for row in shown) else columns[:-1]
 

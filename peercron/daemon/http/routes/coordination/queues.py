@@ -58,7 +58,7 @@ from peercron.node.queue_waiters import ReceiveRequest, receive_items
 from peercron.units import format_duration
 from peercron.views import json_rows
 from peercron.views.name_pagination import page_of_names
-from peercron.views.waiting_runs import reason_of_items
+from peercron.views.waiting_runs import reason_of_groups, reason_of_items
 
 
 @serves(api.LIST)
@@ -84,7 +84,8 @@ async def get_queue(request: web.Request, _: NoQuery) -> api.QueueView:
     queue = _find_queue(state, path_key(request))
     view = queue_view(state, queue)
     job = consumer_of(state, queue.key) if view["ready"] and state.pool_lines else None
-    if job is not None and (reason := reason_of_items(state, job, now_ms(request))):
+    of_pool = reason_of_items(state, job, now_ms(request)) if job is not None else ""
+    if reason := "; ".join(filter(None, [of_pool, reason_of_groups(state, queue.key)])):
         view["reason"] = reason
     return view
 

@@ -18,12 +18,15 @@ from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused
 from peercron.formats.api import pools_and_calendars as api
 from peercron.formats.api.endpoint import NoQuery
+from peercron.views.waiting_runs import items_before_pool
 
 
 def pool_view(state: ClusterState, name: str) -> api.Pool:
     """Return the JSON of a pool: its size, how many places are taken, and the waiting runs, the next one first."""
     queue = list(pool_queue(state, name))
     view: api.Pool = {"name": name, "size": state.pools[name], "used": pool_use(state, name), "waiting": queue}
+    if items := items_before_pool(state, name):
+        view["waiting_items"] = items
     if rate := state.pool_rates.get(name):
         view["rate"] = format_rate(rate)
     return view
