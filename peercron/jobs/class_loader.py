@@ -185,7 +185,8 @@ def _only_step_before(kind: type[Job]) -> str:
     match getattr(kind, "after", None):
         case str(name) | [str(name)]:
             return name if "/" in name else f"{registry.key_of(kind).partition('/')[0]}/{name}"
-    return ""
+        case _:
+            return ""
 
 
 def unnamed(module: ModuleType) -> Iterator[str]:

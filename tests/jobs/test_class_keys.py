@@ -12,7 +12,7 @@ from peercron.testing import LocalCluster
 
 
 def job_with(**keys):
-    def work(): ...
+    def work(ctx): ...
 
     return peercron.job(**keys)(work)
 

@@ -128,7 +128,7 @@ def test_a_flood_of_reports_is_read_slowly_and_delays_no_other_worker(voters) ->
 
 
 def test_the_result_of_a_call_may_be_any_json_but_nothing_else(single, monkeypatch) -> None:
-    monkeypatch.setattr("peercron.node.workers.report_checks.keep_result_ms", lambda state, run: 1)
+    monkeypatch.setattr("peercron.node.workers.report_checks.reports_any_value", lambda state, run: True)
     run_id, token = single.assign(single.join("w"))
     now_ms = single.state.now_ms
 
