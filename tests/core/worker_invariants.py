@@ -96,5 +96,7 @@ def _counts(state: ClusterState) -> Iterator[str]:
         failed = sum(shard.state not in {RunState.SUCCEEDED, RunState.SKIPPED} for shard in run.ended)
         if (counts.active, counts.failed) != (sum(shard.shard < counts.next for shard in live), failed):
             yield f"the counts of {run.id} are wrong: {counts}"
-        if counts.active > (run.definition.concurrency.per_job or run.shards):
+        # With `lock_per`, parts that wait for one element hold up no other, so more of them have their turn.
+        has_keys = run.elements and run.definition.lock_per
+        if not has_keys and counts.active > (run.definition.concurrency.per_job or run.shards):
             yield f"run {run.id} has {counts.active} shards in its window"

@@ -11,6 +11,7 @@ from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import JoinSlot, UpstreamEnd
+from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
@@ -18,7 +19,7 @@ from peercron.core.queries.admission import passes_force_on
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import is_silent, slot_ms_of, unpack_entry
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.runs import find_entry, find_run
 
 
 def job_of(state: ClusterState, key: str) -> Job:
@@ -82,6 +83,8 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
     """Return the end of a step, as a join after it sees it."""
     step = steps[key]
     results = results_of_join_slot(state, flow.job_uid, flow.slot_ms)
+    if results and flow.job_key in steps and (first := state.jobs.get(flow.job_uid)) and first.definition.for_each:
+        _keep_list(results, state, first.definition.for_each.step, steps[flow.job_key].run_id)
     results |= {earlier: each.result for earlier, each in steps.items() if each.result}
     return UpstreamEnd(
         job_key=key,
@@ -99,6 +102,20 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
         is_repair=flow.id in state.repair_flows,
         is_forced=passes_force_on(step),
     )
+
+
+def _keep_list(results: dict[str, str], state: ClusterState, key: str, join_id: str) -> None:
+    """Replace the result of the job `key`, which may have been repeated, by the one that a join's parts belong to."""
+    join = find_run(state, join_id)
+    if join is None or not join.list_source or join.list_source[0].partition("/")[0] != state.job_uids.get(key):
+        return
+    join_slot = find_join_slot(state, join.job_uid, join.slot_ms)
+    if join_slot is not None and any(end.run_id == join.list_source[0] for end in join_slot.ends):
+        return
+    if (source := find_run(state, join.list_source[0])) is not None:
+        results[key] = result_of_run(source)
+    else:
+        results.pop(key, None)
 
 
 def is_unscheduled(state: ClusterState, key: str, first_id: str, slot_ms: int, created_ms: int) -> bool:

@@ -16,6 +16,7 @@ from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import Concurrency, Guarantee, MaxFailures, Overlap, Require
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import code_of, words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.apply.flows.part_cluster import CONVERT, FILES, SLOT, PartCluster, converted
@@ -247,6 +248,20 @@ def test_the_step_after_a_join_never_gets_its_parts_beside_a_newer_list(repetiti
     assert (bool(cluster.missing()), cluster.publishes()) == (listed is None, converted(*ABC))
     cluster.do(RetryFlow(cluster.last().flow, KEY))
     assert cluster.converts() == ["x"]
+
+
+@pytest.mark.parametrize(("repetitions", "listed"), [(1, {"files": ABC}), (RUNS_KEPT_PER_JOB, None)])
+def test_a_second_join_never_gets_the_parts_beside_a_newer_list(repetitions, listed):
+    cluster = joined()
+    put(cluster.state, "stock")
+    put(cluster.state, "sum", trigger=ManualTrigger(), after=(KEY, "default/stock"))
+    cluster.do(Backfill("default/stock", (SLOT,)))
+    for _ in range(repetitions):
+        cluster.do(RetryFlow(cluster.flow, "default/list"))
+        cluster.lists(["x"])
+    assert cluster.converts() == ABC
+    cluster.ends("stock")
+    assert json.loads(cluster.spec(cluster.last("sum")).results).get("list") == listed
 
 
 def test_a_join_has_parts_and_is_repaired():
