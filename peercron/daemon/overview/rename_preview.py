@@ -70,6 +70,4 @@ def probable_renames(
 def _without_names(definition: Definition) -> Definition:
     """Return a definition without what changes in a rename. The jobs in `after` may be renamed at the same time."""
     after, for_each = ("",) * len(definition.after), definition.for_each and replace(definition.for_each, step="")
-    if definition.for_each is not None:
-        definition = replace(definition, for_each=replace(definition.for_each, step=""))
     return replace(definition, name="", namespace="", owner="", description="", after=after, for_each=for_each)
