@@ -19,7 +19,7 @@ from peercron.core.model.runs import Run
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.revisions import find_revision, revisions_of
 from peercron.core.queries.runs import find_entry, find_run
-from peercron.core.queries.signature_defaults import defaults_for_old_step, signature_defaults
+from peercron.core.queries.signature_defaults import defaults_for_old_step, is_call, signature_defaults
 from peercron.core.row_copies import replace
 from peercron.core.validation.params import flaw_of_run, names_of, only_declared
 
@@ -81,6 +81,8 @@ def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
     run, job = find_run(state, run_id), state.jobs.get(flow.job_uid)
     if run is not None and run.inherited is not None:  # the retry of a step whose own flow was dropped
         return replace(flow, defaults=run.inherited)
+    if job is not None and is_call(job, run):
+        return flow
     of_function = signature_defaults(state, job, run) if job is not None else ()
     if run is not None and run.params:
         used = merged(of_function, run.params)
@@ -149,7 +151,7 @@ def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | Non
     if run is not None:
         return RunParams(given_params(state, job, run), run.inherited)
     first = state.jobs[state.job_uids[first_job(state, job.key)]]
-    defaults = merged(defaults_for_old_step(state, first, run_id), first.definition.params)
+    defaults = defaults_for_old_step(state, first, run_id)
     return RunParams(inherited=defaults if first.uid != job.uid else None)
 
 

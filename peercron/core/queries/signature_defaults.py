@@ -9,7 +9,7 @@ from __future__ import annotations
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.params import Params
+from peercron.core.model.params import Params, merged
 from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
@@ -28,8 +28,8 @@ def signature_defaults(state: ClusterState, job: Job, run: Run | None) -> Params
 
 def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Params:
     """Return the defaults for the retry of a step whose run and flow are gone: none, if a call may have begun it."""
-    defaults = signature_defaults(state, first, None)
-    if not defaults or not first.definition.queue or (step := find_entry(state, run_id)) is None:
+    defaults = merged(signature_defaults(state, first, None), first.definition.params)
+    if not defaults or not _takes_calls(first) or (step := find_entry(state, run_id)) is None:
         return defaults
     of_slot = [
         unpack_entry(first.uid, each) for each in state.ledger.get(first.uid, ()) if slot_ms_of(each) == step.slot_ms
@@ -51,8 +51,17 @@ def variables_for_report(state: ClusterState, run: Run, definition: Definition) 
     return known | {HAS_LATER_STEPS: "1"} if job.key in state.followers else known
 
 
+def is_call(job: Job, run: Run | None) -> bool:
+    """Return whether the run is a call. It passes on no defaults: its arguments are no params, but override them."""
+    return run is not None and _takes_calls(job) and not (run.manual or run.posted or run.is_repair)
+
+
+def _takes_calls(job: Job) -> bool:
+    return bool(job.definition.queue) and isinstance(job.definition.task, ClassTask)
+
+
 def _passes_on(state: ClusterState, job: Job, run: Run | None) -> bool:
-    """Return False for a later step, and for a call. The arguments of a call are no params, but override defaults."""
-    if run is not None and job.definition.queue and not (run.manual or run.posted or run.is_repair):
+    """Return False for a later step, and for a call."""
+    if is_call(job, run):
         return False
     return not job.definition.after or first_job(state, job.key) == job.key

@@ -120,6 +120,15 @@ def test_the_retry_of_a_step_whose_flow_is_gone_gets_defaults_only_if_no_call_be
     assert cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs))))[-1] == db
 
 
+def test_a_call_passes_on_no_default_of_its_job_because_an_argument_may_have_replaced_it():
+    cluster = Cluster(replace(FIRST, trigger=ManualTrigger(), params=(("db", "live"),), **QUEUE), LATER)
+    assert cluster.after(PutItem(*QUEUE["queue"].split("/"), b'{"db": "test"}')) == [None]
+    cluster.run_until(MONDAY + HOUR)
+    for _ in range(FLOWS_KEPT_PER_JOB + 1):
+        assert cluster.after(RunJob(FIRST.key))[-1] == "live"
+    assert cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs))))[-1] is None
+
+
 def test_a_stale_or_invalid_report_is_refused():
     cluster = Cluster(FIRST)
     run = cluster.state.runs[cluster.must(RunJob(FIRST.key))]
