@@ -46,7 +46,7 @@ def urgent(ctx) -> int:
     return ctx.state.incr("passed")
 
 
-@peercron.job
+@peercron.job(flow={"overlap": "queue_all"})
 def listing():
     return {"files": ["a b", "a b", "c"]}
 
