@@ -31,7 +31,7 @@ peercron.__version__ = peercron.version.__version__ = VERSION
 class Definition(job.Definition):
     """A job definition with a new field."""
 
-    priority: int = 0
+    preference: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ def touch(state: ClusterState, command: Touch) -> Verdict:
 feature_level.LEVEL = NEXT  # type: ignore[misc]
 feature_level.RELEASES[NEXT] = VERSION
 # These fields cannot use `since`: `feature_level` imports their rows, so NEXT is known only after them.
-for row, name in ((ClusterState, "touched"), (Definition, "priority"), (MemberInfo, "zone")):
+for row, name in ((ClusterState, "touched"), (Definition, "preference"), (MemberInfo, "zone")):
     row.__dataclass_fields__[name].metadata = {"since": NEXT}
 
 from aiohttp import web  # noqa: E402
@@ -109,10 +109,10 @@ async def put_touch(request: web.Request, _: NoQuery) -> web.Response:
 
 @serves_response(Endpoint[NoQuery, NotJson]("prefer", "POST", "/v1/preferred/{name}", Scope.RUN))
 async def prefer(request: web.Request, _: NoQuery) -> web.Response:
-    """Set the `priority` of a job: the field that only the next version knows."""
+    """Set the `preference` of a job: the field that only the next version knows."""
     node = node_of(request)
     found = node.state.jobs[node.state.job_uids[f"default/{request.match_info['name']}"]].definition
-    await node.propose(PutJob(dataclasses.replace(found, priority=7)), 5.0)
+    await node.propose(PutJob(dataclasses.replace(found, preference=7)), 5.0)
     return json_response({})
 
 
@@ -124,9 +124,9 @@ def describe(*known: Any) -> MemberInfo:
 @serves_response(Endpoint[NoQuery, NotJson]("touched", "GET", "/v1/touched", Scope.READ, reads=Reads.ONCE))
 async def touched(request: web.Request, _: NoQuery) -> web.Response:
     found: Any = await fresh_state(request)
-    priorities = {job.key: job.definition.priority for job in found.jobs.values()}
+    preferences = {job.key: job.definition.preference for job in found.jobs.values()}
     zones = {row.info.name: row.info.zone for row in found.members.values()}
-    return json_response({"touched": found.touched, "priorities": priorities, "zones": zones})
+    return json_response({"touched": found.touched, "preferences": preferences, "zones": zones})
 
 
 vars(status).update(put_touch=put_touch, prefer=prefer, touched=touched)  # the route table finds them there

@@ -128,7 +128,7 @@ def test_a_rolling_upgrade_to_the_next_version_cannot_be_reverted(tmp_path: Path
         assert two.request("POST", "/v1/preferred/pulse")[0] == 200
         assert one_digest(cluster)
         assert touched(one)["touched"].keys() == {"n1", "n2", "n3"}
-        assert touched(one)["priorities"] == dict.fromkeys(summary["jobs"], 0) | {"default/pulse": 7}
+        assert touched(one)["preferences"] == dict.fromkeys(summary["jobs"], 0) | {"default/pulse": 7}
         assert touched(one) == touched(two) == touched(three)
         slots = sorted(row["slot"] for row in cluster.ledger("pulse"))
         assert slots == list(range(slots[0], slots[-1] + 1, 500))
