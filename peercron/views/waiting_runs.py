@@ -31,7 +31,7 @@ EXAMINED_MAX: Final = 1_000
 
 
 class Wait(NamedTuple):
-    """What a run waits for. It has either `pool` or `lock`."""
+    """The obstacle of a waiting run. It has either `pool` or `lock`."""
 
     code: str
     sentence: str

@@ -1,4 +1,4 @@
-"""What always holds for the live runs of jobs with `for_each`."""
+"""Invariants of the live runs of jobs with `for_each`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the Python steps of a flow get and leave, and what their authors are told about mistakes."""
+"""The inputs and results of Python steps, and the messages about mistakes in them."""
 
 from datetime import date
 from enum import IntEnum

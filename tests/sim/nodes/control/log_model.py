@@ -1,4 +1,4 @@
-"""What the log has decided: the limits of each pool, and the terms on which each attempt was granted.
+"""The decisions of the log: the limits of each pool, and the terms on which each attempt was granted.
 
 The checks of this work read commands and plain rows. They call no function that decides about pools, locks or parts.
 """
