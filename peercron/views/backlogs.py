@@ -10,11 +10,12 @@ from peercron.core.names import short_name
 from peercron.core.part_names import part_name
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.queries.pool_queues import rank_of
+from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.runs import live_runs
 from peercron.formats.api.overview import Backlog
 from peercron.units import counted
 from peercron.views.json_rows import instant
-from peercron.views.waiting_runs import delayed_groups, due_items, obstacle_of, wait_of
+from peercron.views.waiting_runs import due_items, obstacle_of, wait_of
 
 
 def backlog_of(state: ClusterState, job: Job, now_ms: int) -> Backlog | None:
@@ -38,7 +39,7 @@ def _waits(state: ClusterState, job: Job, now_ms: int) -> Iterator[tuple[int, st
     if locks := [name for _, name in waiting if name != pool]:
         count = len(set(locks))
         yield len(locks), f"for {count:,} locks" if count > 1 else f"for lock {short_name(locks[0])}", 0
-    if queue and (groups := delayed_groups(state, queue)):
-        first = groups[0][0]
+    if queue and (first := (index := queue_index(state, queue)).next_blocking):
+        groups = index.delayed_groups
         which = "their groups" if len(groups) > 1 else f"group {part_name(first.group)}"
-        yield sum(behind for _, behind in groups), f"behind {which}", first.not_before_ms
+        yield groups.behind, f"behind {which}", first.not_before_ms

@@ -5,6 +5,7 @@ The stored reason of a run tells how things were when it began to wait. Queues m
 
 from __future__ import annotations
 
+import math
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Final, NamedTuple
@@ -12,7 +13,6 @@ from typing import Final, NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
-from peercron.core.model.message_queues import Item
 from peercron.core.model.rates import format_rate
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
@@ -26,7 +26,7 @@ from peercron.core.reasons import code_of, coded, words
 from peercron.units import counted
 
 LOCK_CODES: Final = ("lock_held", "lock_queue", "lock_delayed")
-#: At most this many groups or items of a queue are examined, the oldest first.
+#: The earliest start of a queue's last item rests on the priorities of this many items. More could only postpone it.
 EXAMINED_MAX: Final = 1_000
 
 
@@ -110,9 +110,9 @@ def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
     sentence = f"{counted(ready, 'item waits', 'items wait')} for pool {name} of job {short_name(job.key)}"
     # The ready items follow the job's queued runs, unless they all have a higher priority.
     queued = [state.runs[each] for each in state.live_runs.get(job.uid, ()) if each in state.pool_lines.get(name, ())]
-    oldest = islice(items.items.values(), EXAMINED_MAX)
+    oldest = (item for item in islice(items.items.values(), EXAMINED_MAX) if item.group not in items.delayed_groups)
     due = (item.priority for item in oldest if not item.token and item.not_before_ms <= now_ms)
-    lowest = job.definition.priority + min(due, default=0)
+    lowest = job.definition.priority + min(due, default=math.inf)
     ahead = max((runs_ahead(state, name, run) + 1 for run in queued if priority_of(state, run) >= lowest), default=0)
     last_ms = min(next_start_ms(state, name, now_ms, ahead + ready - 1), INSTANT_MS_MAX)
     if last_ms > now_ms and state.pools[name]:
@@ -124,7 +124,7 @@ def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
 def due_items(state: ClusterState, queue: str) -> int:
     """Return how many items wait in a queue, without the delayed ones and those behind them."""
     items = queue_index(state, queue)
-    return items.ready + items.behind - sum(behind for _, behind in delayed_groups(state, queue))
+    return items.ready + items.behind - items.delayed_groups.behind
 
 
 def items_before_pool(state: ClusterState, name: str) -> int:
@@ -133,21 +133,14 @@ def items_before_pool(state: ClusterState, name: str) -> int:
     return sum(due_items(state, queue) for queue in {job.definition.queue for job in jobs if not job.paused} if queue)
 
 
-def delayed_groups(state: ClusterState, queue: str) -> list[tuple[Item, int]]:
-    """Return each delayed item that holds up others of its group, with their number. The soonest comes first."""
-    items = queue_index(state, queue)
-    groups = islice(items.groups(), EXAMINED_MAX if items.behind and items.delayed else 0)
-    found = [(first, behind) for first, behind in groups if behind and first.not_before_ms > state.now_ms]
-    return sorted(found, key=lambda group: group[0].not_before_ms)
-
-
 def reason_of_groups(state: ClusterState, queue: str) -> str:
     """Return how delayed items hold up the others of their groups, or "" if none does."""
-    if not (groups := delayed_groups(state, queue)):
+    index = queue_index(state, queue)
+    if (first := index.next_blocking) is None:
         return ""
-    (first, behind), *others = groups
+    behind, others = index.delayed_groups.behind_in(first.group), len(index.delayed_groups) - 1
     items = f"{counted(behind, 'item')} of group {part_name(first.group)} {'waits' if behind == 1 else 'wait'}"
-    more = f"; {counted(len(others), 'more group waits', 'more groups wait')} like this" if others else ""
+    more = f"; {counted(others, 'more group waits', 'more groups wait')} like this" if others else ""
     return f"{items} behind item {first.id}, which is delayed until {_in_utc(first.not_before_ms)}{more}"
 
 

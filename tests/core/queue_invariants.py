@@ -37,8 +37,10 @@ def _items(state: ClusterState) -> Iterator[str]:
         if places != sorted(set(places)):
             yield f"items of {key} are not in order of their places"
         index = state.queue_indexes.get(key)
-        if index is not None and index.items is table and index.crashing != QueueIndex(table, state.now_ms).crashing:
-            yield f"the index of {key} has other crashing calls than its items"
+        if index is not None and index.items is table:
+            new = QueueIndex(table, state.now_ms)
+            if (index.crashing, index.failed) != (new.crashing, new.failed):
+                yield f"the index of {key} has other crashing or failed calls than its items"
         unique = [item.key for item in table.values() if item.key]
         if len(set(unique)) < len(unique):
             yield f"two items of {key} have the same unique key"

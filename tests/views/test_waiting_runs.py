@@ -1,5 +1,6 @@
 """A waiting run tells its present place and its earliest start, and the simulation bears them out."""
 
+from peercron.core.apply import apply
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import CancelRun, RunJob
@@ -196,3 +197,21 @@ def test_a_backlog_names_groups_and_locks():
     assert backlog_of(state, job(state), NOW) is None
     run(state, site="eu")
     assert backlog_of(state, job(state), NOW)["text"] == "1 waits for lock deploy.eu"
+
+
+def test_any_number_of_delayed_groups_is_counted():
+    state = pooled(0, queue="default/mail", concurrency=Concurrency(8))
+    for n in range(1_500):
+        for delay_ms in (MINUTE - n, 0):
+            apply(state, PutItem("default", "mail", b"1", group=str(n), delay_ms=delay_ms), NOW)
+    backlog = backlog_of(state, job(state), NOW)
+    assert backlog["text"] == "1,500 wait behind their groups"
+    assert (backlog["earliest_start"], reason_of_items(state, job(state))) == (instant(NOW + MINUTE - 1_499), "")
+
+
+def test_items_behind_a_delayed_one_do_not_postpone_the_estimate_for_the_others():
+    state = with_items(0, 0, 5, 5)
+    before = reason_of_items(state, job(state))
+    for delay_ms in (60 * MINUTE, 0):
+        apply(state, PutItem("default", "mail", b"1", group="a", delay_ms=delay_ms), state.now_ms)
+    assert reason_of_items(state, job(state)) == before

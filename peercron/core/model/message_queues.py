@@ -6,13 +6,14 @@ The index is not replicated, because each member can build it from the items.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
-from heapq import heapify, heappop, heappush, nsmallest
 from itertools import islice
 
 from peercron.core.limits import OLDEST_SEARCHED_MAX
 from peercron.core.model.call_results import Tries
+from peercron.core.model.delayed_groups import DelayedGroups
+from peercron.core.model.lazy_heap import LazyHeap
 from peercron.core.stored_format import since
 
 
@@ -134,60 +135,6 @@ class Delivery:
     received_ms: int
 
 
-class _Heap:
-    """A heap of entries. The last element of an entry is the id of an item.
-
-    Deletion is lazy: a discarded entry stays in the heap until it reaches the top, or until more than half of the
-    entries are discarded.
-    """
-
-    __slots__ = ("_discarded", "_entries")
-
-    def __init__(self, entries: list[tuple[int, ...]]) -> None:
-        self._entries = entries
-        #: Discarded entries that are still in the heap. The set has whole entries instead of ids, because an item can
-        #: leave the queue and come back with the same id.
-        self._discarded: set[tuple[int, ...]] = set()
-        heapify(entries)
-
-    def __len__(self) -> int:
-        return len(self._entries) - len(self._discarded)
-
-    @property
-    def first(self) -> tuple[int, ...] | None:
-        return self._entries[0] if self._entries else None
-
-    def push(self, entry: tuple[int, ...]) -> None:
-        if entry in self._discarded:
-            self._discarded.remove(entry)
-        else:
-            heappush(self._entries, entry)
-
-    def pop(self) -> None:
-        """Remove the smallest entry."""
-        heappop(self._entries)
-        self._drop_discarded()
-
-    def discard(self, entry: tuple[int, ...]) -> None:
-        """Remove an entry, which need not be the smallest."""
-        self._discarded.add(entry)
-        if 2 * len(self._discarded) > len(self._entries):
-            self._entries = self._kept()
-            self._discarded.clear()
-            heapify(self._entries)
-        self._drop_discarded()
-
-    def smallest(self, most: int) -> list[tuple[int, ...]]:
-        return nsmallest(most, self._kept())
-
-    def _kept(self) -> list[tuple[int, ...]]:
-        return [entry for entry in self._entries if entry not in self._discarded]
-
-    def _drop_discarded(self) -> None:
-        while self._discarded and self._entries[0] in self._discarded:
-            self._discarded.remove(heappop(self._entries))
-
-
 class QueueIndex:
     """An index of the items of one queue. Each item is in one of these states:
 
@@ -204,7 +151,18 @@ class QueueIndex:
         now_ms: `ClusterState.now_ms`.
     """
 
-    __slots__ = ("_delayed", "_groups", "_ready", "behind", "crashing", "in_flight", "items", "keys")
+    __slots__ = (
+        "_delayed",
+        "_groups",
+        "_ready",
+        "behind",
+        "crashing",
+        "delayed_groups",
+        "failed",
+        "in_flight",
+        "items",
+        "keys",
+    )
 
     def __init__(self, items: dict[int, Item], now_ms: int) -> None:
         self.items: dict[int, Item] = items
@@ -212,6 +170,9 @@ class QueueIndex:
         self.keys: dict[str, int] = {item.key: item.id for item in items.values() if item.key}
         #: Ids of the calls that have lost at least CRASHING_LOSSES attempts.
         self.crashing: set[int] = {item.id for item in items.values() if item.losses >= CRASHING_LOSSES}
+        #: Ids of the items of which a delivery has failed.
+        self.failed: set[int] = {item.id for item in items.values() if item.reason}
+        self.delayed_groups: DelayedGroups = DelayedGroups()
         ready: list[tuple[int, ...]] = []
         delayed: list[tuple[int, ...]] = []
         #: Group -> ids of its items, in order. A plain dict would search for its first key after many deletions.
@@ -226,9 +187,10 @@ class QueueIndex:
                     self.behind += 1
                 elif item.not_before_ms > now_ms:
                     delayed.append((item.not_before_ms, item.id))
+                    self._delay_group(item)
                 else:
                     ready.append(_rank(item))
-        self._ready, self._delayed = _Heap(ready), _Heap(delayed)
+        self._ready, self._delayed = LazyHeap(ready), LazyHeap(delayed)
 
     @property
     def ready(self) -> int:
@@ -247,8 +209,11 @@ class QueueIndex:
     def release(self, now_ms: int) -> None:
         """Make delayed items ready if their delay is over."""
         while (first := self._delayed.first) is not None and first[0] <= now_ms:
-            self._ready.push(_rank(self.items[first[-1]]))
+            item = self.items[first[-1]]
+            self._ready.push(_rank(item))
             self._delayed.pop()
+            if item.group:
+                self.delayed_groups.discard(item.group)
 
     def first(self, most: int) -> list[Item]:
         """Return up to `most` ready items, in the order of their delivery."""
@@ -263,9 +228,11 @@ class QueueIndex:
         """Return the id of the item for which the others of its group wait. None: the group has no items."""
         return next(iter(self._groups.get(group, ())), None)
 
-    def groups(self) -> Iterator[tuple[Item, int]]:
-        """Yield the first item of each group, and the number of items behind it."""
-        return ((self.items[next(iter(ids))], len(ids) - 1) for ids in self._groups.values())
+    @property
+    def next_blocking(self) -> Item | None:
+        """Return the next delayed item to become ready, of those that hold up their group. None: none does."""
+        id_ = self.delayed_groups.first_id
+        return None if id_ is None else self.items[id_]
 
     def take(self) -> None:
         """Mark the next item as in flight. The caller updates the item in `items`."""
@@ -276,18 +243,25 @@ class QueueIndex:
         """Add an item to the index. The caller has already put it into `items`."""
         if item.key:
             self.keys[item.key] = item.id
+        if item.reason:
+            self.failed.add(item.id)
         if self._stand_in_group(item):
             self._wait(item, now_ms)
 
     def give_back(self, item: Item, now_ms: int) -> None:
         """Put an in-flight item back into its place in the queue. The caller has already updated it in `items`."""
         self.in_flight -= 1
+        if item.reason:
+            self.failed.add(item.id)
+        else:
+            self.failed.discard(item.id)
         self._wait(item, now_ms)
 
     def remove(self, item: Item, now_ms: int) -> None:
         """Remove an in-flight item from the index. The caller has already deleted it from `items`."""
         self.in_flight -= 1
         self.crashing.discard(item.id)
+        self.failed.discard(item.id)
         if item.key:
             self.keys.pop(item.key, None)
         was_first = self._leave_group(item, now_ms)
@@ -301,16 +275,18 @@ class QueueIndex:
             now_ms: the time that was last passed to `release`.
         """
         self.crashing.discard(item.id)
+        self.failed.discard(item.id)
         if item.key:
             self.keys.pop(item.key, None)
         if self._leave_group(item, now_ms):
             self._stop_waiting(item, now_ms)
 
     def update(self, item: Item, now_ms: int) -> None:
-        """Replace an item in `items` by one with the same key, group and token. `now_ms`: see `discard`."""
+        """Replace an item in `items` by one with the same key, group, token and reason. `now_ms`: see `discard`."""
         old, self.items[item.id] = self.items[item.id], item
         if not item.token and (not item.group or self.first_of_group(item.group) == item.id):
             self._stop_waiting(old, now_ms)
+            self.delayed_groups.discard(item.group)
             self._wait(item, now_ms)
 
     def _stop_waiting(self, item: Item, now_ms: int) -> None:
@@ -331,6 +307,10 @@ class QueueIndex:
         group = self._groups[item.group]
         was_first = next(iter(group)) == item.id
         del group[item.id]
+        if was_first:
+            self.delayed_groups.discard(item.group)
+        else:
+            self.delayed_groups.resize(item.group, len(group) - 1)
         if not group:
             del self._groups[item.group]
             return True
@@ -348,7 +328,12 @@ class QueueIndex:
         if len(group) == 1:
             return True
         self.behind += 1
+        self.delayed_groups.resize(item.group, len(group) - 1)
         return False
+
+    def _delay_group(self, first: Item) -> None:
+        if first.group:
+            self.delayed_groups.add(first.group, (first.not_before_ms, first.id), len(self._groups[first.group]) - 1)
 
     def _wait(self, item: Item, now_ms: int) -> None:
         if item.losses >= CRASHING_LOSSES:
@@ -357,6 +342,7 @@ class QueueIndex:
             self.behind += 1
         elif item.not_before_ms > now_ms:
             self._delayed.push((item.not_before_ms, item.id))
+            self._delay_group(item)
         else:
             self._ready.push(_rank(item))
 

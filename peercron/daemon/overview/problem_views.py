@@ -5,7 +5,6 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
 from operator import attrgetter
 from typing import Final
 
@@ -21,6 +20,7 @@ from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.history_rows import named_nodes, row_of_run
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.queries.revisions import last_change
 from peercron.core.queries.runs import find_run, last_entry
 from peercron.core.queries.streaks import last_success_ms, problem_of
@@ -47,7 +47,6 @@ from peercron.views.problems.problem import AWAY, DISCONNECTED, ListedProblem, S
 from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
 from peercron.views.problems.repairs import repair_view
 from peercron.views.recent_slots import recent_slots
-from peercron.views.waiting_runs import EXAMINED_MAX
 
 #: Maximum number of jobs that a problem lists, and of those that it lists if it is asked for alone.
 JOBS_NAMED: Final = 10
@@ -108,11 +107,11 @@ def _has_ended(state: ClusterState, problem: ListedProblem) -> bool:
 
 def _awaits_retry(state: ClusterState, job: Job) -> bool:
     """Return whether failed work is still in the job's queue. That needs no attention, but it is not over either."""
-    if not (items := state.items.get(job.definition.queue)):
+    if job.definition.queue not in state.items:
         return False
     last = last_entry(state, job.uid)
     is_failing = last is not None and last.outcome in FAILURES
-    return is_failing or any(item.reason for item in islice(items.values(), EXAMINED_MAX))
+    return is_failing or bool(queue_index(state, job.definition.queue).failed)
 
 
 def _slot_or_start_ms(problem: ListedProblem) -> int:

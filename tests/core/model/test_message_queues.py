@@ -63,7 +63,18 @@ def test_only_the_first_item_of_a_group_can_be_delivered() -> None:
     assert (index.keys, counts(index), [item.id for item in index.first(9)]) == ({}, (2, 0, 0, 0), [2, 3])
 
 
-def test_an_updated_index_equals_a_new_one() -> None:
+def assert_delayed_groups(index, now_ms):
+    groups = [[item for item in index.items.values() if item.group == name] for name in "gh"]
+    held_up = [each for each in groups if each[1:] and each[0].not_before_ms > now_ms and not each[0].is_held]
+    assert (len(index.delayed_groups), index.delayed_groups.behind) == (len(held_up), sum(len(g) - 1 for g in held_up))
+    firsts = [each[0] for each in held_up]
+    assert index.next_blocking == min(firsts, key=lambda item: (item.not_before_ms, item.id), default=None)
+    assert all(each[0].group in index.delayed_groups for each in held_up)
+    assert all(index.delayed_groups.behind_in(each[0].group) == len(each) - 1 for each in held_up)
+
+
+@pytest.mark.parametrize("delay_ms", [4, 20, 60, 200])
+def test_an_updated_index_equals_a_new_one(delay_ms) -> None:
     dice, rows, now_ms = Random(5), dict[int, Item](), NOW
     index = QueueIndex(rows, now_ms)
     for n in range(300):
@@ -76,22 +87,29 @@ def test_an_updated_index_equals_a_new_one() -> None:
                 del rows[item.id]
                 index.remove(item, now_ms)
             else:
-                rows[item.id] = replace(item, token=0, not_before_ms=now_ms + dice.randrange(4))
+                until_ms, reason = now_ms + dice.randrange(delay_ms), dice.choice(("", "failed"))
+                rows[item.id] = replace(item, token=0, not_before_ms=until_ms, reason=reason)
                 index.give_back(rows[item.id], now_ms)
         elif len(held) < len(rows) and dice.random() < 0.3:
             item = dice.choice([item for item in rows.values() if not item.token])
             del rows[item.id]
             index.discard(item, now_ms)
+        elif len(held) < len(rows) and dice.random() < 0.2:
+            item = dice.choice([item for item in rows.values() if not item.token])
+            index.update(replace(item, is_held=not item.is_held), now_ms)
         elif index.next is not None and dice.random() < 0.5:
             item = index.next
             index.take()
             rows[item.id] = replace(item, token=n)
         else:
-            delay = {"not_before_ms": now_ms + dice.randrange(4)}
+            delay = {"not_before_ms": now_ms + dice.randrange(delay_ms), "reason": dice.choice(("", "failed"))}
             rows[n] = made(n, priority=dice.randrange(3), group=dice.choice(("", "g", "h")), key=f"k{n}", **delay)
             index.add(rows[n], now_ms)
         again = QueueIndex(rows, now_ms)
         again.release(now_ms)
+        assert_delayed_groups(index, now_ms)
+        assert_delayed_groups(again, now_ms)
+        assert index.failed == {item.id for item in rows.values() if item.reason}
         assert (counts(index), index.first(99), index.next_ms, index.keys) == (
             counts(again),
             again.first(99),
