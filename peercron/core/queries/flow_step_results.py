@@ -14,7 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, RESULT_DROPPED, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import JoinSlot
+from peercron.core.model.joins import LIST_NOT_KEPT, JoinSlot
 from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
@@ -23,7 +23,7 @@ from peercron.core.portable_text import without_deep_parts
 from peercron.core.queries.admission import done_by
 from peercron.core.queries.job_keys import last_key
 from peercron.core.queries.jobs_of_flow import steps_behind
-from peercron.core.queries.joins import find_join_slot, is_join, results_of_join_slot
+from peercron.core.queries.joins import find_join_slot, is_join, replaced_list, results_of_join_slot
 from peercron.core.queries.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import has_outcome, slot_ms_of, unpack_run
 from peercron.core.queries.runs import find_run, last_ended_run, packed_since
@@ -194,7 +194,7 @@ def _add_join_slot(results: EarlierResults, state: ClusterState, join_uid: str, 
     """Add the results of the flows before a join."""
     for key, result in results_of_join_slot(state, join_uid, join_slot.slot_ms).items():
         if result:
-            results.found[key] = result
+            _add_before_join(results, key, result)
         else:
             why = f"the results before a join are limited to {RESULTS_PER_FLOW_BYTES_MAX} bytes"
             results.missing.append(f"the result of {results.name(key)} was dropped: {why}")
@@ -208,16 +208,17 @@ def _add_join_slot(results: EarlierResults, state: ClusterState, join_uid: str, 
 
 
 def _keep_list(results: EarlierResults, state: ClusterState, key: str, join: Run | None) -> None:
-    """If the job `key` was repeated after a join took its list, go back to the result to which the parts belong."""
-    source_id = join.list_source[0] if join is not None and join.list_source else ""
-    if source_id == results.run_ids.get(key) or source_id.partition("/")[0] != state.job_uids.get(key):
-        return
-    results.run_ids[key] = source_id
-    if (source := find_run(state, source_id)) is not None:
-        results.found[key] = result_of_run(source)
-    else:
+    if replaced := replaced_list(state, key, join):
+        results.run_ids[key], result = replaced
+        _add_before_join(results, key, result)
+
+
+def _add_before_join(results: EarlierResults, key: str, result: str) -> None:
+    if result == LIST_NOT_KEPT:
         results.found.pop(key, None)
         results.missing.append(f"{results.name(key)} was repeated, and the list of the parts is no longer kept")
+    else:
+        results.found[key] = result
 
 
 def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> dict[str, Step] | None:

@@ -10,10 +10,10 @@ from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.jobs import Job
-from peercron.core.model.joins import JoinSlot, UpstreamEnd
+from peercron.core.model.joins import LIST_NOT_KEPT, JoinSlot, UpstreamEnd
 from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Require
-from peercron.core.model.runs import LedgerEntry, RunState
+from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.queries.admission import passes_force_on
 from peercron.core.queries.jobs_of_flow import first_job
@@ -84,7 +84,9 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
     step = steps[key]
     results = results_of_join_slot(state, flow.job_uid, flow.slot_ms)
     if results and flow.job_key in steps and (first := state.jobs.get(flow.job_uid)) and first.definition.for_each:
-        _keep_list(results, state, first.definition.for_each.step, steps[flow.job_key].run_id)
+        listing = first.definition.for_each.step
+        if replaced := replaced_list(state, listing, find_run(state, steps[flow.job_key].run_id)):
+            _, results[listing] = replaced
     results |= {earlier: each.result for earlier, each in steps.items() if each.result}
     return UpstreamEnd(
         job_key=key,
@@ -104,18 +106,18 @@ def end_of_step(state: ClusterState, flow: Flow, steps: dict[str, Step], key: st
     )
 
 
-def _keep_list(results: dict[str, str], state: ClusterState, key: str, join_id: str) -> None:
-    """Replace the result of the job `key`, which may have been repeated, by the one that a join's parts belong to."""
-    join = find_run(state, join_id)
+def replaced_list(state: ClusterState, key: str, join: Run | None) -> tuple[str, str] | None:
+    """If the job `key` was repeated after a join took its list, return the run and the result that its parts are of.
+
+    The result is LIST_NOT_KEPT if that run is no longer kept. None: the join's slot still has that result.
+    """
     if join is None or not join.list_source or join.list_source[0].partition("/")[0] != state.job_uids.get(key):
-        return
-    join_slot = find_join_slot(state, join.job_uid, join.slot_ms)
-    if join_slot is not None and any(end.run_id == join.list_source[0] for end in join_slot.ends):
-        return
-    if (source := find_run(state, join.list_source[0])) is not None:
-        results[key] = result_of_run(source)
-    else:
-        results.pop(key, None)
+        return None
+    source_id, join_slot = join.list_source[0], find_join_slot(state, join.job_uid, join.slot_ms)
+    if join_slot is not None and any(end.run_id == source_id for end in join_slot.ends):
+        return None
+    source = find_run(state, source_id)
+    return source_id, LIST_NOT_KEPT if source is None else result_of_run(source)
 
 
 def is_unscheduled(state: ClusterState, key: str, first_id: str, slot_ms: int, created_ms: int) -> bool:

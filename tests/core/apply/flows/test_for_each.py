@@ -17,6 +17,7 @@ from peercron.core.model.policies import Concurrency, Guarantee, MaxFailures, Ov
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
+from peercron.core.queries.flow_step_results import earlier_results
 from peercron.core.reasons import code_of, words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.apply.flows.part_cluster import CONVERT, FILES, SLOT, PartCluster, converted
@@ -262,6 +263,8 @@ def test_a_second_join_never_gets_the_parts_beside_a_newer_list(repetitions, lis
     assert cluster.converts() == ABC
     cluster.ends("stock")
     assert json.loads(cluster.spec(cluster.last("sum")).results).get("list") == listed
+    told = ["list was repeated, and the list of the parts is no longer kept"]
+    assert earlier_results(cluster.state, cluster.last("sum")).missing == ([] if listed else told)
 
 
 def test_a_join_has_parts_and_is_repaired():
