@@ -321,7 +321,7 @@ def _next_shards(state: ClusterState, run: Run) -> set[str]:
     rolls = run.definition is not None and (
         run.definition.max_failures is not None or run.definition.has_numbered_shards or run.definition.workers
     )
-    if run.elements and run.id in state.shard_counts:  # parts that wait for a lock of their own fill no window
+    if run.elements and run.definition.lock_per:  # parts that wait for a lock of their own fill no window
         return set(queued) & {each.id for each in live if each.shard < state.shard_counts[run.id].next}
     if rolls and run.definition.concurrency.per_job:
         return set(queued) & {each.id for each in live[: run.definition.concurrency.per_job]}
