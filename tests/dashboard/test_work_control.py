@@ -113,13 +113,15 @@ async def test_home_counts_failed_parts_and_a_failure_is_not_over_while_its_item
 async def test_a_rate_is_set_and_removed(cluster, page):
     cluster.request("PUT", "/v1/pools/db", {"size": 2})
     await go(page, "#/pools", "Settings")
-    for typed, rate in (("14/s", "14/s"), (" ", None)):
+    for typed, rate, size in (("14/s", "14/s", 3), (" ", None, 4)):
         await page.click("tbody tr:last-child button", "Edit")
         await page.fill("[name=rate]", typed)
+        cluster.request("PUT", "/v1/pools/db", {"size": size})  # while the dialog is open
         await inspect(page, "pools")
         await confirm(page, "Save")
         await page.says("tbody tr:last-child", rate or "None")
-        assert cluster.request("GET", "/v1/pools/db").get("rate") == rate
+        pool = cluster.request("GET", "/v1/pools/db")
+        assert (pool.get("rate"), pool["size"]) == (rate, size)
 
 
 async def test_the_editor_changes_the_keys(cluster, page):

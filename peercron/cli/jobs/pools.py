@@ -12,7 +12,6 @@ from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, print_record
 from peercron.client.request_encoding import checked_name
-from peercron.errors import PeercronError, Refused
 
 if TYPE_CHECKING:
     from peercron.formats.api.pools_and_calendars import Pool
@@ -52,19 +51,8 @@ def set_pool(name: str, size: int | None, rate: str | None) -> None:
 
     if size is None and rate is None:
         raise click.UsageError("nothing to set: give SIZE, --rate, or both")
-    size = _present_size(name) if size is None else size
     options, body = options_of(), api.PoolBody(size, rate)
-    with upgrade_advice({"pools": [{"name": name, "size": size, "rate": rate}]}):
+    with upgrade_advice({"pools": [{"name": name, "size": size or 0, "rate": rate}]}):
         row = options.call(api.PUT_POOL, body, {"name": checked_name("pool", name)})
     limit = f", rate {row['rate']}" if "rate" in row else ""
     print_record(options, row, [("pool", f"{name}: {row['used']} of {row['size']} used{limit}")])
-
-
-def _present_size(name: str) -> int:
-    try:
-        row: Pool = options_of().get(f"/v1/pools/{checked_name('pool', name)}")
-    except PeercronError as error:
-        if error.code != "not_found":
-            raise
-        raise Refused("not_found", f"pool {name} does not exist; to create it, give its SIZE") from None
-    return row["size"]

@@ -23,13 +23,16 @@ def set_pool(state: ClusterState, command: SetPool) -> Verdict:
     exists = command.name in state.pools
     if refused := refusal_of_existence(state, "pool", command.name, if_exists=command.if_exists, exists=exists):
         return refused
+    if command.keeps_size and not exists:
+        return refuse(state.index, Refusal.NOT_FOUND, "pool_needs_size", command.name)
+    size = state.pools[command.name] if command.keeps_size else command.size
     rate = None if command.rate == NO_RATE else command.rate or state.pool_rates.get(command.name)
-    if problem := flaw_of_size(command.size) or flaw_of_rate(rate):
+    if problem := flaw_of_size(size) or flaw_of_rate(rate):
         return Refused(state.index, Refusal.INVALID, problem)
     if command.name not in state.pools and len(state.pools) >= POOLS_MAX:
         return refuse(state.index, Refusal.LIMIT, "too_many_pools", POOLS_MAX)
-    store_pool(state, command.name, command.size, rate)
-    return Done(state.index, command.size)
+    store_pool(state, command.name, size, rate)
+    return Done(state.index, size)
 
 
 def store_pool(state: ClusterState, name: str, size: int, rate: Rate | None) -> None:

@@ -20,6 +20,8 @@ class SetPool(Command):
     if_exists: bool | None = since(4, default=None)
     #: None: the pool keeps its rate. NO_RATE removes it.
     rate: Rate | None = since(6, default=None)
+    #: True: the pool must exist, and `size` is ignored.
+    keeps_size: bool = since(6, default=False)
 
 
 @command("delete_pool", since=2)

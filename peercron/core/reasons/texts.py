@@ -504,6 +504,7 @@ TEXTS: Final[dict[str, str]] = {
     "rate_range": "rate: must be 1 to {0} starts, in a period of 1ms to 1d",
     "too_many_pools": "the cluster has {0} pools, which is the limit",
     "no_pool": "there is no pool {0}",
+    "pool_needs_size": "there is no pool {0}; to create it, give its size too",
     "pool_in_use": "pool {1} is used by job {0}; edit the job first",
     "token_exists": "a token with the name {0} or with this secret exists already",
     "first_token_admin": "scopes: the first token must have the scope admin, or nobody could create another token",

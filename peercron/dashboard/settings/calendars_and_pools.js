@@ -139,10 +139,11 @@ function editPool(pool) {
     ],
     verb: "Save",
     async submit({ name = pool?.name ?? "", size, rate }) {
-      // An untouched rate is not sent: somebody may have changed it, and an older node would refuse the field.
+      // An untouched field is not sent: somebody may have changed it, and an older node would refuse a rate.
       const change = rate.trim() === (pool?.rate ?? "") ? {} : { rate: rate.trim() || "none" };
-      const saved = await write(`/v1/pools/${part(name)}`, { size: Number(size), ...change }, pool ? REPLACE : CREATE);
-      return `The pool ${name} has the size ${size}${saved.rate ? ` and the rate ${saved.rate}` : ""}`;
+      const body = change.rate && Number(size) === pool?.size ? change : { size: Number(size), ...change };
+      const saved = await write(`/v1/pools/${part(name)}`, body, pool ? REPLACE : CREATE);
+      return `The pool ${name} has the size ${saved.size}${saved.rate ? ` and the rate ${saved.rate}` : ""}`;
     },
   });
 }

@@ -11,6 +11,7 @@ from peercron.core.schedule.calendars import WEEKDAYS
 from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import DATE, MONTH_DAY, Count, JsonObject, must_be, parsed_by
 
+SIZE_FORM: Final = f"a whole number from 0 (nothing runs) to {POOL_SIZE_MAX}"
 _Size = Annotated[int, Meta(ge=0, le=POOL_SIZE_MAX, description="0: nothing runs")]
 _Rate = Annotated[str, Meta(pattern="^(none|[0-9]{1,5}/[0-9a-z.]+)$", examples=["14/s"])]
 _Day = Annotated[str, Meta(pattern=rf"^({DATE}(\.\.{DATE})?|{MONTH_DAY}|{'|'.join(WEEKDAYS)})$")]
@@ -40,10 +41,11 @@ def _checked_rate(given: object) -> str:
 class PoolBody(JsonObject, omit_defaults=True):
     """How many attempts of the pool's jobs may run at the same time, and how many may start in any period.
 
+    size: required without `rate`; missing: the pool must exist, and keeps its size
     rate: like 14/s or 100/15m; none: remove the rate; missing: the pool keeps its rate
     """
 
-    size: Annotated[_Size, must_be(f"a whole number from 0 (nothing runs) to {POOL_SIZE_MAX}", _is_size)]
+    size: Annotated[_Size, must_be(SIZE_FORM, _is_size)] | None = None
     rate: Annotated[_Rate, parsed_by(_checked_rate)] | None = None
 
 

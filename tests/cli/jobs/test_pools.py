@@ -59,7 +59,7 @@ def test_an_overlap_that_concerns_the_other_values_of_a_lock_is_noted(shell: She
 
 def test_only_a_new_pool_needs_a_size(shell: Shell) -> None:
     unknown = shell("pool", "set", "bank", "--rate", "2/s")
-    assert (unknown.exit_code, "SIZE" in unknown.output, shell.json("pool", "list")) == (3, True, [])
+    assert (unknown.exit_code, "give its size" in unknown.output, shell.json("pool", "list")) == (3, True, [])
     shell.ok("pool", "set", "bank", "7")
     assert shell.ok("pool", "set", "bank", "--rate", "2/s") == "pool  bank: 0 of 7 used, rate 2/s\n"
     assert shell("pool", "set", "bank").exit_code == 2

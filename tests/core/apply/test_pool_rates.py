@@ -6,7 +6,9 @@ import copy
 
 import pytest
 
+from peercron.core.apply import apply
 from peercron.core.apply.snapshot_restore import adopt
+from peercron.core.command_result import Refusal
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.model.policies import Guarantee, Retry
@@ -22,6 +24,7 @@ from tests.core.builders import (
     SECOND,
     cluster,
     complaint,
+    done,
     finished,
     started,
 )
@@ -175,3 +178,11 @@ def test_a_rate_is_written_as_it_is_read(text):
 def test_a_rate_in_another_notation_is_translated_in_its_refusal(text, meant):
     with pytest.raises(ValueError, match=f'; write "{meant}"$' if meant else '200ms"$'):
         parse_rate(text)
+
+
+def test_a_new_rate_keeps_the_size_that_the_pool_has_when_it_is_applied():
+    state, command = cluster("a"), SetPool("api", 0, rate=parse_rate("2/s"), keeps_size=True)
+    assert (apply(state, command, state.now_ms).code, state.pools) == (Refusal.NOT_FOUND, {})
+    done(state, SetPool("api", 7))
+    done(state, command)
+    assert (state.pools, state.pool_rates) == ({"api": 7}, {"api": command.rate})

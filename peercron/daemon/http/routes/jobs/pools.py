@@ -15,7 +15,7 @@ from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
-from peercron.errors import Refused
+from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import pools_and_calendars as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.views.waiting_runs import items_before_pool
@@ -52,8 +52,10 @@ async def get_pool(request: web.Request, _: NoQuery) -> api.Pool:
 async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
     """Create a pool, or change its size or rate."""
     name = request.match_info["name"]
+    if body.size is None and body.rate is None:
+        raise ConfigError([Problem("size", f"must be {api.SIZE_FORM}")])
     rate = None if body.rate is None else parse_rate(body.rate)
-    command = SetPool(name, body.size, expected_existence(request, "pool"), rate)
+    command = SetPool(name, body.size or 0, expected_existence(request, "pool"), rate, keeps_size=body.size is None)
     if rate is not None:
         refuse_newer_keys(await fresh_state(request), command)
     await commit(request, command)

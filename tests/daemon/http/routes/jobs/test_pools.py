@@ -25,3 +25,12 @@ async def test_the_size_of_a_pool_must_be_a_whole_number(site: Site) -> None:
     for size in (None, "1", 1.5, True, -1, 1 << 64, -(10**30)):
         answer = await site.ask("PUT", "/v1/pools/db", {"size": size})
         assert (answer.status, answer.json["errors"][0]["path"]) == (422, "size")
+
+
+async def test_a_rate_alone_neither_resizes_a_pool_nor_creates_one(site: Site) -> None:
+    assert (await site.ask("PUT", "/v1/pools/db", {"rate": "2/s"})).status == 404
+    await site.ask("PUT", "/v1/pools/db", {"size": 7})
+    row = (await site.ask("PUT", "/v1/pools/db", {"rate": "2/s"})).json
+    assert (row["size"], row["rate"]) == (7, "2/s")
+    answer = await site.ask("PUT", "/v1/pools/db", {})
+    assert (answer.status, answer.json["errors"][0]["path"]) == (422, "size")
