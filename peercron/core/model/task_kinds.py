@@ -6,9 +6,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from peercron.core.model.containers import Container
-from peercron.core.stored_format import since, tagged
+from peercron.core.stored_format import since, tagged, values_since
 
 
+@values_since(secret=6)
 class SecretSource(StrEnum):
     """Where the node finds the value of an environment variable."""
 
@@ -16,6 +17,8 @@ class SecretSource(StrEnum):
     FILE = "file"
     ENV = "env"
     CREDENTIAL = "credential"
+    #: A stored secret of the job's namespace; see `model.secrets`.
+    SECRET = "secret"  # noqa: S105
 
 
 @dataclass(frozen=True, slots=True)
