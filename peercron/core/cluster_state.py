@@ -27,6 +27,7 @@ from peercron.core.model.leases import Lease
 from peercron.core.model.locks import Grant, Lock, Waiter
 from peercron.core.model.members import Invitation, Member, Recovery, Seat
 from peercron.core.model.message_queues import Delivery, Item, Queue, QueueIndex
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.placement_history import Incumbent, Place, Wellness
 from peercron.core.model.pool_queues import PoolIndex, Rank
 from peercron.core.model.rates import Rate
@@ -343,6 +344,8 @@ class ClusterState:
     pool_grants: dict[str, dict[str, int]] = since(6, default_factory=dict)
     #: Pool -> run id -> rank, in order of arrival (absent: no run needs a place). See `queries.pool_queues`.
     pool_ranks: dict[str, dict[str, Rank]] = since(6, default_factory=dict)
+    #: Name -> settings of a team's namespace. Each change replaces the dict, so readers can cache by its identity.
+    namespaces: dict[str, Namespace] = since(6, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

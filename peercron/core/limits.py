@@ -183,6 +183,13 @@ POOL_RUNS_COMPARED_MAX = 256
 #: Maximum number of access tokens, and the longest lifetime (ten years) of a token that expires.
 TOKENS_MAX = 1_000
 TOKEN_MS_MAX = 3_660 * 24 * 3_600_000
+#: Maximum number of namespaces with settings, and of the worker groups, pools, channels and proxy groups of each.
+NAMESPACES_MAX = 1_000
+NAMESPACE_ENTRIES_MAX = 100
+#: Maximum length of the name of a group that a sign-in proxy sends.
+PROXY_GROUP_LENGTH_MAX = 256
+#: Maximum number of scopes like jobs@shop in one token.
+CONFINED_SCOPES_MAX = 400
 #: Maximum number of upstream jobs (AFTER_MAX) and of downstream jobs (FOLLOWERS_MAX) that one job can have.
 AFTER_MAX = 64
 FOLLOWERS_MAX = 1_000

@@ -95,19 +95,19 @@ from peercron.daemon.http.endpoints import serves_response  # noqa: E402
 from peercron.daemon.http.request_parameters import fresh_state, node_of  # noqa: E402
 from peercron.daemon.http.response import json_response  # noqa: E402
 from peercron.daemon.http.routes.monitoring import status  # noqa: E402
-from peercron.formats.api.endpoint import Endpoint, NoQuery, NotJson, Reads  # noqa: E402
+from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, NotJson, Reads  # noqa: E402
 from peercron.node import early_snapshots  # noqa: E402
 from peercron.node import node as nodes  # noqa: E402
 from peercron.node.injected_dependencies import NodeDependencies  # noqa: E402
 
 
-@serves_response(Endpoint[NoQuery, NotJson]("put_touch", "POST", "/v1/touched/{key}", Scope.DATA))
+@serves_response(Endpoint[NoQuery, NotJson]("put_touch", "POST", "/v1/touched/{key}", Scope.DATA, Access.CLUSTER))
 async def put_touch(request: web.Request, _: NoQuery) -> web.Response:
     done = await node_of(request).propose(Touch(request.match_info["key"]), 5.0)  # type: ignore[arg-type]
     return json_response({"index": done.index})
 
 
-@serves_response(Endpoint[NoQuery, NotJson]("prefer", "POST", "/v1/preferred/{name}", Scope.RUN))
+@serves_response(Endpoint[NoQuery, NotJson]("prefer", "POST", "/v1/preferred/{name}", Scope.RUN, Access.CLUSTER))
 async def prefer(request: web.Request, _: NoQuery) -> web.Response:
     """Set the `preference` of a job: the field that only the next version knows."""
     node = node_of(request)
@@ -121,7 +121,9 @@ def describe(*known: Any) -> MemberInfo:
     return dataclasses.replace(_describe(*known), zone="north")  # type: ignore[return-value]
 
 
-@serves_response(Endpoint[NoQuery, NotJson]("touched", "GET", "/v1/touched", Scope.READ, reads=Reads.ONCE))
+@serves_response(
+    Endpoint[NoQuery, NotJson]("touched", "GET", "/v1/touched", Scope.READ, Access.CLUSTER, reads=Reads.ONCE)
+)
 async def touched(request: web.Request, _: NoQuery) -> web.Response:
     found: Any = await fresh_state(request)
     preferences = {job.key: job.definition.preference for job in found.jobs.values()}

@@ -35,6 +35,7 @@ from peercron.core.apply import (  # noqa: F401
     merged_histories,
     message_queues,
     moved_calls,
+    namespaces,
     placement_history,
     placements,
     pools,

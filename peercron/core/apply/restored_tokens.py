@@ -7,7 +7,8 @@ from typing import Final
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import NAME_LENGTH_MAX, REMOVED_KEPT, TOKENS_MAX
+from peercron.core.limits import NAME_LENGTH_MAX, NAMESPACES_MAX, REMOVED_KEPT, TOKENS_MAX
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.tokens import FIRST_TOKEN, Token
 from peercron.core.row_copies import replace
 
@@ -34,6 +35,14 @@ def tokens_after_restore(state: ClusterState, snapshot: ClusterState) -> dict[by
             names.add(name)
             tokens[digest] = replace(token, name=name)
     return tokens
+
+
+def namespaces_after_restore(state: ClusterState, snapshot: ClusterState) -> dict[str, Namespace]:
+    """Return the rows of the namespaces after the restore. Like tokens, no right that was withdrawn comes back."""
+    if _may_be_own(state, snapshot) or ((state.tokens or state.namespaces) and not _is_new(state)):
+        return state.namespaces
+    added = [(name, row) for name, row in snapshot.namespaces.items() if name not in state.namespaces]
+    return state.namespaces | dict(added[: NAMESPACES_MAX - len(state.namespaces)])
 
 
 def _may_be_own(state: ClusterState, snapshot: ClusterState) -> bool:

@@ -34,7 +34,7 @@ from peercron.core.apply.old_cluster_nodes import (
 from peercron.core.apply.pool_queues import rank_waiting_runs
 from peercron.core.apply.pool_rates import keep_starts
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
-from peercron.core.apply.restored_tokens import tokens_after_restore
+from peercron.core.apply.restored_tokens import namespaces_after_restore, tokens_after_restore
 from peercron.core.apply.runs import advance, cancel
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -73,7 +73,7 @@ KEPT: Final = GROWING | frozenset({
     "staged_files",  # Job files that their senders may still be uploading.
     "health", "edges",  # The results of health checks and probes; a restore clears them.
     "watch_revision",  # The last change of the health checks and probes.
-    "tokens",  # Access tokens. `restored_tokens` says when those of the snapshot are restored.
+    "tokens", "namespaces",  # Rights. `restored_tokens` says when those of the snapshot are restored.
 })  # fmt: skip
 DIGEST_BYTES: Final = 32
 LOST: Final = coded("restored_over")
@@ -183,7 +183,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     Each job continues at its cursor in the snapshot, so its misfire policy decides about the slots since the snapshot.
     All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
-    tokens = tokens_after_restore(state, restored)
+    tokens, namespaces = tokens_after_restore(state, restored), namespaces_after_restore(state, restored)
     is_older = restored.level not in rules.REPAIRS and state.level in rules.REPAIRS
     lacks_ranks = restored.level not in rules.POOL_ORDER and state.level in rules.POOL_ORDER
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}
@@ -193,7 +193,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     inherited = {token: state.restored_attempts[token] for token in inherited_tokens(state)}
     for name in KEPT - GROWING:
         setattr(restored, name, getattr(state, name))
-    restored.tokens, restored.restored_attempts = tokens, {}
+    restored.tokens, restored.namespaces, restored.restored_attempts = tokens, namespaces, {}
     remember_names(restored, names)
     restored.stage, restored.staged, restored.health, restored.edges = None, {}, {}, {}
     restored.now_ms = max(state.now_ms, restored.now_ms)

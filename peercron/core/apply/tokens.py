@@ -8,10 +8,11 @@ from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.limits import NAME_LENGTH_MAX, TOKEN_MS_MAX, TOKENS_MAX
+from peercron.core.limits import CONFINED_SCOPES_MAX, NAME_LENGTH_MAX, TOKEN_MS_MAX, TOKENS_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, Scope, Token
 from peercron.core.names import is_valid_name
 from peercron.core.reasons import coded
+from peercron.core.validation.namespaces import flaw_of_confined_scopes
 
 
 @applies(CreateToken)
@@ -31,10 +32,10 @@ def create_token(state: ClusterState, command: CreateToken) -> Verdict:
         del state.tokens[digest]
     scopes = tuple([scope for scope in Scope if scope in command.scopes])
     expires_ms = state.now_ms + command.ttl_ms if command.ttl_ms else 0
-    state.tokens[command.digest] = Token(
-        command.name, scopes, state.now_ms, expires_ms, command.group, command.namespace
+    state.tokens[command.digest] = token = Token(
+        command.name, scopes, state.now_ms, expires_ms, command.group, command.namespace, command.confined
     )
-    state.record_event("token", "created", command.name, scopes=",".join(scopes))
+    state.record_event("token", "created", command.name, scopes=",".join(token.scope_texts))
     return Done(state.index, command.name)
 
 
@@ -59,9 +60,9 @@ def _flaw(command: CreateToken) -> str:
         return coded("invalid_resource_name", command.name)
     if len(command.digest) != DIGEST_BYTES:
         return coded("token_digest", DIGEST_BYTES)
-    if not command.scopes:
+    if not command.scopes and not command.confined:
         return coded("token_scopes", ", ".join([scope for scope in Scope if scope is not Scope.WORKER]))
-    if Scope.WORKER in command.scopes and set(command.scopes) != {Scope.WORKER}:
+    if Scope.WORKER in command.scopes and (set(command.scopes) != {Scope.WORKER} or command.confined):
         return coded("worker_scope_alone")
     if (Scope.WORKER in command.scopes) != bool(command.group):
         return coded("worker_scope_group")
@@ -73,7 +74,9 @@ def _flaw(command: CreateToken) -> str:
         return coded("worker_scope_namespace")
     if not 0 <= command.ttl_ms <= TOKEN_MS_MAX:
         return coded("token_lifetime", TOKEN_MS_MAX // 86400000)
-    return ""
+    if len(command.confined) > CONFINED_SCOPES_MAX:
+        return coded("confined_scopes_max", CONFINED_SCOPES_MAX)
+    return flaw_of_confined_scopes(command.confined)
 
 
 def _digest_of(state: ClusterState, name: str) -> bytes | None:

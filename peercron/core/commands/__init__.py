@@ -23,6 +23,7 @@ from peercron.core.commands import (  # noqa: F401
     members,
     merged_histories,
     message_queues,
+    namespaces,
     pools,
     rewinds,
     runs,

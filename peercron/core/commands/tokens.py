@@ -28,6 +28,7 @@ class CreateToken(Command):
     #: See `Token`.
     group: str = since(4, default="")
     namespace: str = since(4, default="")
+    confined: tuple[tuple[Scope, str], ...] = since(6, default=())
 
 
 @command("revoke_token", since=2)

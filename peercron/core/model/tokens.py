@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from peercron.core.names import is_valid_name
 from peercron.core.stored_format import since, values_since
 
 #: Length of a SHA-256 hash. Tokens are long and random, so this fast hash is safe for them.
@@ -31,7 +32,7 @@ class Scope(StrEnum):
 SCOPE_DESCRIPTIONS: Final[dict[Scope, str]] = {
     Scope.READ: "read everything, and save snapshots",
     Scope.DATA: "use the shared state, locks, queues and client sessions, and emit events",
-    Scope.RUN: "run, cancel, retry, backfill, fail back, pause and resume existing jobs",
+    Scope.RUN: "run, cancel, retry, backfill, fail back, pause, resume and silence existing jobs",
     Scope.JOBS: "define calendars, pools and jobs, which can run any command on the nodes",
     Scope.ADMIN: "do everything, including managing members and tokens, restoring snapshots and pausing the cluster",
     Scope.WORKER: "add workers to one group; with a namespace, also act as the application there",
@@ -45,6 +46,9 @@ INCLUDED_SCOPES: Final[dict[Scope, frozenset[Scope]]] = {
     Scope.ADMIN: frozenset(Scope) - {Scope.WORKER},
     Scope.WORKER: frozenset({Scope.WORKER}),
 }
+#: The scopes that can be given in one namespace, as in jobs@shop.
+NAMESPACE_SCOPES: Final = (Scope.READ, Scope.DATA, Scope.RUN, Scope.JOBS)
+SCOPES_FORM: Final = f"{', '.join(Scope)}; the first four can end in @NAMESPACE"
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +63,13 @@ class Token:
     #: With scope worker: the namespace of an application. The token can also use the data there, and define and claim
     #: Python jobs there that run on its group. Empty: the token only adds workers.
     namespace: str = since(4, default="")
+    #: Pairs of (scope, namespace). They must stay out of `scopes` and `namespace`, where older releases would take them
+    #: for greater rights.
+    confined: tuple[tuple[Scope, str], ...] = since(6, default=())
+
+    @property
+    def scope_texts(self) -> list[str]:
+        return [*self.scopes, *(scope_text(*pair) for pair in self.confined)]
 
     def alive(self, now_ms: int) -> bool:
         return not self.expires_ms or now_ms < self.expires_ms
@@ -81,6 +92,25 @@ def allowed(scopes: Iterable[Scope]) -> frozenset[Scope]:
     ['data', 'read', 'run']
     """
     return frozenset().union(*map(INCLUDED_SCOPES.__getitem__, scopes))
+
+
+def scope_text(scope: Scope, namespace: str = "") -> str:
+    """Return a scope as users write it. Without a namespace, it holds in the whole cluster."""
+    return f"{scope}@{namespace}" if namespace else str(scope)
+
+
+def parse_scopes(texts: Iterable[str]) -> tuple[tuple[Scope, ...], tuple[tuple[Scope, str], ...]]:
+    """Return the scopes for the whole cluster, and the pairs of (scope, namespace). Raises ValueError.
+
+    >>> parse_scopes(["read", "jobs@shop"]) == ((Scope.READ,), ((Scope.JOBS, "shop"),))
+    True
+    """
+    parts = [text.partition("@") for text in dict.fromkeys(texts)]
+    for scope, mark, namespace in parts:
+        if scope not in (NAMESPACE_SCOPES if mark else tuple(Scope)) or (mark and not is_valid_name(namespace)):
+            raise ValueError(f"{scope + mark + namespace!r:.80}: must be one of {SCOPES_FORM}")
+    confined = tuple((Scope(scope), namespace) for scope, mark, namespace in parts if mark)
+    return tuple(Scope(scope) for scope, mark, _ in parts if not mark), confined
 
 
 assert SCOPE_DESCRIPTIONS.keys() == INCLUDED_SCOPES.keys() == set(Scope)

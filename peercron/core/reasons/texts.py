@@ -514,6 +514,12 @@ TEXTS: Final[dict[str, str]] = {
     "token_digest": "digest: must be a SHA-256 hash, which has {0} bytes",
     "token_scopes": "scopes: must be one or more of {0}",
     "token_lifetime": "expires: must be at most {0} days",
+    "confined_scopes_max": "scopes: must name at most {0} scopes in a namespace",
+    "namespace_scopes": "{0}: the scopes in a namespace must be one or more of {1}",
+    "namespace_entries": "{0}: must have at most {1} entries, each of them once",
+    "proxy_group": "allow: a group must be 1 to {0} printable characters, without a comma or a space at its ends; not {1!r}",
+    "no_namespace": "namespace {0} has no settings; an administrator creates them with `peercron namespace set {0}`",
+    "namespace_in_use": "namespace {0} still has jobs, such as {1}; delete or move them first",
     "no_token": "there is no token {0}",
     # Events, payloads of webhooks, and the causes of runs.
     "cause_condition": "the condition became true when key {0}/{1} changed at revision {2}",

@@ -9,20 +9,27 @@ read is checked again after the read barrier, against the newest tokens.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 from weakref import WeakKeyDictionary
 
 from aiohttp import web
 
-from peercron.core.model.tokens import KnownTokens, Scope, allowed
+from peercron.core.access import ALL_RIGHTS, Rights, rights_from
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.task_kinds import HttpTask
+from peercron.core.model.tokens import KnownTokens, Scope
 from peercron.core.placement.shard_actions import holder_of
 from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.reverse_proxies import PROXY_USER, ProxyUser
-from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun, check_route, worker_run
+from peercron.daemon.http.rights import CALLER, GET_A_TOKEN, RIGHTS, rights_of, visible_namespaces
+from peercron.daemon.http.route_access import check_access
+from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN, WorkerRun, check_route, worker_run
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
+from peercron.formats.api import snapshots
 from peercron.formats.api.credentials import (
     attempt_of_credential,
     digest_of,
@@ -38,16 +45,12 @@ from peercron.views.json_rows import instant
 
 #: The scope that a request needs. Not set if the route needs none. Some handlers set it later, by calling `authorize`.
 REQUIRED_SCOPE: web.RequestKey[Scope] = web.RequestKey("required_scope", Scope)
-#: Scopes of the PEERCRON_TOKEN of a running attempt. With this token the attempt can also save its checkpoint, and
+#: Rights of the PEERCRON_TOKEN of a running attempt. With this token the attempt can also save its checkpoint, and
 #: acquire locks that end with the attempt.
-RUN_SCOPES: Final = allowed((Scope.DATA,))
-#: Scopes of a worker token with a namespace. `worker_runs.check_route` allows only a few of their routes.
-APPLICATION_SCOPES: Final = frozenset({*RUN_SCOPES, Scope.JOBS})
-ALL_SCOPES: Final = allowed((Scope.ADMIN,))
-#: Sender of the request, for the audit log: a token, a user, root, a run or a webhook. Not set: the sender is unknown,
-#: because it did not have to identify itself.
-CALLER: web.RequestKey[str] = web.RequestKey("caller", str)
-GET_A_TOKEN: Final = "ask an administrator of the cluster for a token (peercron token create)"
+RUN_RIGHTS: Final = rights_from([Scope.DATA])
+#: A node that asks another one for a confined user sends that user's namespaces in this header, separated by commas.
+#: The root credential is then signed together with them, so a node that ignores the header refuses the request.
+NAMESPACES_HEADER: Final = "Peercron-Namespaces"
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 #: A node that has just started may not know yet that the cluster has tokens. So it catches up with the cluster before
 #: it accepts its first write request. It tries at most CATCH_UP_TRIES times, and each try takes at most CATCH_UP_S.
@@ -101,12 +104,14 @@ class AttemptEnded(Refused):
 
 @as_struct
 class Caller:
-    """The sender of a request: a name for messages, and its scopes."""
+    """The sender of a request: a name for messages, and its rights."""
 
     name: str
-    scopes: frozenset[Scope]
+    rights: Rights
     #: Further limits, if the sender is a run on a worker.
     on_worker: WorkerRun | None = None
+    #: True: the sender has the token of an HTTP job, so it may be any service that the job calls.
+    is_called_service: bool = False
 
 
 async def authorize(request: web.Request, scope: Scope) -> None:
@@ -179,24 +184,23 @@ def authorize_again(request: web.Request) -> None:
     if scope is None:
         return
     if (user := _proxy_user(request)) is not None:
-        request[CALLER] = f"user {user.name}"
-        if scope not in user.scopes:
-            has = f"user {user.name} has {', '.join(sorted(user.scopes)) or 'none'}"
-            advice = "ask an administrator of the cluster to give one of your groups this scope (--proxy-scopes)"
-            raise Refused("forbidden", f"permission denied: this request needs scope {scope}; {has}; {advice}")
-        return
-    if not known.required and not _is_stranger(request):
+        caller = Caller(f"user {user.name}", user.rights)
+    elif known.required or _is_stranger(request) or NAMESPACES_HEADER in request.headers:
+        caller = _caller(request, known)
+    else:
+        request[RIGHTS] = ALL_RIGHTS
         if (run_id := _run_of(request)) is not None:
             request[CALLER] = f"run {run_id}"
         return
-    caller = _caller(request, known)
-    request[CALLER] = caller.name
+    request[CALLER], request[RIGHTS] = caller.name, caller.rights
+    if caller.is_called_service and request.get(ENDPOINT) is snapshots.SAVE:
+        why = "the token of an HTTP job saves no snapshot, which needs an access token with scope read"
+        raise Refused("forbidden", f"permission denied: {why}; {GET_A_TOKEN}")
     if caller.on_worker is not None:
         request[WORKER_RUN] = caller.on_worker
         check_route(request, caller.on_worker)
-    if scope not in caller.scopes:
-        has = f"{caller.name} has {', '.join(sorted(caller.scopes))}"
-        raise Refused("forbidden", f"permission denied: this request needs scope {scope}; {has}; {GET_A_TOKEN}")
+    elif scope not in caller.rights.everywhere:
+        check_access(request, scope)
 
 
 def _is_stranger(request: web.Request) -> bool:
@@ -216,11 +220,8 @@ def _is_stranger(request: web.Request) -> bool:
 
 
 def scopes_of(request: web.Request) -> list[Scope]:
-    """Return the scopes of the request's sender. If the cluster has no access tokens, return all scopes."""
-    if (user := _proxy_user(request)) is not None:
-        return sorted(user.scopes)
-    known = node_of(request).access()
-    return sorted(_caller(request, known).scopes if known.required or _is_stranger(request) else ALL_SCOPES)
+    """Return the scopes that the request's sender has in the whole cluster."""
+    return sorted(rights_of(request).everywhere)
 
 
 def _proxy_user(request: web.Request) -> ProxyUser | None:
@@ -240,12 +241,22 @@ def forwarded_credentials(request: web.Request) -> dict[str, str]:
 
     That is the client's own token, so that the other node checks the permissions itself. The user of a proxy has no
     token, and the other node need not trust that proxy. So this node asks with the root credential. It does the same
-    for the user of its application, whom only this host's kernel knows.
+    for the user of its application, whom only this host's kernel knows. For a confined user, that credential only
+    reads the user's namespaces.
     """
     node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
     if _proxy_user(request) is None and (node.access().required or not node.settings.has_parent):
         return {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
-    return {"Authorization": f"Bearer {root_credential(node.credential_key, node.settings.cluster, now_ms)}"}
+    visible = visible_namespaces(request)
+    headers = {} if visible is None else {NAMESPACES_HEADER: ",".join(sorted(visible))}
+    credential = root_credential(node.credential_key, _signed_name(node, headers), now_ms)
+    return headers | {"Authorization": f"Bearer {credential}"}
+
+
+def _signed_name(node: NodePort, headers: Mapping[str, str]) -> str:
+    """Return the name for which a root credential with these headers is signed."""
+    namespaces = headers.get(NAMESPACES_HEADER)
+    return node.settings.cluster if namespaces is None else f"{node.settings.cluster}\0{namespaces!a}"
 
 
 def caller_of(request: web.Request) -> str:
@@ -261,9 +272,14 @@ def bearer_token(request: web.Request) -> str:
 
 
 def is_root(request: web.Request) -> bool:
-    """Return whether the request has a valid root credential."""
+    """Return whether the request has a valid root credential for the whole cluster."""
+    return NAMESPACES_HEADER not in request.headers and _is_signed_by_node(request)
+
+
+def _is_signed_by_node(request: web.Request) -> bool:
     node, shown, now_ms = node_of(request), bearer_token(request), request.app[CLOCK].wall_ms()
-    return any(is_root_credential(shown, key, node.settings.cluster, now_ms) for key in _accepted_keys(node))
+    name = _signed_name(node, request.headers)
+    return any(is_root_credential(shown, key, name, now_ms) for key in _accepted_keys(node))
 
 
 def _accepted_keys(node: NodePort) -> tuple[bytes, ...]:
@@ -295,10 +311,14 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
                 "unauthenticated", f"token {token.name} expired at {instant(token.expires_ms)}; {GET_A_TOKEN}"
             )
         if token.namespace:
-            return Caller(f"token {token.name}", APPLICATION_SCOPES, WorkerRun(token.namespace, (), token.group))
-        return Caller(f"token {token.name}", allowed(token.scopes))
+            rights = rights_from([], [(Scope.DATA, token.namespace), (Scope.JOBS, token.namespace)])
+            return Caller(f"token {token.name}", rights, WorkerRun(token.namespace, (), token.group))
+        return Caller(f"token {token.name}", rights_from(token.scopes, token.confined))
     if is_root(request):
-        return Caller("root", ALL_SCOPES)
+        return Caller("root", ALL_RIGHTS)
+    if NAMESPACES_HEADER in request.headers and _is_signed_by_node(request):
+        namespaces = filter(None, request.headers[NAMESPACES_HEADER].split(","))
+        return Caller("user of another node", rights_from([], [(Scope.READ, name) for name in namespaces]))
     if (attempt := _attempt_of(node, shown)) is not None:
         return _running_attempt(node, *attempt)
     reason = "it is mistyped or revoked, or was made for another cluster or with another secret"
@@ -326,7 +346,14 @@ def _running_attempt(node: NodePort, run_id: str, token: int) -> Caller:
             "stale_token", f"this attempt of run {run_id} has ended, so its credential is no longer valid"
         )
     _check_not_removed(node, run_id)
-    return Caller(f"run {run_id}", RUN_SCOPES, worker_run(node.state, run) if run is not None else None)
+    if (limits := worker_run(node.state, run_id)) is not None:
+        return Caller(f"run {run_id}", rights_from([], [(Scope.DATA, limits.namespace)]), limits)
+    return Caller(f"run {run_id}", RUN_RIGHTS, is_called_service=_may_be_http(node.state, run_id))
+
+
+def _may_be_http(state: ClusterState, run_id: str) -> bool:
+    row = state.runs.get(run_id) or state.jobs.get(run_id.partition("/")[0])
+    return row is None or row.definition is None or isinstance(row.definition.task, HttpTask)
 
 
 def _check_not_removed(node: NodePort, run_id: str) -> None:

@@ -11,7 +11,7 @@ from aiohttp import web
 from aiohttp.http import RawRequestMessage
 from yarl import URL
 
-from peercron.core.model.tokens import Scope, allowed
+from peercron.core.access import Rights, rights_from
 from peercron.core.portable_text import is_printable
 from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.errors import BadRequest
@@ -29,8 +29,7 @@ class ProxyUser:
     """A user who has signed in at a trusted proxy."""
 
     name: str
-    #: Empty: none of the user's groups has a scope.
-    scopes: frozenset[Scope]
+    rights: Rights
 
 
 #: Set if a trusted proxy has named the user of the request.
@@ -70,7 +69,7 @@ def _user_of(request: web.Request, sign_in: ProxySignIn) -> ProxyUser:
             raise BadRequest(f"header.{header}", "must be sent once; the proxy must replace the header of its client")
     groups = [EVERYONE, *(group.strip() for group in request.headers.get(sign_in.groups_header, "").split(","))]
     scopes = tuple(scope for group in groups for scope in sign_in.scopes.get(group, ()))
-    return ProxyUser(name, allowed(scopes) if scopes else frozenset())
+    return ProxyUser(name, rights_from(scopes))
 
 
 def restore_paths(server: web.Server) -> None:

@@ -14,7 +14,7 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.leases import LeaseKind
-from peercron.core.model.runs import Run
+from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.interfaces import node_of
 from peercron.errors import Refused
@@ -105,14 +105,18 @@ WORKER_RUN: web.RequestKey[WorkerRun] = web.RequestKey("worker_run", WorkerRun)
 ENDPOINT: web.RequestKey[Endpoint[Any, Any]] = web.RequestKey("endpoint", Endpoint)
 
 
-def worker_run(state: ClusterState, run: Run) -> WorkerRun | None:
-    """Return the limits of a run with a live attempt, or None if it runs on a member.
+def worker_run(state: ClusterState, run_id: str) -> WorkerRun | None:
+    """Return the limits of a run with a live attempt, or None if it runs on a member and belongs to no team.
 
-    The run's definition does not tell: a retry keeps it, but goes to the nodes that the job names now.
+    The run's definition does not tell: a retry keeps it, but goes to the nodes that the job names now. The state may
+    lack a run of mode `slice`.
     """
-    if run.live_attempt is None or run.live_attempt.member in state.members:
+    run = state.runs.get(run_id)
+    namespace = run.job_key.partition("/")[0] if run is not None else namespace_of_uid(state, run_id)
+    is_on_member = run is None or run.live_attempt is None or run.live_attempt.member in state.members
+    if is_on_member and namespace not in state.namespaces:
         return None
-    return WorkerRun(run.job_key.partition("/")[0], (run.id, run.parent) if run.parent else (run.id,))
+    return WorkerRun(namespace, (run_id, run.parent) if run is not None and run.parent else (run_id,))
 
 
 def check_route(request: web.Request, sender: WorkerRun) -> None:

@@ -22,15 +22,15 @@ from peercron.core.commands.locks import ReleaseLock
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
-from peercron.daemon.http.auth import CALLER, REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, bearer_token, caller_of
+from peercron.daemon.http.auth import REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, bearer_token, caller_of
 from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX, digest_of_request
 from peercron.daemon.http.errors import handle_errors
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.response import revision_etag
+from peercron.daemon.http.rights import CALLER, RIGHTS, rights_of
 from peercron.daemon.http.routes.coordination.locks import acquire, is_accepted
 from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY
 from peercron.daemon.http.subrequests import InnerRequest
-from peercron.daemon.http.worker_runs import WORKER_RUN
 from peercron.errors import Refused
 from peercron.formats.api import locks, shared_state
 from peercron.formats.api.credentials import parse_run_credential
@@ -98,7 +98,7 @@ async def acquire_directly(
 
     `names` comes from `lock_to_acquire`, and `route` comes from `acquire_route`.
     """
-    inner[REQUIRED_SCOPE], inner[CALLER] = Scope.DATA, caller_of(connection)
+    inner[REQUIRED_SCOPE], inner[CALLER], inner[RIGHTS] = Scope.DATA, caller_of(connection), rights_of(connection)
     return await inner.respond_with(acquire.handler, UrlMappingMatchInfo(names, route))
 
 
@@ -112,7 +112,7 @@ def may_write(connection: web.Request) -> bool:
     """Return whether this connection may write data.
 
     The answer is False as long as this node does not yet know whether the cluster has access tokens, or may not know
-    the attempt that writes; see `auth.catch_up_for_attempt`. It is also False for a run on a worker, whose
+    the attempt that writes; see `auth.catch_up_for_attempt`. It is also False for a confined caller, whose
     requests are checked one by one.
     """
     if not connection.app[TOKEN_SYNC].caught_up and (
@@ -123,7 +123,7 @@ def may_write(connection: web.Request) -> bool:
         authorize_again(connection)
     except Refused:
         return False
-    return WORKER_RUN not in connection
+    return rights_of(connection).has(Scope.DATA)
 
 
 class DirectWrites:

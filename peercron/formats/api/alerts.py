@@ -4,7 +4,7 @@ from typing import Annotated, Final, NotRequired, TypedDict
 
 from peercron.core.model.alerts import ChannelKind, ProblemKind
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, Instant, JsonObject, ValueOf, must_be, parsed_by
 from peercron.formats.api.repairs import RepairView, Wording
 
@@ -195,14 +195,24 @@ class ChannelTested(TypedDict):
 
 
 _CHANNEL: Final = "/v1/channels/{name}"
-LIST_ALERTS: Final = Endpoint[NoQuery, AlertList]("listAlerts", "GET", "/v1/alerts", Scope.READ, reads=Reads.ONCE)
-SILENCE: Final = Endpoint[SilenceBody, SilenceSet]("silenceAlerts", "POST", "/v1/alerts:silence", Scope.JOBS)
-ROUTE: Final = Endpoint[ChannelNamesBody, ChannelNames]("routeAlerts", "PUT", "/v1/alerts/cluster", Scope.ADMIN)
+LIST_ALERTS: Final = Endpoint[NoQuery, AlertList](
+    "listAlerts", "GET", "/v1/alerts", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+)
+SILENCE: Final = Endpoint[SilenceBody, SilenceSet](
+    "silenceAlerts", "POST", "/v1/alerts:silence", Scope.JOBS, Access.BODY
+)
+ROUTE: Final = Endpoint[ChannelNamesBody, ChannelNames](
+    "routeAlerts", "PUT", "/v1/alerts/cluster", Scope.ADMIN, Access.CLUSTER
+)
 LIST_CHANNELS: Final = Endpoint[NoQuery, ChannelList](
-    "listChannels", "GET", "/v1/channels", Scope.READ, reads=Reads.ONCE
+    "listChannels", "GET", "/v1/channels", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
 PUT_CHANNEL: Final = Endpoint[ChannelBody, ChannelView](
-    "setChannel", "PUT", _CHANNEL, Scope.ADMIN, headers=("If-Match", "If-None-Match")
+    "setChannel", "PUT", _CHANNEL, Scope.ADMIN, Access.CLUSTER, headers=("If-Match", "If-None-Match")
 )
-DELETE_CHANNEL: Final = Endpoint[NoQuery, ChannelDeleted]("deleteChannel", "DELETE", _CHANNEL, Scope.ADMIN)
-TEST_CHANNEL: Final = Endpoint[NoQuery, ChannelTested]("testChannel", "POST", f"{_CHANNEL}:test", Scope.ADMIN)
+DELETE_CHANNEL: Final = Endpoint[NoQuery, ChannelDeleted](
+    "deleteChannel", "DELETE", _CHANNEL, Scope.ADMIN, Access.CLUSTER
+)
+TEST_CHANNEL: Final = Endpoint[NoQuery, ChannelTested](
+    "testChannel", "POST", f"{_CHANNEL}:test", Scope.ADMIN, Access.CLUSTER
+)

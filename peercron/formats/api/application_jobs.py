@@ -6,7 +6,7 @@ from msgspec import Meta
 
 from peercron.core.model.application_jobs import ClaimOutcome, Timing
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, Reads
 from peercron.formats.api.field_types import Count, JsonObject, LeaseDuration, Number, Query, ValueOf, must_be
 
 TAG: Final = "applications"
@@ -189,14 +189,18 @@ class Finished(TypedDict):
 
 _JOBS = "/v1/application-jobs"
 OPEN: Final = Endpoint[SchedulerBody, SchedulerOpened](
-    "openScheduler", "POST", "/v1/schedulers", Scope.JOBS, status=201
+    "openScheduler", "POST", "/v1/schedulers", Scope.JOBS, Access.BODY, status=201
 )
-CHANGES: Final = Endpoint[ChangesQuery, Changes]("listApplicationJobs", "GET", _JOBS, Scope.READ, reads=Reads.ONCE)
+CHANGES: Final = Endpoint[ChangesQuery, Changes](
+    "listApplicationJobs", "GET", _JOBS, Scope.READ, Access.BODY, reads=Reads.ONCE
+)
 DECLARE: Final = Endpoint[DeclareBody, Declared](
-    "declareApplicationJob", "POST", f"{_JOBS}:declare", Scope.JOBS, extra_errors=(404,)
+    "declareApplicationJob", "POST", f"{_JOBS}:declare", Scope.JOBS, Access.BODY, extra_errors=(404,)
 )
 WITHDRAW: Final = Endpoint[WithdrawBody, Declared](
-    "withdrawApplicationJob", "POST", f"{_JOBS}:withdraw", Scope.JOBS, extra_errors=(404,)
+    "withdrawApplicationJob", "POST", f"{_JOBS}:withdraw", Scope.JOBS, Access.BODY, extra_errors=(404,)
 )
-CLAIM: Final = Endpoint[ClaimBody, Claimed]("claimRun", "POST", f"{_JOBS}:claim", Scope.JOBS, extra_errors=(404,))
-FINISH: Final = Endpoint[FinishBody, Finished]("finishClaimedRun", "POST", f"{_JOBS}:finish", Scope.JOBS)
+CLAIM: Final = Endpoint[ClaimBody, Claimed](
+    "claimRun", "POST", f"{_JOBS}:claim", Scope.JOBS, Access.BODY, extra_errors=(404,)
+)
+FINISH: Final = Endpoint[FinishBody, Finished]("finishClaimedRun", "POST", f"{_JOBS}:finish", Scope.JOBS, Access.BODY)

@@ -4,7 +4,7 @@ from typing import Final, Literal, NotRequired, TypedDict
 
 from peercron.core.model.runs import RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, NoFields, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import Instant, Key, Query, ValueOf
 from peercron.formats.api.parameters import Limit, text
 
@@ -65,11 +65,11 @@ _BACKFILL: Final = "/v1/backfills/{id:[^:]+}"
 _ID: Final = {"id": text("id of a backfill; its slash may be sent as / or as %2F", minLength=1)}
 
 LIST: Final = Endpoint[BackfillsQuery, BackfillList](
-    "listBackfills", "GET", "/v1/backfills", Scope.READ, reads=Reads.BLOCKING
+    "listBackfills", "GET", "/v1/backfills", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, BackfillView](
-    "getBackfill", "GET", _BACKFILL, Scope.READ, reads=Reads.BLOCKING, path_parameters=_ID
+    "getBackfill", "GET", _BACKFILL, Scope.READ, Access.ID, reads=Reads.BLOCKING, path_parameters=_ID
 )
 CANCEL: Final = Endpoint[NoFields, BackfillView](
-    "cancelBackfill", "POST", f"{_BACKFILL}:cancel", Scope.RUN, status=202, path_parameters=_ID
+    "cancelBackfill", "POST", f"{_BACKFILL}:cancel", Scope.RUN, Access.ID, status=202, path_parameters=_ID
 )

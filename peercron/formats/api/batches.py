@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError, Problem
-from peercron.formats.api.endpoint import Content, Endpoint, NoQuery, NotJson
+from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, NotJson
 from peercron.formats.api.field_types import JsonObject, parsed_by
 from peercron.formats.api.frames import PATH as FRAMES_PATH
 
@@ -89,11 +89,12 @@ _EXAMPLE: Final = {
         {"method": "POST", "path": "/v1/state/default/sold:incr", "body": '{"by": 2}'},
     ]
 }
-RUN: Final = Endpoint[BatchBody, BatchDone]("runBatch", "POST", "/v1/batch", Scope.DATA, example=_EXAMPLE)
+RUN: Final = Endpoint[BatchBody, BatchDone]("runBatch", "POST", "/v1/batch", Scope.DATA, Access.INNER, example=_EXAMPLE)
 OPEN_FRAMES: Final = Endpoint[NoQuery, NotJson](
     "openFrames",
     "GET",
     FRAMES_PATH,
     Scope.DATA,
+    Access.INNER,
     responses={101: Content(description="The connection is a WebSocket now")},
 )

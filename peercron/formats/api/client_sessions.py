@@ -3,7 +3,7 @@
 from typing import Final, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, NoFields, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import Count, ExpiresIn, JsonObject, LeaseDuration, Number
 from peercron.formats.api.parameters import text
 
@@ -69,9 +69,15 @@ class ClientList(TypedDict):
 
 _CLIENT = r"/v1/clients/{id:\d{1,15}}"
 _ID: Final = {"id": text("id of a client session")}
-LIST: Final = Endpoint[NoQuery, ClientList]("listClients", "GET", "/v1/clients", Scope.READ, reads=Reads.BLOCKING)
-OPEN: Final = Endpoint[ClientBody, ClientOpened]("openClient", "POST", "/v1/clients", Scope.DATA, status=201)
-RENEW: Final = Endpoint[NoFields, ClientRenewed](
-    "renewClient", "POST", f"{_CLIENT}:renew", Scope.DATA, path_parameters=_ID
+LIST: Final = Endpoint[NoQuery, ClientList](
+    "listClients", "GET", "/v1/clients", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
 )
-CLOSE: Final = Endpoint[NoQuery, ClientClosed]("closeClient", "DELETE", _CLIENT, Scope.DATA, path_parameters=_ID)
+OPEN: Final = Endpoint[ClientBody, ClientOpened](
+    "openClient", "POST", "/v1/clients", Scope.DATA, Access.BODY, status=201
+)
+RENEW: Final = Endpoint[NoFields, ClientRenewed](
+    "renewClient", "POST", f"{_CLIENT}:renew", Scope.DATA, Access.ID, path_parameters=_ID
+)
+CLOSE: Final = Endpoint[NoQuery, ClientClosed](
+    "closeClient", "DELETE", _CLIENT, Scope.DATA, Access.ID, path_parameters=_ID
+)

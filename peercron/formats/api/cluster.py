@@ -3,7 +3,7 @@
 from typing import Final, Literal, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
+from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, DurationOrSeconds, InputInstant, Instant, JsonObject, Query, ValueOf
 from peercron.formats.api.members import MemberView
 from peercron.formats.api.repairs import ClusterVerdict, RepairView
@@ -32,7 +32,8 @@ class Status(TypedDict):
     notes: problems of the cluster or of the answering node, in sentences for people
     note_codes: a stable name for each of the notes, in the same order
     workers: counts by group; only in GET /v1/status and /v1/overview; missing if the cluster has no workers
-    scopes: what the sender of the request may do; only in GET /v1/status
+    scopes: what the sender of the request may do in the whole cluster; only in GET /v1/status
+    namespace_scopes: namespace -> its further scopes there; missing: it has none
     caller: the sender of the request, such as "token ops"; empty: it needed no token; only in GET /v1/status
     """
 
@@ -59,6 +60,7 @@ class Status(TypedDict):
     members: list[MemberView]
     workers: NotRequired[WorkerSummary]
     scopes: NotRequired[list[ValueOf[Scope]]]
+    namespace_scopes: NotRequired[dict[str, list[ValueOf[Scope]]]]
     caller: NotRequired[str]
 
 
@@ -139,33 +141,43 @@ class ClusterPauseBody(JsonObject):
 
 
 STATUS: Final = Endpoint[NoQuery, Status](
-    "getStatus", "GET", "/v1/status", Scope.READ, reads=Reads.ONCE, missing_errors=(503,)
+    "getStatus", "GET", "/v1/status", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )
-PAUSE: Final = Endpoint[ClusterPauseBody, Status]("pauseCluster", "POST", "/v1/cluster:pause", Scope.ADMIN)
-RESUME: Final = Endpoint[NoFields, Status]("resumeCluster", "POST", "/v1/cluster:resume", Scope.ADMIN)
+PAUSE: Final = Endpoint[ClusterPauseBody, Status](
+    "pauseCluster", "POST", "/v1/cluster:pause", Scope.ADMIN, Access.CLUSTER
+)
+RESUME: Final = Endpoint[NoFields, Status]("resumeCluster", "POST", "/v1/cluster:resume", Scope.ADMIN, Access.CLUSTER)
 DIGEST: Final = Endpoint[NoQuery, Digest](
-    "getDigest", "GET", "/v1/digest", Scope.READ, reads=Reads.ONCE, missing_errors=(503,)
+    "getDigest", "GET", "/v1/digest", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )
-LIVE: Final = Endpoint[CheckQuery, NotJson]("isAlive", "GET", "/livez", None, responses=_CHECK)
-READY: Final = Endpoint[CheckQuery, NotJson]("isReady", "GET", "/readyz", None, responses=_CHECK)
+LIVE: Final = Endpoint[CheckQuery, NotJson]("isAlive", "GET", "/livez", None, Access.OPEN, responses=_CHECK)
+READY: Final = Endpoint[CheckQuery, NotJson]("isReady", "GET", "/readyz", None, Access.OPEN, responses=_CHECK)
 AUTHORITY: Final = Endpoint[NoQuery, NotJson](
-    "getAuthority", "GET", "/v1/authority", None, responses={200: Content(kinds={PLAIN: TEXT})}, extra_errors=(404,)
+    "getAuthority",
+    "GET",
+    "/v1/authority",
+    None,
+    Access.OPEN,
+    responses={200: Content(kinds={PLAIN: TEXT})},
+    extra_errors=(404,),
 )
 METRICS: Final = Endpoint[NoQuery, NotJson](
     "readMetrics",
     "GET",
     "/metrics",
     Scope.READ,
+    Access.CLUSTER,
     responses={200: Content(kinds={PLAIN: TEXT, "application/openmetrics-text": TEXT})},
 )
 DOCTOR: Final = Endpoint[DoctorQuery, Diagnosis](
-    "diagnose", "GET", "/v1/doctor", Scope.READ, reads=Reads.ONCE, missing_errors=(503,)
+    "diagnose", "GET", "/v1/doctor", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
 )
 DESCRIBE: Final = Endpoint[NoQuery, NotJson](
     "describe",
     "GET",
     "/openapi.json",
     None,
+    Access.OPEN,
     responses={200: Content(kinds={JSON: {"type": "object"}}, headers=("ETag",)), 304: Content(headers=("ETag",))},
     headers=("Known-ETag",),
 )

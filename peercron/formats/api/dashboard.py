@@ -3,7 +3,7 @@
 from types import MappingProxyType
 from typing import Final
 
-from peercron.formats.api.endpoint import TEXT, Content, Endpoint, NoQuery, NotJson
+from peercron.formats.api.endpoint import TEXT, Access, Content, Endpoint, NoQuery, NotJson
 
 #: File extension -> content type. Other files are not served.
 CONTENT_TYPES: Final = MappingProxyType(
@@ -21,6 +21,7 @@ PAGE: Final = Endpoint[NoQuery, NotJson](
     "GET",
     "/",
     None,
+    Access.OPEN,
     responses={200: Content(kinds={CONTENT_TYPES["html"]: TEXT}, headers=("ETag",)), 304: _KNOWN},
     headers=("Known-ETag",),
 )
@@ -29,6 +30,7 @@ FILE: Final = Endpoint[NoQuery, NotJson](
     "GET",
     "/ui/{file:[a-z_]+[.][a-z]+}",
     None,
+    Access.OPEN,
     responses={200: Content(kinds=dict.fromkeys(CONTENT_TYPES.values(), TEXT), headers=("ETag",)), 304: _KNOWN},
     headers=("Known-ETag",),
 )
@@ -37,6 +39,7 @@ MODULE: Final = Endpoint[NoQuery, NotJson](
     "GET",
     "/ui/{folder:[a-z_]+}/{file:[a-z_]+[.]js}",
     None,
+    Access.OPEN,
     responses={200: Content(kinds={CONTENT_TYPES["js"]: TEXT}, headers=("ETag",)), 304: _KNOWN},
     headers=("Known-ETag",),
 )

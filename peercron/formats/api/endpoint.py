@@ -36,6 +36,27 @@ class NotJson:
     """Stands for a response that is not one JSON value, such as a stream or a file. `responses` describes it."""
 
 
+class Access(Enum):
+    """How a route treats a confined caller: one that has the route's scope only in some namespaces."""
+
+    #: The path has the namespace, which is checked before any look-up.
+    PATH = auto()
+    #: The path has an id, and the stored object decides. A foreign id is answered like an unknown one.
+    ID = auto()
+    #: The body or the query has names, and the handler checks each of them.
+    BODY = auto()
+    #: A list or a summary. The handler filters it before it counts, groups and pages.
+    LIST = auto()
+    #: One pool or calendar. The namespace before the last dot of its name owns it.
+    RESOURCE = auto()
+    #: The request has inner requests, which are checked one by one.
+    INNER = auto()
+    #: The route concerns the whole cluster, and is refused.
+    CLUSTER = auto()
+    #: The route is open, or has a credential of its own.
+    OPEN = auto()
+
+
 class Reads(Enum):
     """How a route reads the state."""
 
@@ -88,6 +109,7 @@ class Endpoint(Generic[In, Out]):
         method: HTTP method.
         path: path with parameters like {name} or {name:pattern}.
         scope: the scope that an access token needs. None: no token is needed, or the handler checks access itself.
+        access: how the route treats a caller that has this scope only in some namespaces.
         reads: how the route reads the state.
         status: status of a successful response, unless the handler chooses another one.
         responses: status -> Content, if `status` and `Out` do not say all. Successful responses only.
@@ -106,6 +128,7 @@ class Endpoint(Generic[In, Out]):
     method: str
     path: str
     scope: Scope | None
+    access: Access
     _: KW_ONLY
     reads: Reads = Reads.NOTHING
     status: int = 200

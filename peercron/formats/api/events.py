@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from peercron.core.model.event_log import AUDIT, KINDS
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Content, Endpoint, NotJson, Reads
+from peercron.formats.api.endpoint import Access, Content, Endpoint, NotJson, Reads
 from peercron.formats.api.field_types import Query, parsed_by
 from peercron.formats.api.history import Since
 from peercron.formats.api.streams import EMBEDDED, LEADER, SSE, EventSent
@@ -58,6 +58,7 @@ FOLLOW: Final = Endpoint[EventQuery, NotJson](
     "GET",
     "/v1/events",
     Scope.READ,
+    Access.CLUSTER,
     reads=Reads.ONCE,
     responses={200: Content(kinds={SSE: EventSent}, embedded=EMBEDDED)},
     headers=("Last-Event-ID",),

@@ -3,7 +3,7 @@
 from typing import Final, Literal, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import JSON, Content, Endpoint, NoQuery
+from peercron.formats.api.endpoint import JSON, Access, Content, Endpoint, NoQuery
 from peercron.formats.api.field_types import Count, Key
 from peercron.formats.api.jobs import RunBody
 from peercron.formats.api.parameters import OF_JOB
@@ -42,6 +42,7 @@ CALL_HOOK: Final = Endpoint[NoQuery, Pong | StartedRun](
     "POST",
     "/v1/hooks/{name}",
     None,
+    Access.PATH,
     responses={200: Content(Pong), 202: Content(StartedRun)},
     body=Content(kinds={JSON: HOOK_FIELDS, "application/x-www-form-urlencoded": HOOK_FIELDS}, required=False),
     headers=("X-Hub-Signature-256", "X-Gitlab-Token", "Stripe-Signature", "webhook-signature", "X-GitHub-Event"),
@@ -53,6 +54,7 @@ EMIT_EVENT: Final = Endpoint[RunBody, Emitted](
     "POST",
     "/v1/events/{name}",
     Scope.DATA,
+    Access.PATH,
     status=202,
     path_parameters={"name": OF_JOB | {"description": "name of an event in namespace default, or namespace%2Fname"}},
 )

@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from peercron.core.model.flow_states import FlowState, StepState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Content, Endpoint, NoFields, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Query, ValueOf
 from peercron.formats.api.parameters import After, Limit, QueryInstant, text
 from peercron.formats.api.repairs import RepairView
@@ -191,19 +191,24 @@ ChangedFlow = FlowView | FlowId
 _FLOW: Final = "/v1/flows/{id:[^:]+}"
 _ID: Final = {"id": text("id of a flow; its slash may be sent as / or as %2F", minLength=1)}
 
-LIST: Final = Endpoint[FlowsQuery, FlowList]("listFlows", "GET", "/v1/flows", Scope.READ, reads=Reads.BLOCKING)
-GET: Final = Endpoint[NoQuery, FlowView]("getFlow", "GET", _FLOW, Scope.READ, reads=Reads.BLOCKING, path_parameters=_ID)
+LIST: Final = Endpoint[FlowsQuery, FlowList](
+    "listFlows", "GET", "/v1/flows", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+)
+GET: Final = Endpoint[NoQuery, FlowView](
+    "getFlow", "GET", _FLOW, Scope.READ, Access.ID, reads=Reads.BLOCKING, path_parameters=_ID
+)
 COMPARE: Final = Endpoint[NoQuery, FlowComparison](
-    "compareFlow", "GET", f"{_FLOW}:compare", Scope.READ, reads=Reads.ONCE, path_parameters=_ID
+    "compareFlow", "GET", f"{_FLOW}:compare", Scope.READ, Access.ID, reads=Reads.ONCE, path_parameters=_ID
 )
 RETRY: Final = Endpoint[FlowRetryBody, RetriedSteps | ChangedFlow](
     "retryFlow",
     "POST",
     f"{_FLOW}:retry",
     Scope.RUN,
+    Access.ID,
     responses={200: Content(RetriedSteps), 202: Content(ChangedFlow)},
     path_parameters=_ID,
 )
 CANCEL: Final = Endpoint[NoFields, ChangedFlow](
-    "cancelFlow", "POST", f"{_FLOW}:cancel", Scope.RUN, status=202, path_parameters=_ID
+    "cancelFlow", "POST", f"{_FLOW}:cancel", Scope.RUN, Access.ID, status=202, path_parameters=_ID
 )

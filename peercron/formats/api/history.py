@@ -8,7 +8,7 @@ from msgspec import Meta
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, Reads
 from peercron.formats.api.field_types import Count, Instant, Key, Query, ValueOf, parsed_by
 from peercron.formats.api.jobs import JOB
 from peercron.formats.api.parameters import OF_JOB, After, Limit, OnlyJob, QueryInstant, instant_ms
@@ -483,19 +483,39 @@ class ReportQuery(Query):
     since: Since = SINCE
 
 
-LIST: Final = Endpoint[HistoryQuery, History]("listHistory", "GET", "/v1/history", Scope.READ, reads=Reads.ONCE)
-COPY: Final = Endpoint[CopyQuery, HistoryCopy]("copyHistory", "GET", "/v1/history/rows", Scope.READ, reads=Reads.ONCE)
-COPY_AUDIT: Final = Endpoint[AuditCopyQuery, AuditCopy](
-    "copyAuditLog", "GET", "/v1/history/audit", Scope.READ, reads=Reads.ONCE
+LIST: Final = Endpoint[HistoryQuery, History](
+    "listHistory", "GET", "/v1/history", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
-SEARCH_LOGS: Final = Endpoint[SearchQuery, FoundLines]("searchLogs", "GET", "/v1/logs", Scope.READ, reads=Reads.ONCE)
+COPY: Final = Endpoint[CopyQuery, HistoryCopy](
+    "copyHistory", "GET", "/v1/history/rows", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+)
+COPY_AUDIT: Final = Endpoint[AuditCopyQuery, AuditCopy](
+    "copyAuditLog", "GET", "/v1/history/audit", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+)
+SEARCH_LOGS: Final = Endpoint[SearchQuery, FoundLines](
+    "searchLogs", "GET", "/v1/logs", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+)
 WEEKS: Final = Endpoint[WeeksQuery, JobHistory](
-    "getJobHistory", "GET", f"{JOB}/history", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
+    "getJobHistory",
+    "GET",
+    f"{JOB}/history",
+    Scope.READ,
+    Access.PATH,
+    reads=Reads.ONCE,
+    path_parameters={"name": OF_JOB},
 )
 DURATIONS: Final = Endpoint[ReportQuery, JobDurations](
-    "getJobDurations", "GET", f"{JOB}/durations", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
+    "getJobDurations",
+    "GET",
+    f"{JOB}/durations",
+    Scope.READ,
+    Access.PATH,
+    reads=Reads.ONCE,
+    path_parameters={"name": OF_JOB},
 )
 EXPLAIN_SLOT: Final = Endpoint[SlotQuery, SlotExplanation](
-    "explainSlot", "GET", f"{JOB}/slot", Scope.READ, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
+    "explainSlot", "GET", f"{JOB}/slot", Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
 )
-REPORT: Final = Endpoint[ReportQuery, Report]("getReport", "GET", "/v1/report", Scope.READ, reads=Reads.ONCE)
+REPORT: Final = Endpoint[ReportQuery, Report](
+    "getReport", "GET", "/v1/report", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+)

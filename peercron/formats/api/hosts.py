@@ -6,7 +6,7 @@ from msgspec import Meta
 
 from peercron.core.model.runs import RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, NoQuery
+from peercron.formats.api.endpoint import Access, Endpoint, NoQuery
 from peercron.formats.api.field_types import Count, Instant, Query, ValueOf
 from peercron.formats.api.overview import polled
 from peercron.formats.api.runs import ShardFailures
@@ -118,8 +118,8 @@ class RunHosts(TypedDict):
 
 
 OVERVIEW: Final = Endpoint[HostsQuery, HostsOverview](
-    "getHostsOverview", "GET", "/v1/overview/hosts", Scope.READ, **polled(HostsOverview)
+    "getHostsOverview", "GET", "/v1/overview/hosts", Scope.READ, Access.CLUSTER, **polled(HostsOverview)
 )
 OF_RUN: Final = Endpoint[NoQuery, RunHosts](
-    "getRunHosts", "GET", "/v1/runs/{id:[^:]+}/hosts", Scope.READ, **polled(RunHosts)
+    "getRunHosts", "GET", "/v1/runs/{id:[^:]+}/hosts", Scope.READ, Access.ID, **polled(RunHosts)
 )

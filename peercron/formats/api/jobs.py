@@ -9,7 +9,7 @@ from peercron.core.limits import LEDGER_KEPT_PER_JOB, LIVE_RUNS_PER_JOB_MAX
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NoFields, NoQuery, Reads
+from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import (
     AnyJson,
     Count,
@@ -486,23 +486,34 @@ _REVISION: Final = ("If-Match", "If-None-Match")
 _WITH_ETAG: Final = Content(JobView, headers=("ETag",))
 _CREATED: Final = Content(JobView, headers=("ETag", "Location"))
 
-LIST: Final = Endpoint[JobsQuery, JobList]("listJobs", "GET", "/v1/jobs", Scope.READ, reads=Reads.BLOCKING)
+LIST: Final = Endpoint[JobsQuery, JobList](
+    "listJobs", "GET", "/v1/jobs", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+)
 CREATE: Final = Endpoint[NoQuery, JobView](
     "createJob",
     "POST",
     "/v1/jobs",
     Scope.JOBS,
+    Access.BODY,
     responses={201: _CREATED},
     body=Content(kinds={JSON: JobTable, TOML: TEXT}, example={"name": "nightly-report"} | _REPORT),
 )
 GET: Final = Endpoint[NoQuery, JobView](
-    "getJob", "GET", JOB, Scope.READ, reads=Reads.BLOCKING, responses={200: _WITH_ETAG}, path_parameters=_NAME
+    "getJob",
+    "GET",
+    JOB,
+    Scope.READ,
+    Access.PATH,
+    reads=Reads.BLOCKING,
+    responses={200: _WITH_ETAG},
+    path_parameters=_NAME,
 )
 PUT: Final = Endpoint[PutJobQuery, JobView](
     "putJob",
     "PUT",
     JOB,
     Scope.JOBS,
+    Access.PATH,
     responses={200: _WITH_ETAG, 201: _CREATED},
     body=Content(kinds={JSON: JobPut, TOML: TEXT}, example=_REPORT),
     headers=_REVISION,
@@ -513,6 +524,7 @@ PATCH: Final = Endpoint[NoQuery, JobView](
     "PATCH",
     JOB,
     Scope.JOBS,
+    Access.PATH,
     responses={200: _WITH_ETAG},
     body=Content(kinds={JSON: JobPatch, MERGE_PATCH: JobPatch}, example={"timeout": "1h", "retry": None}),
     headers=_REVISION,
@@ -523,37 +535,52 @@ MOVE: Final = Endpoint[NoQuery, JobView](
     "POST",
     f"{JOB}:move",
     Scope.JOBS,
+    Access.PATH,
     responses={200: _CREATED},
     body=Content(kinds={JSON: JobMove, TOML: TEXT}, example={"namespace": "reports", "name": "nightly"}),
     headers=("If-Match",),
     path_parameters=_NAME,
 )
 DELETE: Final = Endpoint[NoQuery, JobDeleted](
-    "deleteJob", "DELETE", JOB, Scope.JOBS, headers=_REVISION, path_parameters=_NAME
+    "deleteJob", "DELETE", JOB, Scope.JOBS, Access.PATH, headers=_REVISION, path_parameters=_NAME
 )
-RUN: Final = Endpoint[RunBody, StartedRun]("runJob", "POST", f"{JOB}:run", Scope.RUN, status=202, path_parameters=_NAME)
-PAUSE: Final = Endpoint[PauseBody, JobView]("pauseJob", "POST", f"{JOB}:pause", Scope.RUN, path_parameters=_NAME)
-RESUME: Final = Endpoint[NoFields, JobView]("resumeJob", "POST", f"{JOB}:resume", Scope.RUN, path_parameters=_NAME)
+RUN: Final = Endpoint[RunBody, StartedRun](
+    "runJob", "POST", f"{JOB}:run", Scope.RUN, Access.PATH, status=202, path_parameters=_NAME
+)
+PAUSE: Final = Endpoint[PauseBody, JobView](
+    "pauseJob", "POST", f"{JOB}:pause", Scope.RUN, Access.PATH, path_parameters=_NAME
+)
+RESUME: Final = Endpoint[NoFields, JobView](
+    "resumeJob", "POST", f"{JOB}:resume", Scope.RUN, Access.PATH, path_parameters=_NAME
+)
 FAIL_BACK: Final = Endpoint[NoFields, JobView](
-    "failBackJob", "POST", f"{JOB}:failback", Scope.RUN, path_parameters=_NAME
+    "failBackJob", "POST", f"{JOB}:failback", Scope.RUN, Access.PATH, path_parameters=_NAME
 )
 BACKFILL: Final = Endpoint[BackfillBody, Backfilled](
     "backfillJob",
     "POST",
     f"{JOB}:backfill",
     Scope.RUN,
+    Access.PATH,
     responses={200: Content(Backfilled), 202: Content(Backfilled)},
     path_parameters=_NAME,
 )
 NEXT_SLOTS: Final = Endpoint[NextSlotsQuery, Slots](
-    "listNextSlots", "GET", f"{JOB}/next", Scope.READ, reads=Reads.ONCE, extra_errors=(422,), path_parameters=_NAME
+    "listNextSlots",
+    "GET",
+    f"{JOB}/next",
+    Scope.READ,
+    Access.PATH,
+    reads=Reads.ONCE,
+    extra_errors=(422,),
+    path_parameters=_NAME,
 )
 LIST_RUNS: Final = Endpoint[RunsOfJobQuery, RunList](
-    "listRunsOfJob", "GET", f"{JOB}/runs", Scope.READ, reads=Reads.BLOCKING, path_parameters=_NAME
+    "listRunsOfJob", "GET", f"{JOB}/runs", Scope.READ, Access.PATH, reads=Reads.BLOCKING, path_parameters=_NAME
 )
 READ_LEDGER: Final = Endpoint[LedgerQuery, Ledger](
-    "readLedger", "GET", f"{JOB}/ledger", Scope.READ, reads=Reads.BLOCKING, path_parameters=_NAME
+    "readLedger", "GET", f"{JOB}/ledger", Scope.READ, Access.PATH, reads=Reads.BLOCKING, path_parameters=_NAME
 )
 EXPLAIN: Final = Endpoint[NoQuery, Explanation](
-    "explainJob", "GET", f"{JOB}/explain", Scope.READ, reads=Reads.ONCE, path_parameters=_NAME
+    "explainJob", "GET", f"{JOB}/explain", Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_NAME
 )

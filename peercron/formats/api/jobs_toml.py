@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import zone_named
-from peercron.formats.api.endpoint import JSON, TEXT, Content, Endpoint, NotJson, Reads
+from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint, NotJson, Reads
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Number, Query, parsed_by
 from peercron.formats.api.jobs import TOML as TOML
 from peercron.formats.api.jobs import JobFilters
@@ -212,13 +212,18 @@ _FILE: Final = Content(
     kinds={JSON: JobsFiles, TOML: TEXT}, example={"version": 1, "owner": "ops/jobs.git", "jobs": [_REPORT]}
 )
 
-PLAN: Final = Endpoint[PlanQuery, Plan]("planJobs", "POST", "/v1/plan", Scope.READ, reads=Reads.ONCE, body=_FILE)
-APPLY: Final = Endpoint[PruneQuery, Applied]("applyJobs", "POST", "/v1/apply", Scope.JOBS, reads=Reads.ONCE, body=_FILE)
+PLAN: Final = Endpoint[PlanQuery, Plan](
+    "planJobs", "POST", "/v1/plan", Scope.READ, Access.BODY, reads=Reads.ONCE, body=_FILE
+)
+APPLY: Final = Endpoint[PruneQuery, Applied](
+    "applyJobs", "POST", "/v1/apply", Scope.JOBS, Access.BODY, reads=Reads.ONCE, body=_FILE
+)
 EXPORT: Final = Endpoint[ExportQuery, NotJson](
     "exportJobs",
     "GET",
     "/v1/export",
     Scope.READ,
+    Access.CLUSTER,
     reads=Reads.ONCE,
     responses={200: Content(kinds={JSON: ExportedJobs, TOML: TEXT})},
     extra_errors=(404,),

@@ -8,7 +8,7 @@ from msgspec import Meta
 from peercron.core.limits import LOCK_DELAY_MS, LOCK_DELAY_MS_MAX, OWNER_LENGTH_MAX, PERMITS_MAX
 from peercron.core.model.locks import LockKind
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import (
     IN_NAMESPACE,
     PRINTABLE,
@@ -193,24 +193,28 @@ def _default_ttl(schema: dict[str, Any]) -> None:
 
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {"AcquireBody": _default_ttl}
 _LOCK = "/v1/locks/{namespace}/{name:[^/:]+}"
-LIST: Final = Endpoint[LocksQuery, LockList]("listLocks", "GET", "/v1/locks", Scope.READ, reads=Reads.BLOCKING)
-GET: Final = Endpoint[NoQuery, LockView]("getLock", "GET", _LOCK, Scope.READ, reads=Reads.BLOCKING)
+LIST: Final = Endpoint[LocksQuery, LockList](
+    "listLocks", "GET", "/v1/locks", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+)
+GET: Final = Endpoint[NoQuery, LockView]("getLock", "GET", _LOCK, Scope.READ, Access.PATH, reads=Reads.BLOCKING)
 ACQUIRE: Final = Endpoint[AcquireBody, Granted](
     "acquireLock",
     "POST",
     f"{_LOCK}:acquire",
     Scope.DATA,
+    Access.PATH,
     example={"owner": "batch/17", "ttl": "30s", "wait": "10s"},
     of_run=False,
 )
-RENEW: Final = Endpoint[TokenBody, Granted]("renewLock", "POST", f"{_LOCK}:renew", Scope.DATA)
-RELEASE: Final = Endpoint[TokenBody, Released]("releaseLock", "POST", f"{_LOCK}:release", Scope.DATA)
+RENEW: Final = Endpoint[TokenBody, Granted]("renewLock", "POST", f"{_LOCK}:renew", Scope.DATA, Access.PATH)
+RELEASE: Final = Endpoint[TokenBody, Released]("releaseLock", "POST", f"{_LOCK}:release", Scope.DATA, Access.PATH)
 _NAME: Final = text("name of a lock in namespace default, or namespace/name", pattern=f"^{IN_NAMESPACE}$")
 FENCE: Final = Endpoint[FenceQuery, Fence](
     "checkFence",
     "GET",
     "/v1/fence/{name:.+}",
     Scope.READ,
+    Access.PATH,
     reads=Reads.ONCE,
     path_parameters={"name": _NAME},
     extra_errors=(422,),

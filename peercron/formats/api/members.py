@@ -6,7 +6,7 @@ from msgspec import Meta
 
 from peercron.core.model.members import Role
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Content, Endpoint, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import NAME, Count, Instant, JsonObject, ValueOf, must_be, parsed_by
 from peercron.formats.api.parameters import text
 from peercron.system.net.address import NAME_PATTERN, is_unspecified, join_address, split_address
@@ -203,29 +203,32 @@ _MEMBER: Final = {"name": text("name, id or address of a member", minLength=1)}
 #: Path of one member. `name` can be an address, so it may contain a colon. The pattern excludes the endings of actions,
 #: because those paths belong to other routes.
 _PATH: Final = "/v1/members/{name:[^/]+(?<!:drain)(?<!:undrain)(?<!:confirm-down)(?<!:hand-over)}"
-LIST: Final = Endpoint[NoQuery, MemberList]("listMembers", "GET", "/v1/members", Scope.READ, reads=Reads.BLOCKING)
+LIST: Final = Endpoint[NoQuery, MemberList](
+    "listMembers", "GET", "/v1/members", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+)
 ADD: Final = Endpoint[InviteBody, MemberView | Invited](
     "addMember",
     "POST",
     "/v1/members",
     Scope.ADMIN,
+    Access.CLUSTER,
     responses={200: Content(MemberView | Invited), 201: Content(Invited)},
 )
 REMOVE: Final = Endpoint[NoQuery, MemberRemoved | Uninvited](
-    "removeMember", "DELETE", _PATH, Scope.ADMIN, path_parameters=_MEMBER
+    "removeMember", "DELETE", _PATH, Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
 )
 DRAIN: Final = Endpoint[NoQuery, MemberView](
-    "drainMember", "POST", "/v1/members/{name}:drain", Scope.ADMIN, path_parameters=_MEMBER
+    "drainMember", "POST", "/v1/members/{name}:drain", Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
 )
 UNDRAIN: Final = Endpoint[NoQuery, MemberView](
-    "undrainMember", "POST", "/v1/members/{name}:undrain", Scope.ADMIN, path_parameters=_MEMBER
+    "undrainMember", "POST", "/v1/members/{name}:undrain", Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
 )
 HAND_OVER: Final = Endpoint[NoQuery, Handover](
-    "handOverMember", "POST", "/v1/members/{name}:hand-over", Scope.ADMIN, path_parameters=_MEMBER
+    "handOverMember", "POST", "/v1/members/{name}:hand-over", Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
 )
 CONFIRM_DOWN: Final = Endpoint[NoQuery, ConfirmedDown](
-    "confirmMemberDown", "POST", "/v1/members/{name}:confirm-down", Scope.ADMIN, path_parameters=_MEMBER
+    "confirmMemberDown", "POST", "/v1/members/{name}:confirm-down", Scope.ADMIN, Access.CLUSTER, path_parameters=_MEMBER
 )
 TRANSFER: Final = Endpoint[TransferBody, Leader](
-    "transferLeadership", "POST", "/v1/leader:transfer", Scope.ADMIN, extra_errors=(404,)
+    "transferLeadership", "POST", "/v1/leader:transfer", Scope.ADMIN, Access.CLUSTER, extra_errors=(404,)
 )

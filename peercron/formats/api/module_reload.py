@@ -3,7 +3,7 @@
 from typing import Final, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint
+from peercron.formats.api.endpoint import Access, Endpoint
 from peercron.formats.api.field_types import Count, JsonObject
 from peercron.formats.api.members import MemberName
 
@@ -49,5 +49,5 @@ class Reloaded(TypedDict):
 
 
 RELOAD: Final = Endpoint[ReloadBody, Reloaded](
-    "reloadModules", "POST", "/v1/modules:reload", Scope.JOBS, extra_errors=(404,)
+    "reloadModules", "POST", "/v1/modules:reload", Scope.JOBS, Access.CLUSTER, extra_errors=(404,)
 )

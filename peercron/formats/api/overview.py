@@ -10,7 +10,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.cluster import Status
-from peercron.formats.api.endpoint import Content, Endpoint, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import Count, Instant, Key, Number, Query, ValueOf, parsed_by
 from peercron.formats.api.jobs import PauseView
 from peercron.formats.api.locks import LockView
@@ -412,18 +412,20 @@ def polled(response: type) -> dict[str, Any]:
     return {"reads": Reads.ONCE, "responses": responses, "headers": ("Known-ETag",)}
 
 
-OVERVIEW: Final = Endpoint[OverviewQuery, Overview]("getOverview", "GET", "/v1/overview", Scope.READ, reads=Reads.ONCE)
+OVERVIEW: Final = Endpoint[OverviewQuery, Overview](
+    "getOverview", "GET", "/v1/overview", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+)
 JOB_SUMMARIES: Final = Endpoint[SummariesQuery, JobSummaries](
-    "listJobSummaries", "GET", "/v1/overview/jobs", Scope.READ, reads=Reads.ONCE
+    "listJobSummaries", "GET", "/v1/overview/jobs", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
 JOBS_BY_NAMESPACE: Final = Endpoint[NamespacesQuery, JobsByNamespace](
-    "listJobsByNamespace", "GET", "/v1/overview/namespaces", Scope.READ, **polled(JobsByNamespace)
+    "listJobsByNamespace", "GET", "/v1/overview/namespaces", Scope.READ, Access.CLUSTER, **polled(JobsByNamespace)
 )
 NAVIGATION: Final = Endpoint[NoQuery, Navigation](
-    "getNavigation", "GET", "/v1/overview/navigation", Scope.READ, **polled(Navigation)
+    "getNavigation", "GET", "/v1/overview/navigation", Scope.READ, Access.CLUSTER, **polled(Navigation)
 )
 UPCOMING_SLOTS: Final = Endpoint[UpcomingQuery, UpcomingSlots](
-    "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, reads=Reads.ONCE
+    "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
 
 

@@ -5,7 +5,7 @@ from typing import Annotated, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint
+from peercron.formats.api.endpoint import Access, Endpoint
 from peercron.formats.api.field_types import Count, Instant, Key, Query
 from peercron.formats.api.history import SINCE, MissingTime, RepeatedRuns, Since
 from peercron.formats.api.overview import Backlog, ComingSlot, RecentSlot, polled
@@ -241,7 +241,9 @@ class ActivityQuery(Query):
     step: QueryDuration | None = None
 
 
-LIST: Final = Endpoint[ProblemsQuery, Problems]("listProblems", "GET", "/v1/problems", Scope.READ, **polled(Problems))
+LIST: Final = Endpoint[ProblemsQuery, Problems](
+    "listProblems", "GET", "/v1/problems", Scope.READ, Access.CLUSTER, **polled(Problems)
+)
 ACTIVITY: Final = Endpoint[ActivityQuery, Activity](
-    "getActivity", "GET", "/v1/overview/activity", Scope.READ, **polled(Activity)
+    "getActivity", "GET", "/v1/overview/activity", Scope.READ, Access.CLUSTER, **polled(Activity)
 )

@@ -18,7 +18,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.call_results import CallStatus
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Content, Endpoint, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Content, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import (
     JSON_INTEGER_MAX,
     NAME,
@@ -442,48 +442,67 @@ REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {"ItemBody": _o
 _QUEUE = "/v1/queues/{namespace}/{name:[^/:]+}"
 _ITEM = f"{_QUEUE}/items/{{id:[0-9]{{1,16}}}}"
 _ID: Final = {"id": text("id of an item")}
-LIST: Final = Endpoint[QueuesQuery, QueueList]("listQueues", "GET", "/v1/queues", Scope.READ, reads=Reads.BLOCKING)
-GET: Final = Endpoint[NoQuery, QueueView]("getQueue", "GET", _QUEUE, Scope.READ, reads=Reads.BLOCKING)
+LIST: Final = Endpoint[QueuesQuery, QueueList](
+    "listQueues", "GET", "/v1/queues", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+)
+GET: Final = Endpoint[NoQuery, QueueView]("getQueue", "GET", _QUEUE, Scope.READ, Access.PATH, reads=Reads.BLOCKING)
 PUT: Final = Endpoint[QueueBody, QueueView](
     "putQueue",
     "PUT",
     _QUEUE,
     Scope.DATA,
+    Access.PATH,
     responses={200: Content(QueueView, headers=("ETag",))},
     headers=("If-Match", "If-None-Match"),
 )
 DELETE: Final = Endpoint[NoQuery, QueueDeleted](
-    "deleteQueue", "DELETE", _QUEUE, Scope.DATA, headers=("If-Match", "If-None-Match")
+    "deleteQueue", "DELETE", _QUEUE, Scope.DATA, Access.PATH, headers=("If-Match", "If-None-Match")
 )
 PUT_ITEM: Final = Endpoint[ItemBody, ItemPut](
     "putItem",
     "POST",
     f"{_QUEUE}/items",
     Scope.DATA,
+    Access.PATH,
     responses={200: Content(ItemPut), 201: Content(ItemPut)},
     body=Content(ItemBody, example={"payload": {"to": "x"}, "key": "order-17"}),
     headers=("Peercron-Call", "Peercron-Call-Headers", "Peercron-Callee", "Peercron-One-Run", "Peercron-At"),
 )
-CANCEL_ITEM: Final = Endpoint[WaitingItemBody, ItemChanged]("cancelItem", "POST", f"{_QUEUE}:cancel", Scope.DATA)
-RESCHEDULE_ITEM: Final = Endpoint[RescheduleBody, ItemChanged](
-    "rescheduleItem", "POST", f"{_QUEUE}:reschedule", Scope.DATA, headers=("Peercron-At",)
+CANCEL_ITEM: Final = Endpoint[WaitingItemBody, ItemChanged](
+    "cancelItem", "POST", f"{_QUEUE}:cancel", Scope.DATA, Access.PATH
 )
-PEEK: Final = Endpoint[PeekQuery, Peeked]("peekItems", "GET", f"{_QUEUE}/items", Scope.READ, reads=Reads.ONCE)
-PURGE: Final = Endpoint[NoQuery, Purged]("purgeItems", "DELETE", f"{_QUEUE}/items", Scope.DATA)
+RESCHEDULE_ITEM: Final = Endpoint[RescheduleBody, ItemChanged](
+    "rescheduleItem", "POST", f"{_QUEUE}:reschedule", Scope.DATA, Access.PATH, headers=("Peercron-At",)
+)
+PEEK: Final = Endpoint[PeekQuery, Peeked](
+    "peekItems", "GET", f"{_QUEUE}/items", Scope.READ, Access.PATH, reads=Reads.ONCE
+)
+PURGE: Final = Endpoint[NoQuery, Purged]("purgeItems", "DELETE", f"{_QUEUE}/items", Scope.DATA, Access.PATH)
 GET_ITEM: Final = Endpoint[NoQuery, ItemView](
-    "getItem", "GET", _ITEM, Scope.READ, reads=Reads.ONCE, path_parameters=_ID
+    "getItem", "GET", _ITEM, Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters=_ID
 )
 GET_CALL: Final = Endpoint[CallQuery, CallView](
-    "getCall", "GET", f"{_ITEM}/result", Scope.READ, reads=Reads.ONCE, path_parameters=_ID, extra_errors=(409,)
+    "getCall",
+    "GET",
+    f"{_ITEM}/result",
+    Scope.READ,
+    Access.PATH,
+    reads=Reads.ONCE,
+    path_parameters=_ID,
+    extra_errors=(409,),
 )
-ACK_ITEM: Final = Endpoint[AckBody, Settled]("ackItem", "POST", f"{_ITEM}:ack", Scope.DATA, path_parameters=_ID)
-NACK_ITEM: Final = Endpoint[NackBody, Settled]("nackItem", "POST", f"{_ITEM}:nack", Scope.DATA, path_parameters=_ID)
+ACK_ITEM: Final = Endpoint[AckBody, Settled](
+    "ackItem", "POST", f"{_ITEM}:ack", Scope.DATA, Access.PATH, path_parameters=_ID
+)
+NACK_ITEM: Final = Endpoint[NackBody, Settled](
+    "nackItem", "POST", f"{_ITEM}:nack", Scope.DATA, Access.PATH, path_parameters=_ID
+)
 EXTEND_ITEM: Final = Endpoint[ExtendBody, Extended](
-    "extendItem", "POST", f"{_ITEM}:extend", Scope.DATA, path_parameters=_ID
+    "extendItem", "POST", f"{_ITEM}:extend", Scope.DATA, Access.PATH, path_parameters=_ID
 )
-RECEIVE: Final = Endpoint[ReceiveBody, Received]("receiveItems", "POST", f"{_QUEUE}:receive", Scope.DATA)
-REPLAY: Final = Endpoint[ReplayBody, Replayed]("replayItems", "POST", f"{_QUEUE}:replay", Scope.DATA)
-MOVE: Final = Endpoint[MoveBody, Moved]("moveCalls", "POST", f"{_QUEUE}:move", Scope.DATA)
-ACK: Final = Endpoint[AckItemsBody, Settled]("ackItems", "POST", f"{_QUEUE}:ack", Scope.DATA)
-NACK: Final = Endpoint[NackItemsBody, Settled]("nackItems", "POST", f"{_QUEUE}:nack", Scope.DATA)
-EXTEND: Final = Endpoint[ExtendItemsBody, Extended]("extendItems", "POST", f"{_QUEUE}:extend", Scope.DATA)
+RECEIVE: Final = Endpoint[ReceiveBody, Received]("receiveItems", "POST", f"{_QUEUE}:receive", Scope.DATA, Access.PATH)
+REPLAY: Final = Endpoint[ReplayBody, Replayed]("replayItems", "POST", f"{_QUEUE}:replay", Scope.DATA, Access.PATH)
+MOVE: Final = Endpoint[MoveBody, Moved]("moveCalls", "POST", f"{_QUEUE}:move", Scope.DATA, Access.PATH)
+ACK: Final = Endpoint[AckItemsBody, Settled]("ackItems", "POST", f"{_QUEUE}:ack", Scope.DATA, Access.PATH)
+NACK: Final = Endpoint[NackItemsBody, Settled]("nackItems", "POST", f"{_QUEUE}:nack", Scope.DATA, Access.PATH)
+EXTEND: Final = Endpoint[ExtendItemsBody, Extended]("extendItems", "POST", f"{_QUEUE}:extend", Scope.DATA, Access.PATH)

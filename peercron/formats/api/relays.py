@@ -3,7 +3,7 @@
 from typing import Any, Final, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import ANYTHING, Content, Endpoint, NoQuery
+from peercron.formats.api.endpoint import ANYTHING, Access, Content, Endpoint, NoQuery
 
 
 class Means(TypedDict):
@@ -26,12 +26,13 @@ class Relayed(TypedDict):
     outcome: dict[str, Any]
 
 
-MEANS: Final = Endpoint[NoQuery, Means]("readRelay", "GET", "/v1/relay", Scope.ADMIN)
+MEANS: Final = Endpoint[NoQuery, Means]("readRelay", "GET", "/v1/relay", Scope.ADMIN, Access.CLUSTER)
 RELAY: Final = Endpoint[NoQuery, Relayed](
     "relay",
     "POST",
     "/v1/relay",
     Scope.ADMIN,
+    Access.CLUSTER,
     body=Content(kinds={"application/octet-stream": ANYTHING}),
     extra_errors=(413,),
 )

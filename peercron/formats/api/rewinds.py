@@ -3,7 +3,7 @@
 from typing import Final, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, NoFields, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import Count, Instant
 
 
@@ -45,6 +45,8 @@ class RewindView(TypedDict):
 
 
 PREVIEW: Final = Endpoint[NoQuery, RewindView](
-    "previewRewind", "GET", "/v1/cluster/rewind", Scope.READ, reads=Reads.ONCE, extra_errors=(409,)
+    "previewRewind", "GET", "/v1/cluster/rewind", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, extra_errors=(409,)
 )
-REWIND: Final = Endpoint[NoFields, RewindView]("rewindCluster", "POST", "/v1/cluster:rewind", Scope.ADMIN)
+REWIND: Final = Endpoint[NoFields, RewindView](
+    "rewindCluster", "POST", "/v1/cluster:rewind", Scope.ADMIN, Access.CLUSTER
+)

@@ -5,7 +5,7 @@ from typing import Annotated, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import Endpoint, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, Reads
 from peercron.formats.api.field_types import Count, Number, Query, parsed_by
 from peercron.formats.api.history import searched_text
 
@@ -143,8 +143,8 @@ class MatchesQuery(Query):
 _LOG: Final = "/v1/runs/{id:[^:]+}/log"
 
 READ_LINES: Final = Endpoint[LinesQuery, LogLines](
-    "readRunLogLines", "GET", f"{_LOG}/lines", Scope.READ, reads=Reads.ONCE, extra_errors=(409,)
+    "readRunLogLines", "GET", f"{_LOG}/lines", Scope.READ, Access.ID, reads=Reads.ONCE, extra_errors=(409,)
 )
 FIND_MATCHES: Final = Endpoint[MatchesQuery, LogMatches](
-    "findRunLogMatches", "GET", f"{_LOG}/matches", Scope.READ, reads=Reads.ONCE, extra_errors=(409,)
+    "findRunLogMatches", "GET", f"{_LOG}/matches", Scope.READ, Access.ID, reads=Reads.ONCE, extra_errors=(409,)
 )

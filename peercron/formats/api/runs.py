@@ -8,7 +8,7 @@ from msgspec import Meta, ValidationError, convert
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import ANYTHING, TEXT, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
+from peercron.formats.api.endpoint import ANYTHING, TEXT, Access, Content, Endpoint, NoFields, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, Instant, JsonObject, Key, Number, Query, ValueOf, must_be, parsed_by
 from peercron.formats.api.parameters import After, Limit, OnlyJob
 from peercron.formats.api.repairs import RepairView
@@ -512,18 +512,21 @@ _RUN: Final = "/v1/runs/{id:[^:]+}"
 #: Old runs are looked up in the node's history. This is the HTTP status if the history cannot be read.
 _UNREADABLE: Final = (409,)
 
-LIST: Final = Endpoint[RunsQuery, RunList]("listRuns", "GET", "/v1/runs", Scope.READ, reads=Reads.BLOCKING)
+LIST: Final = Endpoint[RunsQuery, RunList](
+    "listRuns", "GET", "/v1/runs", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+)
 GET: Final = Endpoint[NoQuery, RunView](
-    "getRun", "GET", _RUN, Scope.READ, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
+    "getRun", "GET", _RUN, Scope.READ, Access.ID, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
 )
 LIST_SHARDS: Final = Endpoint[ShardsQuery, ShardList](
-    "listShards", "GET", f"{_RUN}/shards", Scope.READ, reads=Reads.ONCE
+    "listShards", "GET", f"{_RUN}/shards", Scope.READ, Access.ID, reads=Reads.ONCE
 )
 READ_LOG: Final = Endpoint[LogQuery, NotJson](
     "readRunLog",
     "GET",
     f"{_RUN}/log",
     Scope.READ,
+    Access.ID,
     reads=Reads.ONCE,
     responses={200: Content(kinds={"text/plain": TEXT, MEDIA_TYPE: ANYTHING}, headers=("Peercron-Log",))},
     extra_errors=_UNREADABLE,
@@ -533,28 +536,35 @@ KEEP_OUTPUT: Final = Endpoint[NoQuery, OutputKept](
     "PUT",
     "/v1/outputs/{name}",
     Scope.ADMIN,
+    Access.CLUSTER,
     body=Content(kinds={"application/gzip": ANYTHING}),
     extra_errors=(413,),
 )
 KEEP_OUTPUTS: Final = Endpoint[OutputsToKeep, OutputsKept](
-    "keepOutputs", "POST", "/v1/outputs:keep", Scope.ADMIN, example={"copies": [], "holder": "a"}
+    "keepOutputs", "POST", "/v1/outputs:keep", Scope.ADMIN, Access.CLUSTER, example={"copies": [], "holder": "a"}
 )
 CHECK_OUTPUTS: Final = Endpoint[OutputsToCheck, OutputsChecked](
-    "checkOutputs", "POST", "/v1/outputs:check", Scope.ADMIN, example={"names": ["42-7f%2Fm9.log"], "damaged": []}
+    "checkOutputs",
+    "POST",
+    "/v1/outputs:check",
+    Scope.ADMIN,
+    Access.CLUSTER,
+    example={"names": ["42-7f%2Fm9.log"], "damaged": []},
 )
 READ_PAYLOAD: Final = Endpoint[NoQuery, NotJson](
     "readRunPayload",
     "GET",
     f"{_RUN}/payload",
     Scope.READ,
+    Access.ID,
     reads=Reads.ONCE,
     responses={200: Content(kinds={"application/octet-stream": ANYTHING})},
 )
-CANCEL: Final = Endpoint[NoFields, RunView]("cancelRun", "POST", f"{_RUN}:cancel", Scope.RUN, status=202)
-RETRY: Final = Endpoint[RunRetryBody, RunView]("retryRun", "POST", f"{_RUN}:retry", Scope.RUN, status=202)
+CANCEL: Final = Endpoint[NoFields, RunView]("cancelRun", "POST", f"{_RUN}:cancel", Scope.RUN, Access.ID, status=202)
+RETRY: Final = Endpoint[RunRetryBody, RunView]("retryRun", "POST", f"{_RUN}:retry", Scope.RUN, Access.ID, status=202)
 REPORT_DEFAULTS: Final = Endpoint[NoQuery, DefaultsTaken](
-    "reportDefaults", "POST", f"{_RUN}:defaults", None, body=Content(DefaultsBody), of_run=True
+    "reportDefaults", "POST", f"{_RUN}:defaults", None, Access.OPEN, body=Content(DefaultsBody), of_run=True
 )
 SAVE_CHECKPOINT: Final = Endpoint[NoQuery, CheckpointTaken](
-    "saveCheckpoint", "POST", f"{_RUN}:checkpoint", None, body=Content(CheckpointBody), of_run=True
+    "saveCheckpoint", "POST", f"{_RUN}:checkpoint", None, Access.OPEN, body=Content(CheckpointBody), of_run=True
 )

@@ -7,7 +7,7 @@ from msgspec import Meta
 
 from peercron.core.limits import LEASE_FORM, LEASE_MS_MAX, LEASE_MS_MIN, NUMBER_MAX
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import ANYTHING, JSON, TEXT, Content, Endpoint, NoQuery, NotJson, Reads
+from peercron.formats.api.endpoint import ANYTHING, JSON, TEXT, Access, Content, Endpoint, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import (
     DURATION,
     Count,
@@ -179,30 +179,36 @@ _VALUE: Final = Content(kinds={JSON: ANYTHING, _BYTES: ANYTHING}, headers=("ETag
 _WRITTEN: Final = Content(Written, headers=("ETag",))
 _KEYS: Final = Content(kinds={JSON: KeyList, NDJSON: TEXT, SSE: ChangeSent}, embedded=EMBEDDED, description=_LISTED)
 LIST_NAMESPACES: Final = Endpoint[NoQuery, NamespaceList](
-    "listNamespaces", "GET", "/v1/state", Scope.READ, reads=Reads.ONCE
+    "listNamespaces", "GET", "/v1/state", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
 LIST: Final = Endpoint[KeysQuery, KeyList](
     "listKeys",
     "GET",
     "/v1/state/{namespace}/",
     Scope.READ,
+    Access.PATH,
     reads=Reads.BLOCKING,
     responses={200: _KEYS},
     headers=("Last-Change",),
     extra_errors=(409, 410),
 )
-GET: Final = Endpoint[NoQuery, NotJson]("getKey", "GET", _KEY, Scope.READ, reads=Reads.ONCE, responses={200: _VALUE})
+GET: Final = Endpoint[NoQuery, NotJson](
+    "getKey", "GET", _KEY, Scope.READ, Access.PATH, reads=Reads.ONCE, responses={200: _VALUE}
+)
 PUT: Final = Endpoint[PutQuery, Written](
     "putKey",
     "PUT",
     _KEY,
     Scope.DATA,
+    Access.PATH,
     responses={200: _WRITTEN},
     body=Content(kinds={JSON: ANYTHING, _BYTES: ANYTHING}, required=False),
     headers=_REVISION,
 )
-CAS: Final = Endpoint[CasBody, Written]("casKey", "POST", f"{_KEY}:cas", Scope.DATA, responses={200: _WRITTEN})
-INCR: Final = Endpoint[IncrBody, Counted](
-    "incrKey", "POST", f"{_KEY}:incr", Scope.DATA, responses={200: Content(Counted, headers=("ETag",))}
+CAS: Final = Endpoint[CasBody, Written](
+    "casKey", "POST", f"{_KEY}:cas", Scope.DATA, Access.PATH, responses={200: _WRITTEN}
 )
-DELETE: Final = Endpoint[NoQuery, KeyDeleted]("deleteKey", "DELETE", _KEY, Scope.DATA, headers=_REVISION)
+INCR: Final = Endpoint[IncrBody, Counted](
+    "incrKey", "POST", f"{_KEY}:incr", Scope.DATA, Access.PATH, responses={200: Content(Counted, headers=("ETag",))}
+)
+DELETE: Final = Endpoint[NoQuery, KeyDeleted]("deleteKey", "DELETE", _KEY, Scope.DATA, Access.PATH, headers=_REVISION)

@@ -3,7 +3,7 @@
 from typing import Final, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
-from peercron.formats.api.endpoint import ANYTHING, Content, Endpoint, NoQuery, NotJson, Reads
+from peercron.formats.api.endpoint import ANYTHING, Access, Content, Endpoint, NoQuery, NotJson, Reads
 from peercron.formats.api.field_types import Count, Instant, Query
 from peercron.formats.api.tokens import TokenView
 
@@ -96,17 +96,25 @@ class BackupQuery(Query):
 TAG: Final = "cluster"
 _FILE: Final = Content(kinds={"application/octet-stream": ANYTHING})
 SAVE: Final = Endpoint[NoQuery, NotJson](
-    "saveSnapshot", "GET", "/v1/snapshot", Scope.READ, reads=Reads.ONCE, responses={200: _FILE}, extra_errors=(429,)
+    "saveSnapshot",
+    "GET",
+    "/v1/snapshot",
+    Scope.READ,
+    Access.CLUSTER,
+    reads=Reads.ONCE,
+    responses={200: _FILE},
+    extra_errors=(429,),
 )
 RESTORE: Final = Endpoint[RestoreQuery, Restored](
-    "restoreSnapshot", "PUT", "/v1/snapshot", Scope.ADMIN, body=_FILE, extra_errors=(408,)
+    "restoreSnapshot", "PUT", "/v1/snapshot", Scope.ADMIN, Access.CLUSTER, body=_FILE, extra_errors=(408,)
 )
-LIST_BACKUPS: Final = Endpoint[NoQuery, BackupList]("listBackups", "GET", "/v1/backups", Scope.READ)
+LIST_BACKUPS: Final = Endpoint[NoQuery, BackupList]("listBackups", "GET", "/v1/backups", Scope.READ, Access.CLUSTER)
 GET_BACKUP: Final = Endpoint[BackupQuery, NotJson](
     "getBackup",
     "GET",
     "/v1/backups/{name}",
     Scope.ADMIN,
+    Access.CLUSTER,
     responses={200: _FILE},
     path_parameters={"name": {"type": "string", "description": "the name of the file"}},
     extra_errors=(429,),

@@ -6,10 +6,10 @@ from typing import Annotated, Any, Final, NotRequired, TypedDict
 from msgspec import Meta
 
 from peercron.core.limits import TOKEN_MS_MAX
-from peercron.core.model.tokens import DIGEST_BYTES, Scope
+from peercron.core.model.tokens import DIGEST_BYTES, NAMESPACE_SCOPES, SCOPES_FORM, Scope, parse_scopes
 from peercron.formats.api.credentials import PIN_PATTERN, TOKEN_PATTERN
-from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
-from peercron.formats.api.field_types import DURATION, NAME, Instant, JsonObject, Query, ValueOf, must_be, parsed_by
+from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
+from peercron.formats.api.field_types import DURATION, NAME, Instant, JsonObject, Query, must_be, parsed_by
 from peercron.units import parse_duration_ms
 
 _DIGEST: Final = f"[0-9a-f]{{{2 * DIGEST_BYTES}}}"
@@ -21,10 +21,13 @@ def _name(given: Any) -> str:
     return given
 
 
-def _scopes(given: Any) -> list[Scope]:
-    if not isinstance(given, list) or not given or not all(scope in tuple(Scope) for scope in given):
-        raise ValueError(f"must be a list of one or more of {', '.join(Scope)}")
-    return [Scope(scope) for scope in given]
+def _scopes(given: Any) -> list[str]:
+    try:
+        if isinstance(given, list) and any(parse_scopes(map(str, given))):
+            return given
+    except ValueError:
+        pass
+    raise ValueError(f"must be a list of one or more of {SCOPES_FORM}")
 
 
 def _is_lifetime(given: Any) -> bool:
@@ -34,6 +37,7 @@ def _is_lifetime(given: Any) -> bool:
         return False
 
 
+_ScopeText = Annotated[str, Meta(pattern=f"^({'|'.join(Scope)}|({'|'.join(NAMESPACE_SCOPES)})@{NAME})$")]
 _Lifetime = Annotated[
     str, Meta(pattern=DURATION), must_be(f'like "90d", and at most {TOKEN_MS_MAX // 86_400_000} days', _is_lifetime)
 ]
@@ -50,6 +54,7 @@ _Digest = Annotated[
 class NewTokenBody(JsonObject):
     """A new access token. The first token of a cluster needs scope admin.
 
+    scopes: like read in the whole cluster, or like jobs@shop in one namespace
     expires: lifetime; null: the token is valid until it is revoked
     digest: SHA-256 of the token, if the client has created the token itself
     group: with scope worker, the group that the workers join
@@ -57,7 +62,7 @@ class NewTokenBody(JsonObject):
     """
 
     name: Annotated[str, Meta(pattern=f"^{NAME}$"), parsed_by(_name)]
-    scopes: Annotated[list[Scope], Meta(min_length=1), parsed_by(_scopes)]
+    scopes: Annotated[list[_ScopeText], Meta(min_length=1), parsed_by(_scopes)]
     expires: _Lifetime | None = None
     digest: _Digest | None = None
     group: str | None = None
@@ -72,7 +77,7 @@ class TokenView(TypedDict):
     """
 
     name: str
-    scopes: Annotated[list[ValueOf[Scope]], Meta(min_length=1)]
+    scopes: Annotated[list[_ScopeText], Meta(min_length=1)]
     created_at: Instant
     expires_at: Instant | None
     expired: bool
@@ -115,6 +120,12 @@ class RevokeQuery(Query):
     open: bool = False
 
 
-LIST: Final = Endpoint[NoQuery, TokenList]("listTokens", "GET", "/v1/tokens", Scope.READ, reads=Reads.ONCE)
-CREATE: Final = Endpoint[NewTokenBody, TokenMade]("createToken", "POST", "/v1/tokens", Scope.ADMIN, status=201)
-REVOKE: Final = Endpoint[RevokeQuery, TokenRevoked]("revokeToken", "DELETE", "/v1/tokens/{name}", Scope.ADMIN)
+LIST: Final = Endpoint[NoQuery, TokenList](
+    "listTokens", "GET", "/v1/tokens", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+)
+CREATE: Final = Endpoint[NewTokenBody, TokenMade](
+    "createToken", "POST", "/v1/tokens", Scope.ADMIN, Access.CLUSTER, status=201
+)
+REVOKE: Final = Endpoint[RevokeQuery, TokenRevoked](
+    "revokeToken", "DELETE", "/v1/tokens/{name}", Scope.ADMIN, Access.CLUSTER
+)

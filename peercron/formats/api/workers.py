@@ -7,7 +7,7 @@ from msgspec import Meta
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.tokens import Scope
 from peercron.core.names import is_valid_name
-from peercron.formats.api.endpoint import Endpoint, NoQuery, Reads
+from peercron.formats.api.endpoint import Access, Endpoint, NoQuery, Reads
 from peercron.formats.api.field_types import NAME, Count, Instant, JsonObject, Query, must_be
 from peercron.formats.api.members import ConfirmedDown
 from peercron.formats.api.parameters import After, Limit, text
@@ -210,21 +210,27 @@ class OfflineRemoved(TypedDict):
 
 _WORKER: Final = {"name": text("name or id of a worker", minLength=1)}
 _PATH: Final = "/v1/workers/{name:[^/:]+}"
-LIST: Final = Endpoint[WorkersQuery, WorkerList]("listWorkers", "GET", "/v1/workers", Scope.READ, reads=Reads.BLOCKING)
-GET: Final = Endpoint[NoQuery, WorkerView](
-    "getWorker", "GET", _PATH, Scope.READ, reads=Reads.BLOCKING, path_parameters=_WORKER
+LIST: Final = Endpoint[WorkersQuery, WorkerList](
+    "listWorkers", "GET", "/v1/workers", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
 )
-REMOVE: Final = Endpoint[NoQuery, WorkerRemoved]("removeWorker", "DELETE", _PATH, Scope.ADMIN, path_parameters=_WORKER)
+GET: Final = Endpoint[NoQuery, WorkerView](
+    "getWorker", "GET", _PATH, Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING, path_parameters=_WORKER
+)
+REMOVE: Final = Endpoint[NoQuery, WorkerRemoved](
+    "removeWorker", "DELETE", _PATH, Scope.ADMIN, Access.CLUSTER, path_parameters=_WORKER
+)
 REMOVE_OFFLINE: Final = Endpoint[RemoveOfflineBody, OfflineRemoved](
-    "removeOfflineWorkers", "POST", "/v1/workers:remove-offline", Scope.ADMIN, extra_errors=(404,)
+    "removeOfflineWorkers", "POST", "/v1/workers:remove-offline", Scope.ADMIN, Access.CLUSTER, extra_errors=(404,)
 )
 DRAIN: Final = Endpoint[NoQuery, WorkerView](
-    "drainWorker", "POST", f"{_PATH}:drain", Scope.ADMIN, path_parameters=_WORKER
+    "drainWorker", "POST", f"{_PATH}:drain", Scope.ADMIN, Access.CLUSTER, path_parameters=_WORKER
 )
 UNDRAIN: Final = Endpoint[NoQuery, WorkerView](
-    "undrainWorker", "POST", f"{_PATH}:undrain", Scope.ADMIN, path_parameters=_WORKER
+    "undrainWorker", "POST", f"{_PATH}:undrain", Scope.ADMIN, Access.CLUSTER, path_parameters=_WORKER
 )
 CONFIRM_DOWN: Final = Endpoint[NoQuery, ConfirmedDown](
-    "confirmWorkerDown", "POST", f"{_PATH}:confirm-down", Scope.ADMIN, path_parameters=_WORKER
+    "confirmWorkerDown", "POST", f"{_PATH}:confirm-down", Scope.ADMIN, Access.CLUSTER, path_parameters=_WORKER
 )
-IMPORT: Final = Endpoint[ImportBody, Imported]("importWorkerJobs", "POST", "/v1/workers:import", Scope.JOBS)
+IMPORT: Final = Endpoint[ImportBody, Imported](
+    "importWorkerJobs", "POST", "/v1/workers:import", Scope.JOBS, Access.BODY
+)

@@ -11,7 +11,7 @@ from typing import Any, Final, Union, get_args, get_origin
 import msgspec
 
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
-from peercron.daemon.http.auth import RUN_SCOPES
+from peercron.daemon.http.auth import RUN_RIGHTS
 from peercron.daemon.http.errors import title_of
 from peercron.daemon.http.openapi import tags
 from peercron.daemon.http.openapi.docstrings import field_descriptions, sentences
@@ -188,7 +188,7 @@ def _security(route: Endpoint[Any, Any]) -> Iterator[Schema]:
     elif route.scope is not None or 401 in route.extra_errors:
         yield {}
         yield {"token": [str(route.scope or Scope.RUN)]}
-        if route.scope in RUN_SCOPES:
+        if route.scope in RUN_RIGHTS.everywhere:
             yield {"run": []}
 
 

@@ -7,7 +7,7 @@ from typing import Final, cast
 from aiohttp import web
 
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.model.tokens import Token
+from peercron.core.model.tokens import Token, parse_scopes
 from peercron.daemon.http.auth import bearer_token, is_root
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
@@ -46,8 +46,9 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
     """
     token = fresh_token() if body.digest is None else ""
     digest = digest_of(token) if body.digest is None else bytes.fromhex(body.digest)
+    scopes, confined = parse_scopes(body.scopes)
     command = CreateToken(
-        body.name, digest, tuple(body.scopes), millis(body.expires), body.group or "", body.namespace or ""
+        body.name, digest, scopes, millis(body.expires), body.group or "", body.namespace or "", confined
     )
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):
         raise ConfigError([Problem("digest", FIRST_TOKEN)])
@@ -79,7 +80,7 @@ def token_view(request: web.Request, token: Token) -> api.TokenView:
     now_ms = max(node_of(request).state.now_ms, request.app[CLOCK].wall_ms())
     view: api.TokenView = {
         "name": token.name,
-        "scopes": list(token.scopes),
+        "scopes": token.scope_texts,
         "created_at": views.instant(token.created_ms),
         "expires_at": views.instant(token.expires_ms or None),
         "expired": not token.alive(now_ms),

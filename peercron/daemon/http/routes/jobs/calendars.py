@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from peercron.core.access import sees_calendar
 from peercron.core.apply.calendars import jobs_of_calendar, refusal_of_calendar
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.calendars import DeleteCalendar, SetCalendar
@@ -17,6 +18,7 @@ from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.rights import rights_of
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX
 from peercron.errors import Refused
 from peercron.formats.api import pools_and_calendars as api
@@ -38,7 +40,11 @@ def calendar_view(state: ClusterState, name: str) -> api.Calendar:
 async def list_calendars(request: web.Request, _: NoQuery) -> api.CalendarList:
     """List the calendars in order of name."""
     state = await fresh_state(request)
-    return {"calendars": [calendar_view(state, name) for name in sorted(state.calendars)]}
+    return {
+        "calendars": [
+            calendar_view(state, name) for name in sorted(state.calendars) if sees_calendar(rights_of(request), name)
+        ]
+    }
 
 
 @serves(api.GET_CALENDAR)

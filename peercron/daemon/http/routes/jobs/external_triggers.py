@@ -23,7 +23,7 @@ from peercron.core.model.triggers import HookTrigger
 from peercron.core.queries.jobs_by_topic import event_topic
 from peercron.core.queries.runs import skip_reason
 from peercron.core.reasons import first_code, words
-from peercron.daemon.http.auth import CALLER, authorize, caller_of
+from peercron.daemon.http.auth import authorize, caller_of
 from peercron.daemon.http.body_fields import json_body, parse_json
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import Reply, serves
@@ -31,6 +31,7 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.origin_and_host_checks import check_host
 from peercron.daemon.http.request_parameters import fresh_state, with_namespace
+from peercron.daemon.http.rights import CALLER
 from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
 from peercron.daemon.http.routes.jobs.runs import started_run
 from peercron.daemon.http.webhook_bodies import (

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from peercron.core.access import Rights, sees_pool
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.model.rates import format_rate, parse_rate
+from peercron.core.model.tokens import Scope
 from peercron.core.queries.capacity import pool_use
+from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.queries.pool_queues import pool_queue
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
@@ -15,15 +18,16 @@ from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.rights import rights_of
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import pools_and_calendars as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.views.waiting_runs import items_before_pool
 
 
-def pool_view(state: ClusterState, name: str) -> api.Pool:
+def pool_view(state: ClusterState, name: str, rights: Rights) -> api.Pool:
     """Return the JSON of a pool: its size, how many places are taken, and the waiting runs, the next one first."""
-    queue = list(pool_queue(state, name))
+    queue = [run_id for run_id in pool_queue(state, name) if rights.has(Scope.READ, namespace_of_uid(state, run_id))]
     view: api.Pool = {"name": name, "size": state.pools[name], "used": pool_use(state, name), "waiting": queue}
     if items := items_before_pool(state, name):
         view["waiting_items"] = items
@@ -35,8 +39,8 @@ def pool_view(state: ClusterState, name: str) -> api.Pool:
 @serves(api.LIST_POOLS)
 async def list_pools(request: web.Request, _: NoQuery) -> api.PoolList:
     """List the pools in order of name."""
-    state = await fresh_state(request)
-    return {"pools": [pool_view(state, name) for name in sorted(state.pools)]}
+    state, rights = await fresh_state(request), rights_of(request)
+    return {"pools": [pool_view(state, name, rights) for name in sorted(state.pools) if sees_pool(state, rights, name)]}
 
 
 @serves(api.GET_POOL)
@@ -45,7 +49,7 @@ async def get_pool(request: web.Request, _: NoQuery) -> api.Pool:
     state, name = await fresh_state(request), request.match_info["name"]
     if name not in state.pools:
         raise Refused("not_found", f"pool {name} does not exist", state.index)
-    return pool_view(state, name)
+    return pool_view(state, name, rights_of(request))
 
 
 @serves(api.PUT_POOL)
@@ -59,7 +63,7 @@ async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
     if rate is not None:
         refuse_newer_keys(await fresh_state(request), command)
     await commit(request, command)
-    return pool_view(node_of(request).state, name)
+    return pool_view(node_of(request).state, name, rights_of(request))
 
 
 @serves(api.DELETE_POOL)

@@ -7,10 +7,11 @@ from hashlib import blake2b
 from aiohttp import web
 
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
-from peercron.daemon.http.auth import caller_of, scopes_of
+from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.interfaces import CERTIFICATES, node_of
+from peercron.daemon.http.rights import rights_of
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import cluster as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -25,7 +26,11 @@ from peercron.views.workers import worker_summary
 @serves(api.STATUS)
 async def status(request: web.Request, _: NoQuery) -> api.Status:
     """Read the status of the cluster as this node sees it. Works without a leader."""
-    return status_with_workers(node_of(request)) | {"scopes": list(scopes_of(request)), "caller": caller_of(request)}
+    rights = rights_of(request)
+    found = status_with_workers(node_of(request)) | {"scopes": sorted(rights.everywhere), "caller": caller_of(request)}
+    for scope, namespace in sorted(rights.confined):
+        found.setdefault("namespace_scopes", {}).setdefault(namespace, []).append(scope)
+    return found
 
 
 def status_with_workers(node: NodePort) -> api.Status:

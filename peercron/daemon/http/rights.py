@@ -1,0 +1,54 @@
+"""The rights of a request's sender, and the refusal for a scope that it lacks. `core.access` has the rules."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aiohttp import web
+
+from peercron.core.access import NO_RIGHTS, Rights
+from peercron.core.model.tokens import Scope, scope_text
+from peercron.core.names import is_valid_name
+from peercron.errors import Refused
+
+#: Set when the request is authorized, and again at each later check.
+RIGHTS: web.RequestKey[Rights] = web.RequestKey("rights", Rights)
+#: Sender of the request, for the audit log: a token, a user, root, a run or a webhook. Not set: the sender is unknown,
+#: because it did not have to identify itself.
+CALLER: web.RequestKey[str] = web.RequestKey("caller", str)
+GET_A_TOKEN: Final = "ask an administrator of the cluster for a token (peercron token create)"
+#: A refusal lists at most this many scopes of its caller.
+SCOPES_LISTED_MAX: Final = 12
+
+
+def rights_of(request: web.Request) -> Rights:
+    """Return the rights of the sender. A request that was not authorized has none."""
+    rights: Rights = request.get(RIGHTS, NO_RIGHTS)
+    return rights
+
+
+def visible_namespaces(request: web.Request) -> frozenset[str] | None:
+    """Return the namespaces that the sender may read, or None if it may read the whole cluster."""
+    return rights_of(request).namespaces(Scope.READ)
+
+
+def require(request: web.Request, scope: Scope, namespace: str = "") -> None:
+    """Raise Refused unless the sender has the scope in this namespace. Without one: in the whole cluster."""
+    if not rights_of(request).has(scope, namespace):
+        raise lacks(request, scope, namespace)
+
+
+def lacks(request: web.Request, scope: Scope, namespace: str = "", *, what: str = "this request") -> Refused:
+    """Return the refusal that names a missing scope, and says who can give it."""
+    rights, caller = rights_of(request), request.get(CALLER, "")
+    namespace = namespace if rights.confined and is_valid_name(namespace) else ""
+    own, texts = rights.namespaces(scope), rights.texts()
+    needed = scope_text(scope, namespace) + (" in the whole cluster" if own and not namespace else "")
+    has = ", ".join(texts[:SCOPES_LISTED_MAX] + ["…"] * (len(texts) > SCOPES_LISTED_MAX)) or "none"
+    advice = GET_A_TOKEN
+    if caller.startswith("user "):
+        how = f"peercron namespace set {namespace} --allow" if namespace else "--proxy-scopes"
+        advice = f"ask an administrator of the cluster to give one of your groups this scope ({how})"
+    if namespace == "default" and own:
+        advice = f"a name without a namespace is in default: write {min(own)}/NAME or {min(own)}:KEY, or {advice}"
+    return Refused("forbidden", f"permission denied: {what} needs scope {needed}; {caller} has {has}; {advice}")
