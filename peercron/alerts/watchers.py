@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import aiohttp
@@ -50,12 +52,17 @@ async def _problem_of(response: aiohttp.ClientResponse) -> str:
     return f'HTTP {response.status} "{answer}": {IGNORED[answer]}' if answer in IGNORED else ""
 
 
-async def ping_url(url: str, reference: Reference | None, signal: PingSignal | None) -> str:
-    """Return a job's URL for a signal, or for a success. Raises MeansMissing, which does not contain the URL."""
+async def ping_url(
+    url: str, reference: Reference | None, signal: PingSignal | None, stored: Callable[[], Mapping[str, str]] = dict
+) -> str:
+    """Return a job's URL for a signal, or for a success. Raises MeansMissing, which does not contain the URL.
+
+    `stored` returns the stored secrets that the reference may name, or raises Unresolved.
+    """
     if reference is not None:
         try:
             async with asyncio.timeout(REQUEST_S):
-                url = await in_daemon_thread(resolve_reference, "ping", reference)
+                url = await in_daemon_thread(lambda: resolve_reference("ping", reference, os.environ, stored()))
         except TimeoutError:
             raise MeansMissing(f"ping: {reference.value} was not read within {REQUEST_S:g} s") from None
         except (Unresolved, OSError) as error:

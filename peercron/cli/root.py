@@ -60,6 +60,9 @@ SECTIONS = {
             "peercron.cli.jobs.calendars.commands:calendar", "Manage the days on which jobs run or do not run."
         ),
         "pool": LazyCommand("peercron.cli.jobs.pools:pool", "Let several jobs share one limit on concurrent runs."),
+        "secret": LazyCommand(
+            "peercron.cli.jobs.secrets:secret", "Store the passwords of jobs in the cluster, encrypted."
+        ),
     },
     "See what happens": {
         "status": LazyCommand("peercron.cli.monitoring.status:status", "Show the leader, the members and the workers."),

@@ -35,6 +35,7 @@ from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.revisions import Revision
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import Run, ShardCounts
+from peercron.core.model.secrets import StoredSecret
 from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
 from peercron.core.model.snapshot_restore import Stage
@@ -346,6 +347,9 @@ class ClusterState:
     pool_ranks: dict[str, dict[str, Rank]] = since(6, default_factory=dict)
     #: Name -> settings of a team's namespace. Each change replaces the dict, so readers can cache by its identity.
     namespaces: dict[str, Namespace] = since(6, default_factory=dict)
+    #: Namespace -> name -> stored secret (absent: none), and the sum of their weights.
+    secrets: dict[str, dict[str, StoredSecret]] = since(6, default_factory=dict)
+    secrets_weight: int = since(6, default=0)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})
@@ -394,6 +398,10 @@ class ClusterState:
     occupied: dict[str, int] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: uids of all jobs in order of creation; see `views.job_pagination`. None: not computed yet.
     job_order: list[str] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
+    #: Transient: namespace -> uids of its jobs, oldest first; see `queries.namespace_jobs`. None: not computed yet.
+    namespace_jobs: dict[str, list[str]] | None = field(
+        default=None, compare=False, repr=False, metadata={"transient": True}
+    )
     #: Transient: namespace -> its keys in order of name; see `views.sorted_key_names`.
     key_orders: dict[str, KeyOrder] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}

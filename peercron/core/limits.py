@@ -173,6 +173,11 @@ EXPRESSIONS_PER_JOB_MAX = 16
 SCHEDULE_DATE_MS_MAX = 221_845_392_000_000 - 1
 EXIT_CODE_MAX = 255
 POOLS_MAX = 1_000
+#: Size of one stored secret, and of all that one attempt gets. These must fit into a line to the guardian.
+SECRET_VALUE_BYTES_MAX = 64 * 1024
+ATTEMPT_SECRETS_BYTES_MAX = 4 * SECRET_VALUE_BYTES_MAX
+#: Sum of `Ciphertext.weight` over all stored secrets.
+SECRETS_WEIGHT_MAX = 16 << 20
 POOL_SIZE_MAX = 100_000
 #: The largest number of starts in the rate of a pool, and its longest period.
 RATE_COUNT_MAX = 10_000
@@ -183,6 +188,9 @@ POOL_RUNS_COMPARED_MAX = 256
 #: Maximum number of access tokens, and the longest lifetime (ten years) of a token that expires.
 TOKENS_MAX = 1_000
 TOKEN_MS_MAX = 3_660 * 24 * 3_600_000
+#: The same for personal tokens. They are counted apart, so that they never keep an administrator from making a token.
+PERSONAL_TOKENS_MAX = 1_000
+PERSONAL_TOKEN_MS = 12 * 3_600_000
 #: Maximum number of namespaces with settings, and of the worker groups, pools, channels and proxy groups of each.
 NAMESPACES_MAX = 1_000
 NAMESPACE_ENTRIES_MAX = 100

@@ -205,7 +205,8 @@ class HttpAttempts:
             result = await exchange(task, call.received, has_timeout=math.isfinite(call.ends_at))
             return _Ending(AttemptState.SUCCEEDED if result.ok else AttemptState.FAILED, result.reason)
         if has_secrets(task):
-            task, call.mask = await asyncio.to_thread(with_secrets, task, self.environment() or os.environ)
+            stored = call.spec.secrets.by_name if call.spec.secrets else {}
+            task, call.mask = await asyncio.to_thread(with_secrets, task, self.environment() or os.environ, stored)
         self._session = self._session or open_session(self._proxy)
         call.proxy_hint = "" if task.direct else self._proxy.hint(task.url)
         response = await send_request(self._session, task, call.spec.env, call.received, call.mask)

@@ -286,6 +286,8 @@ def launch_message(key: str, spec: AttemptSpec, task: CommandTask | ClassTask, v
         attempt={name: getattr(spec, name) for name in KNOWN_AFTER_ADOPTION},
     )
     add_references(launch, task.env, task.env_file)
+    if spec.secrets is not None:
+        launch["secrets"] = dict(spec.secrets.by_name)
     if spec.payload is not None and isinstance(task, CommandTask):
         launch["input"] = b64encode(spec.payload).decode()
     if command.script:

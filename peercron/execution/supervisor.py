@@ -165,6 +165,11 @@ class Supervisor:
     def _start(self, spec: AttemptSpec) -> None:
         lost_after_s = self._extended.get((spec.run_id, spec.token), 0.0)
         match spec.task:
+            case _ if spec.secrets is not None and spec.secrets.problem:
+                now_ms, reason = self._clock.wall_ms(), f"cannot start: {spec.secrets.problem}"
+                self._handle_result(
+                    AttemptResult(spec.run_id, spec.token, AttemptState.FAILED, None, None, now_ms, reason)
+                )
             case ClassTask() as task if self.application is not None:
                 self.application.launch(spec, task, lost_after_s)
             case CommandTask() | ClassTask() as task:

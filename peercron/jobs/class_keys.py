@@ -41,7 +41,7 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
     "notify": lambda value: isinstance(value, str | list | tuple | dict),
     "expect": lambda value: isinstance(value, dict) and not {"start", "end", "success"}.isdisjoint(value),
     "ping": lambda value: (
-        not {"file", "env", "credential"}.isdisjoint(value)
+        _is_reference(value)
         if isinstance(value, dict)
         else isinstance(value, str) and value.startswith(("http://", "https://"))
     ),
@@ -54,7 +54,7 @@ LATER_KEYS: dict[str, Callable[[Any], bool]] = {
     "mailto": lambda value: isinstance(value, str),
     "mailfrom": lambda value: isinstance(value, str),
     # An older class may have the path of a file that it reads itself.
-    "env_file": lambda value: isinstance(value, dict) and not {"file", "env", "credential"}.isdisjoint(value),
+    "env_file": lambda value: isinstance(value, dict) and _is_reference(value),
     # An older class may have a time of day.
     "not_before": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
     "not_after": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
@@ -261,3 +261,10 @@ def _misspelt_key(name: str) -> str:
         return ""
     early = [key for key in _KEYS if key not in LATER_KEYS and key not in name and key != "in_process"]
     return next(iter(get_close_matches(name, early, n=1, cutoff=TYPO_SIMILARITY)), "")
+
+
+def _is_reference(table: dict[str, object]) -> bool:
+    """Return whether a table is meant as a reference. An older class may have one like {"url": …, "secret": …}."""
+    return not {"file", "env", "credential"}.isdisjoint(table) or table.keys() - {"prefix", "mask", "mask_only"} == {
+        "secret"
+    }

@@ -242,6 +242,7 @@ class Node:
             name=lambda: self.membership.own.name,
             url=self.settings.http_url,
             credential_of=partial(run_credential, self.credential_key, self.settings.cluster, pin=self._pin),
+            secrets=self.settings.secrets,
         )
 
     def _build_reconciler(self) -> Reconciler:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from peercron.core.model.runs import Attempt, AttemptState
 from peercron.core.queries.capacity import room_on
@@ -20,6 +20,7 @@ from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.reconciler.attempts import can_give_back, has_ended
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.execution.reconciler.interfaces import Key
+from peercron.node.secrets import with_secret_values
 from peercron.node.state_machine import StateMachine
 
 
@@ -32,6 +33,7 @@ class StateAssignments:
         name: returns the node's name, for the environment of runs.
         url: the node's base URL, for the environment of runs.
         credential_of: takes a run id and a fencing token, and returns the credential of this attempt.
+        secrets: the secrets of the cluster, which decrypt the stored ones.
     """
 
     def __init__(
@@ -42,8 +44,9 @@ class StateAssignments:
         name: Callable[[], str],
         url: str,
         credential_of: Callable[[str, int], str],
+        secrets: Sequence[bytes] = (),
     ) -> None:
-        self._machine, self._member_id = machine, member_id
+        self._machine, self._member_id, self._secrets = machine, member_id, secrets
         self._name, self._url, self._credential_of = name, url, credential_of
 
     @property
@@ -76,7 +79,8 @@ class StateAssignments:
     def spec_of(self, rows: AttemptRows, *, held: bool = False) -> AttemptSpec:
         """Return the spec of an attempt on this node. Its rows need not be in the state."""
         credential = self._credential_of(rows.run.id, rows.attempt.token)
-        return build_spec(self._machine.state, rows, node=self._name(), url=self._url, credential=credential, held=held)
+        spec = build_spec(self._machine.state, rows, node=self._name(), url=self._url, credential=credential, held=held)
+        return with_secret_values(self._machine.state, spec, self._secrets)
 
     def state_of(self, key: Key) -> AttemptState | None:
         attempt = self._live(key)

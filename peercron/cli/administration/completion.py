@@ -26,6 +26,7 @@ LISTS: Final = MappingProxyType(
         "worker": ("/v1/workers", "workers", "name"),
         "calendar": ("/v1/calendars", "calendars", "name"),
         "pool": ("/v1/pools", "pools", "name"),
+        "secret": ("/v1/secrets", "secrets", "name"),
         "token": ("/v1/tokens", "tokens", "name"),
         "channel": ("/v1/channels", "channels", "name"),
     }

@@ -12,7 +12,13 @@ from peercron.version import __version__
 T = TypeVar("T")
 
 #: A node's message begins like this for a key, or for a form of a value, that it does not know.
-_UNKNOWN = ("unknown key", "unknown field", "must be text, a number, true or false")
+_UNKNOWN = (
+    "unknown key",
+    "unknown field",
+    "must be text, a number, true or false",
+    "must be text in quotes, a whole number",
+    "must be one of {file",
+)
 _RESOURCES = ("calendars", "pools", "channels")
 TOO_NEW = f"not known to the node, which runs an older release than {__version__}; upgrade the cluster"
 

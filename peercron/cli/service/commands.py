@@ -14,6 +14,7 @@ from peercron.cli.output import print_line
 from peercron.cli.service import changes, package_policy, plans, reports, users
 from peercron.cli.service import host as hosts
 from peercron.cli.service.data_moves import check_data_move
+from peercron.cli.service.dropped_secrets import check_dropped_secrets
 from peercron.cli.service.given_settings import OPTIONS, read_given
 from peercron.cli.service.host import Host
 from peercron.cli.service.unit_files import CREDENTIALS, MEMBER, installed_services, user_of
@@ -105,6 +106,7 @@ def install(is_worker: bool, dry_run: bool, job_users: tuple[str, ...], **flags:
             host.require_python(user)
         given = read_given(chosen, flags)
         plan = plans.plan_install(host, chosen, given)
+        plan.warnings += check_dropped_secrets(host, plan)
         names = users.read_job_users(host, job_users)
         plan.files += users.job_user_files(host, names)
         plan.warnings += users.warnings_on_job_users(host, names)

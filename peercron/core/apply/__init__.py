@@ -42,6 +42,7 @@ from peercron.core.apply import (  # noqa: F401
     queue_deliveries,
     queue_item_runs,
     runs,
+    secrets,
     shared_state,
     signature_defaults,
     snapshot_restore,
@@ -112,7 +113,7 @@ def apply(state: ClusterState, command: Command, now_ms: int) -> Verdict:
         raise
     except Exception as error:  # noqa: BLE001 apply must not raise: an exception would stop every member for good
         # Some rows may have changed. Drop the indexes, so that they are built from the rows again.
-        state.job_order = state.occupied = state.client_waiters = state.worker_index = None
+        state.job_order = state.namespace_jobs = state.occupied = state.client_waiters = state.worker_index = None
         state.key_orders.clear()
         state.queue_indexes.clear()
         state.pool_indexes.clear()

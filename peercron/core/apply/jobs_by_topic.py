@@ -9,7 +9,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CHECKED_JOBS_MAX, JOBS_MAX, LISTENERS_MAX
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.queries.jobs_by_topic import CHECKED, EXPECTING, topics
+from peercron.core.queries.jobs_by_topic import CHECKED, EXPECTING, OF_SECRET, topics
 from peercron.core.reasons import coded
 
 #: Topic -> maximum number of jobs that listen to it. For all other topics, the maximum is LISTENERS_MAX.
@@ -46,7 +46,8 @@ def too_many_listeners(
         topic
         for each in definitions
         for topic in topics(each)
-        if state.job_uids.get(former.get(each.key, each.key)) not in state.listening.get(topic, {})
+        if not topic.startswith(OF_SECRET)
+        and state.job_uids.get(former.get(each.key, each.key)) not in state.listening.get(topic, {})
     )
     for topic, more in new.items():
         most = _MOST.get(topic, LISTENERS_MAX)

@@ -222,7 +222,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     forget_former_holders(state, holders)
     for worker_id in state.workers:
         state.touch_worker(worker_id)
-    state.job_order = None
+    state.job_order = state.namespace_jobs = None
     state.flow_graph = state.call_result_index = None
     state.key_orders = {}
     state.client_waiters = None
@@ -294,6 +294,7 @@ def _occupied(state: ClusterState, restore_id: str, *, force: bool) -> Refused |
         # Perhaps the sender does not know yet that this restore has already succeeded.
         return refuse(state.index, Refusal.CONFLICT, "restored_before")
     has = {"job": len(state.jobs), "run": len(state.runs) + len_of(state.ended_runs), "key": state.key_count}
+    has["stored secret"] = len_of(state.secrets)
     # Without codes, keep the wrong plural of release 0.2.0 ("1 jobs"): all members must store the same text.
     as_0_2 = state.level not in rules.REASON_CODES
     counts = " and ".join([f"{n} {noun}s" if as_0_2 else counted(n, noun) for noun, n in has.items() if n])

@@ -27,6 +27,7 @@ from peercron.core.commands import (  # noqa: F401
     pools,
     rewinds,
     runs,
+    secrets,
     shared_state,
     slice_mode,
     snapshot_restore,

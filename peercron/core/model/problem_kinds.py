@@ -92,6 +92,7 @@ _BY_RANK: Final = (
         gravity="failure",
         recovered="causes no repeated runs any more",
     ),
+    Kind("unreadable_secrets", "cluster", "cannot read stored secrets", check="secrets_unreadable", gravity="failure"),
     Kind("flow", "job", "has a flow that failed", "a failed flow", check="flow_failed", gravity="failure"),
     Kind("failed", "job", "failed", "a failure", check="job_fails", gravity="failure"),
     Kind("missed", "job", "missed a slot", "a missed slot", check="slots_missed", gravity="failure"),

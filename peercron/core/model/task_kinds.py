@@ -18,7 +18,7 @@ class SecretSource(StrEnum):
     ENV = "env"
     CREDENTIAL = "credential"
     #: A stored secret of the job's namespace; see `model.secrets`.
-    SECRET = "secret"  # noqa: S105
+    SECRET = "secret"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Reference:
     """The place where each node finds a secret. The Raft log contains only the place. `source` is never LITERAL."""
 
     source: SecretSource
-    #: The path of the file, or the name of the variable or credential.
+    #: The path of the file, or the name of the variable, credential or stored secret.
     value: str
     #: Text that is sent before the secret, such as "Bearer ".
     prefix: str = ""
@@ -107,6 +107,8 @@ class HttpTask:
     header_references: tuple[HeaderReference, ...] = since(4, default=())
     #: True: the call ignores the forward proxy of its node.
     direct: bool = since(4, default=False)
+    #: False: the call has no header with the access token of its run.
+    sends_token: bool = since(6, default=True)
 
 
 @tagged("class", since=2)

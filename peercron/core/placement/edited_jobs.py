@@ -13,6 +13,7 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import Run
+from peercron.core.model.secrets import secrets_of_task
 from peercron.core.queries.revisions import has_other_task
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
@@ -30,6 +31,8 @@ def definition_for_placement(state: ClusterState, job: Job, run: Run) -> Definit
         return own
     if keeps_own_hosts(state, job, run):
         return replace(own, concurrency=now.concurrency)
+    if now.workers and secrets_of_task(own.task):
+        now = replace(now, task=own.task)  # an older worker may be able to run only the new task
     if now.order and state.level in rules.OWN_HOSTS:
         return replace(now, nodes=now.order)  # the run began without shards, and only shards look at `order`
     return now

@@ -10,7 +10,9 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member, Role
 from peercron.core.model.policies import Concurrency, Losers, Mode
 from peercron.core.model.script_names import without_script_name
-from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.secrets import is_stored
+from peercron.core.model.task_kinds import ClassTask, HttpTask
+from peercron.core.model.triggers import HookTrigger
 from peercron.core.model.workers import Worker
 from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem, is_probed_by_members
@@ -124,7 +126,13 @@ def _level_to_run(definition: Definition) -> int:
     """Return the level that a worker needs for the job. An older worker gets a script without its name."""
     if definition.priority or definition.lock_per or definition.for_each:  # only the voters read these
         definition = replace(definition, priority=0, lock_per="", for_each=None)
+    if is_stored(definition.ping_reference):
+        definition = replace(definition, ping_reference=None)
+    if isinstance(definition.trigger, HookTrigger) and is_stored(definition.trigger.secret):
+        definition = replace(definition, trigger=HookTrigger(None))
     task = without_script_name(definition.task)
+    if isinstance(task, HttpTask) and not task.sends_token:  # the voter keeps the token back
+        task = replace(task, sends_token=True)
     return level_of(definition if task is definition.task else replace(definition, task=task))
 
 

@@ -1,7 +1,7 @@
 """Topics: the state has an index from each topic to its jobs, which avoids a search through all jobs.
 
 Most topics name something that can start jobs: a key of the shared state, an event or a queue. The topics CHECKED and
-EXPECTING are for jobs that nodes must watch.
+EXPECTING are for jobs that nodes must watch. The topic of a stored secret has the jobs that use it.
 """
 
 from __future__ import annotations
@@ -11,12 +11,15 @@ from typing import Final
 from peercron.core.expressions.state_conditions import ConditionError, keys, parse_stored
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import NO_EXPECTATIONS
+from peercron.core.model.secrets import secrets_of_job
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, ProbeTrigger, QueueTrigger
 
 #: Topic of the jobs that have checks, or a trigger with a probe.
 CHECKED: Final = "checks"
 #: Topic of the jobs whose runs must start, end or succeed in time, or whose flows must end in time.
 EXPECTING: Final = "expectations"
+#: The topic of each stored secret begins with this.
+OF_SECRET: Final = "secret "
 
 
 def key_topic(namespace: str, key: str) -> str:
@@ -31,12 +34,18 @@ def queue_topic(namespace: str, name: str) -> str:
     return f"queue {namespace}/{name}"
 
 
+def secret_topic(namespace: str, name: str) -> str:
+    return f"{OF_SECRET}{namespace}/{name}"
+
+
 def topics(definition: Definition) -> tuple[str, ...]:
     """Return the topics under which the state lists a job."""
     trigger = definition.trigger
     always: tuple[str, ...] = (CHECKED,) if definition.checks or isinstance(trigger, ProbeTrigger) else ()
     if definition.expect != NO_EXPECTATIONS or definition.flow.within_ms:
         always = (*always, EXPECTING)
+    if names := secrets_of_job(definition):
+        always = (*always, *[secret_topic(definition.namespace, name) for name in names])
     match trigger:
         case ConditionTrigger(condition):
             return (*always, *(key_topic(*read) for read in _keys(condition)))

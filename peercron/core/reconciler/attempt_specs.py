@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from peercron.core.model.task_kinds import Task
@@ -17,6 +18,15 @@ class Until(NamedTuple):
     stop_at_s: float
     #: When the command gets SIGKILL.
     kill_at_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class SecretValues:
+    """The stored secrets of one attempt. They must stay in memory."""
+
+    by_name: Mapping[str, str] = field(repr=False)
+    #: Why the attempt gets no values, and so cannot start.
+    problem: str = ""
 
 
 @as_struct
@@ -62,6 +72,8 @@ class AttemptSpec:
     output_bytes_max: int = since(5, default=0)
     #: True: the rate of a pool waits for the report of the start.
     has_rate: bool = since(6, default=False)
+    #: None: the task names no stored secret.
+    secrets: SecretValues | None = since(6, default=None)
 
     @property
     def outlives_session(self) -> bool:

@@ -11,7 +11,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.params import variable
 from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
-from peercron.core.model.task_kinds import ClassTask, CommandTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.call_retries import progress_of
 from peercron.core.queries.calls import reports_any_value
@@ -58,6 +58,8 @@ def build_spec(
         **variables_for_report(state, run, definition),
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
     }
+    if isinstance(task, HttpTask) and not task.sends_token:
+        del env["PEERCRON_TOKEN"]  # here, so that a worker of any release has none to send
     if isinstance(task, ClassTask) and (inherited := inherited_names(state, run, definition)):
         env["PEERCRON_INHERITED_PARAMS"] = " ".join(inherited)
     if isinstance(task, ClassTask) and (typed := typed_params_json(state, run)):

@@ -52,6 +52,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import SIDE_BY_SIDE, Guarantee, Keep, Mode, OnAbsent, Overlap, Quorum, Require
+from peercron.core.model.secrets import secrets_of_job
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger, Trigger, dates_of
 from peercron.core.names import is_valid_job_name, is_valid_name
@@ -90,6 +91,7 @@ def flaw(definition: Definition, level: int = rules.NEWEST) -> str:
         or flaw_of_for_each(definition)
         or _flaw_of_policies(definition, level)
         or _flaw_of_slices(definition)
+        or ("" if all(map(is_valid_name, secrets_of_job(definition))) else coded("invalid_secret_name"))
     )
 
 

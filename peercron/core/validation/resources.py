@@ -15,6 +15,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.rates import Rate
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
+from peercron.core.model.secrets import is_stored
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.reasons import coded
@@ -68,4 +69,6 @@ def flaw_of_delivery(channel: DeclaredChannel, level: int) -> str:
         return coded("invalid_time_of_day", "digest", "07:00")
     if channel.quiet and quiet_minutes(channel.quiet) is None:
         return coded("invalid_time_of_day", "quiet", "22:00-07:00")
+    if is_stored(channel.token):
+        return coded("secret_of_channel")
     return flaw_of_reference("token", channel.token, level)

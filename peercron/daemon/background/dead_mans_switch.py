@@ -16,11 +16,15 @@ import aiohttp
 from peercron.alerts.mail import mail_settings
 from peercron.alerts.senders import Outbox
 from peercron.clock import Clock
+from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import RecordPing
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Definition
+from peercron.core.model.secrets import is_stored
 from peercron.core.model.task_kinds import Reference
 from peercron.core.queries.pings import pending_pings
+from peercron.core.queries.secrets import ciphertext_of
+from peercron.core.row_copies import replace
 from peercron.daemon.background.errands import Beat, Ping
 from peercron.daemon.background.relay import Relay
 from peercron.errors import ProposalError
@@ -120,9 +124,7 @@ class WatcherPings:
         uid, signal = records[0].job_uid, records[0].signal
         job, problem = self._node.state.jobs.get(uid), ""
         if job is not None and _target_of(job.definition, signal):
-            problem = (
-                await self._relay.carry_out(Ping(job.definition.ping, job.definition.ping_reference, signal))
-            ).text
+            problem = (await self._relay.carry_out(_ping_of(self._node.state, job.definition, signal))).text
         if problem:
             self._retry_s[uid] = self._clock.monotonic() + RETRY_S
             log.warning("ping_not_sent", extra={"job": job.key if job is not None else uid, "reason": problem})
@@ -134,6 +136,16 @@ class WatcherPings:
             log.info("ping_not_recorded", extra={"reason": str(error)})
 
 
+def _ping_of(state: ClusterState, definition: Definition, signal: PingSignal | None) -> Ping:
+    reference, namespace = definition.ping_reference, definition.namespace
+    if reference is None or not is_stored(reference):
+        return Ping(definition.ping, reference, signal)
+    return Ping("", reference, signal, namespace, ciphertext_of(state, namespace, reference.value))
+
+
 def _target_of(definition: Definition, signal: PingSignal | None) -> str | Reference:
     """Return a job's URL or its reference. Empty: the job was edited since its run, and asks for no such request."""
-    return (definition.ping_reference or definition.ping) if signal is None or signal in definition.ping_also else ""
+    reference = definition.ping_reference
+    if reference is not None and is_stored(reference):  # the same name in two namespaces means two URLs
+        reference = replace(reference, value=f"{definition.namespace}/{reference.value}")
+    return (reference or definition.ping) if signal is None or signal in definition.ping_also else ""

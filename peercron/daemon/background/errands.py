@@ -15,8 +15,10 @@ from peercron.alerts.output_mail import Tried, try_mail
 from peercron.alerts.senders import Delivery, NoticeId, Outbox, deliver
 from peercron.alerts.smtp import Receipt
 from peercron.core.model.alerts import Channel, ChannelKind, PingSignal
+from peercron.core.model.secrets import Ciphertext, is_stored
 from peercron.core.model.task_kinds import Reference
 from peercron.formats.api.relays import Means
+from peercron.formats.wire.secret_keys import decrypt
 from peercron.system.config.settings import Settings
 
 #: A member gets this long for an errand, unless it is an alert. A mail server has its time limit for each answer.
@@ -134,10 +136,20 @@ class Ping(_Errand):
     url: str
     reference: Reference | None
     signal: PingSignal | None
+    #: For a stored secret: the job's namespace, and the value. It stays encrypted between the members.
+    namespace: str = ""
+    ciphertext: Ciphertext | None = None
+
+    def _stored(self, settings: Settings) -> dict[str, str]:
+        if self.reference is None or not is_stored(self.reference):
+            return {}
+        name = self.reference.value
+        return {name: decrypt(settings.secrets, self.ciphertext, namespace=self.namespace, name=name)}
 
     async def carry_out(self, settings: Settings, outbox: Outbox) -> Outcome:
         try:
-            await watchers.request_url(outbox.session, await watchers.ping_url(self.url, self.reference, self.signal))
+            url = await watchers.ping_url(self.url, self.reference, self.signal, lambda: self._stored(settings))
+            await watchers.request_url(outbox.session, url)
         except NotSent as error:
             return _outcome_of(error)
         return Outcome(Result.SENT)

@@ -18,6 +18,7 @@ from peercron.daemon.background import (
     output_retention,
     output_sender,
     problem_watcher,
+    secret_reencryption,
 )
 from peercron.daemon.background.handover import Handover
 from peercron.daemon.background.outgoing_session import open_outside_session, open_session
@@ -77,6 +78,8 @@ class BackgroundTasks:
             (self.backups.look, backups.LOOK_EVERY_S),
             (lambda: application_job_expiry.delete_expired_jobs(node, clock), application_job_expiry.LOOK_EVERY_S),
         )
+        if node.settings.second_secret is not None:
+            actions += ((lambda: secret_reencryption.reencrypt_secrets(node), secret_reencryption.LOOK_EVERY_S),)
         for action, every_s in actions:
             await self._cleanup.enter_async_context(repeating(action, every_s))
 

@@ -11,6 +11,8 @@ from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.commands.pools import SetPool
 from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.model.resources import DeclaredPool
+from peercron.core.model.secrets import secrets_of_job
+from peercron.core.model.task_kinds import HttpTask
 from peercron.core.reasons import words
 from peercron.errors import Refused
 
@@ -31,3 +33,6 @@ def _newer_keys(command: Command) -> Iterator[str]:
         for definition in command.definitions:
             keys = (key for key in ("priority", "lock_per", "for_each") if getattr(definition, key))
             yield from (f"job {definition.key}: {key}" for key in keys)
+            yield from (f"job {definition.key}: secret {name}" for name in secrets_of_job(definition))
+            if isinstance(definition.task, HttpTask) and not definition.task.sends_token:
+                yield f"job {definition.key}: http.send_token"

@@ -33,7 +33,7 @@ from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.in_words import likely_mistake, schedule_in_words
 from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_local_time
 from peercron.daemon.overview.join_preview import notes_on_join
-from peercron.daemon.overview.secrets_preview import notes_on_secrets
+from peercron.daemon.overview.secrets_preview import notes_on_secrets, notes_on_stored_secrets
 from peercron.formats.api.jobs_toml import Preview
 from peercron.system.shell.remote_commands import note_on_remote_work
 from peercron.system.shell.script_notes import notes_on_script
@@ -161,6 +161,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         for note in notes_on_script(task.script, name=task.script_name, has_cwd=bool(task.cwd)):
             yield f"script: {note}"
     yield from notes_on_secrets(task)
+    yield from notes_on_stored_secrets(state, definition)
     yield from _notes_on_tags(state, definition)
     yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
     if definition.pool and definition.pool not in state.pools:

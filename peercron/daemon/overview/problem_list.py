@@ -16,6 +16,7 @@ from peercron.node.history.failed_slots import open_troubles
 from peercron.node.history.queries import incidents
 from peercron.node.history.unfinished_slots import unfinished_slots
 from peercron.node.port import NodePort
+from peercron.node.secrets import unreadable_secrets
 from peercron.views.doctor.members import lacks_spare
 from peercron.views.problems.problem import ListedProblem, verdict_of
 from peercron.views.problems.problem_list import (
@@ -26,6 +27,8 @@ from peercron.views.problems.problem_list import (
     with_running_members,
     with_time_ahead,
 )
+from peercron.views.problems.unreadable_secrets import problem_of_secrets
+from peercron.views.sight import sight_of
 
 #: Maximum number of problems of failed and missed slots that the history gives, and of those of unfinished flows.
 TROUBLES_MAX: Final = 200
@@ -68,6 +71,8 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
     problems = [
         with_running_members(each, running) async for each in found if each is not None and each.kind not in over
     ]
+    if unreadable := await unreadable_secrets(node.state, node.settings.secrets):
+        problems.append(problem_of_secrets(node.settings.cluster, unreadable, now_ms))
     if stop := node.planning_stop():
         problems.append(problem_of_planning(node.settings.cluster, stop, now_ms))
     if ahead_ms:
@@ -91,4 +96,8 @@ async def _jobs_in_flows(state: ClusterState) -> list[str]:
     async for part in iterate_cooperatively(in_parts(state.followers)):
         keys |= dict.fromkeys(part)
         keys |= dict.fromkeys([state.jobs[uid].key for key in part for uid in state.followers.get(key, ())])
+    if not sight_of(state).is_whole:  # the job before one of them may be foreign
+        keys |= {
+            job.key: None async for job in iterate_cooperatively(list(state.jobs.values())) if job.definition.after
+        }
     return list(keys)

@@ -1,17 +1,30 @@
-"""Notes on secrets that a job has as text, or that it names in a way that peercron does not replace."""
+"""Notes on secrets that a job lacks, has as text, sends to strangers, or names in a way that is not replaced."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from urllib.parse import urlsplit
 
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition
+from peercron.core.model.secrets import secrets_of_job
 from peercron.core.model.task_kinds import ApplicationTask, HttpTask, SecretSource, Task, TcpTask
+from peercron.core.queries.secrets import find_secret
+from peercron.system.net.address import looks_public
 from peercron.system.redaction.credentials import without_passwords
 
 #: ${TOKEN}, $TOKEN, ${{ secrets.TOKEN }} and {{ token }}. OData's `$filter` and a hash like `$2b$…` do not match.
 _PLACEHOLDER = re.compile(
     r"\$\{[A-Za-z_]\w{0,60}(?::?-[^}]{0,60})?\}|\$?\{\{ *[\w.]{1,60} *\}\}|(?<!\w)\$[A-Z][A-Z0-9_]{2,60}\b"
 )
+
+
+def notes_on_stored_secrets(state: ClusterState, definition: Definition) -> Iterator[str]:
+    for name in secrets_of_job(definition):
+        if find_secret(state, definition.namespace, name) is None:
+            key = f"{definition.namespace}/{name}"
+            yield f"secret: {key} does not exist; store it before the job runs: peercron secret set {key}"
 
 
 def notes_on_secrets(task: Task) -> Iterator[str]:
@@ -34,3 +47,17 @@ def _notes_on_http(task: HttpTask) -> Iterator[str]:
         yield f"http: {found[0]} in the body is sent as it stands; only `url` and `headers` can have references"
     if without_passwords(task.url) != task.url:
         yield 'http.url: everybody with read access can see its password; write url = {file = "/path"}'
+    if task.sends_token and looks_public(host := _host_of(task)):
+        yield (
+            f"http: {host:.80} looks public, and gets the run's access token; "
+            "unless it uses the cluster, write http.send_token = false"
+        )
+
+
+def _host_of(task: HttpTask) -> str:
+    """Return the host that the task calls, or "" if the definition does not tell."""
+    try:
+        parts = urlsplit(task.url_reference.prefix if task.url_reference else task.url)
+    except ValueError:
+        return ""
+    return (parts.hostname or "") if task.url or parts.path or parts.query else ""

@@ -96,6 +96,8 @@ class Launch(TypedDict):
     #: The names in `env` whose values may appear in the output.
     unmasked: NotRequired[list[str]]
     env_file: NotRequired[EnvFile]
+    #: Name -> value of the stored secrets that `env` and `env_file` name. So a launch must never be written to a file.
+    secrets: NotRequired[dict[str, str]]
     #: Stands in for the environment of the node: for references, and for the variables that every command gets.
     environ: NotRequired[dict[str, str]]
     #: The text of a script. The shepherd writes it into a file, and then sets `argv`.
@@ -171,6 +173,7 @@ _OPTIONAL_TYPES: dict[str, type | tuple[type, ...]] = {
     "attempt": dict,
     "unmasked": list,
     "env_file": dict,
+    "secrets": dict,
     "environ": dict,
     "container": dict,
     "script": str,

@@ -62,7 +62,7 @@ class KeeperLink:
         descriptors = Descriptors(input=0, output=1, error=error_pipe, report=self._write_end, lock=self._lock)
         linux.close_all_but(2, *descriptors)
         sent = launch | {"user": self._user}
-        for key in ("environ", "env_file", "input"):
+        for key in ("environ", "env_file", "secrets", "input"):
             cast("dict[str, object]", sent).pop(key, None)
         connection = self._ask(Request(launch=sent, inherited=dict(inherited)))
 

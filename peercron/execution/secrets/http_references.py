@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask, Reference
-from peercron.system.host.references import Unresolved, resolve_reference
+from peercron.system.host.references import NONE_STORED, Unresolved, resolve_reference
 from peercron.system.redaction.masking import Mask
 
 #: A server or an error may quote a part of a secret URL. A shorter part, such as "services", is taken for a word.
@@ -22,14 +22,16 @@ def has_secrets(task: HttpTask) -> bool:
     return bool(task.url_reference or task.header_references) or "@" in task.url
 
 
-def with_secrets(task: HttpTask, environ: Mapping[str, str] = os.environ) -> tuple[HttpTask, Mask]:
+def with_secrets(
+    task: HttpTask, environ: Mapping[str, str] = os.environ, stored: Mapping[str, str] = NONE_STORED
+) -> tuple[HttpTask, Mask]:
     """Return the task with the values of its references, and the mask for its output. It reads files.
 
     The task keeps `header_references`, which say that these headers are private. Raises Unresolved.
     """
     url, secrets = task.url, []
     if (reference := task.url_reference) is not None:
-        url = resolve_reference("http.url", reference, environ)
+        url = resolve_reference("http.url", reference, environ, stored)
         parts = list(_parts(_parsed(url, reference)))
         secrets += [url.removeprefix(reference.prefix), url, *parts] if reference.mask else []
     else:
@@ -39,7 +41,7 @@ def with_secrets(task: HttpTask, environ: Mapping[str, str] = os.environ) -> tup
     headers = [(name, value) for name, value in task.headers if name.lower() not in private]
     for header in task.header_references:
         name, reference = header.name, header.reference
-        headers.append((name, value := resolve_reference(f"http.headers.{name}", reference, environ)))
+        headers.append((name, value := resolve_reference(f"http.headers.{name}", reference, environ, stored)))
         secrets += [value.removeprefix(reference.prefix)] if reference.mask else []
     return replace(task, url=url, headers=tuple(headers)), Mask(secrets)
 

@@ -1,4 +1,4 @@
-"""Describes the references of a task for the guardian, which gets their places and never their values."""
+"""Describes the references of a task for the guardian, which reads the values on its host."""
 
 from __future__ import annotations
 

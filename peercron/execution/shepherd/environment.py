@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from peercron.execution.guardian.protocol import EnvFile, Launch
 from peercron.execution.secrets.env_file import parse_env_file, secrets_among
-from peercron.system.host.references import Unresolved, read_bytes, read_secret
+from peercron.system.host.references import NONE_STORED, Unresolved, read_bytes, read_secret
 from peercron.system.redaction.masking import NO_MASK, Mask
 
 if TYPE_CHECKING:
@@ -33,21 +33,23 @@ def base_environment(inherited: Mapping[str, str], user: pwd.struct_passwd | Non
     return {"PATH": DEFAULT_PATH, **inherited, "HOME": home, "SHELL": "/bin/sh", **names}
 
 
-def resolve(entries: Iterable[list[str]], node: Mapping[str, str]) -> dict[str, str]:
+def resolve(
+    entries: Iterable[list[str]], node: Mapping[str, str], stored: Mapping[str, str] = NONE_STORED
+) -> dict[str, str]:
     """Return the variables that a job's `env` defines. Each entry is [name, source, value].
 
     Files are read with the node's permissions. Trailing newlines are stripped from their content. Raises Unresolved if
     a value cannot be read.
     """
     return {
-        name: value if source == "literal" else read_secret(f"environment entry {name}", source, value, node)
+        name: value if source == "literal" else read_secret(f"environment entry {name}", source, value, node, stored)
         for name, source, value in entries
     }
 
 
-def read_env_file(file: EnvFile, node: Mapping[str, str]) -> dict[str, str]:
+def read_env_file(file: EnvFile, node: Mapping[str, str], stored: Mapping[str, str] = NONE_STORED) -> dict[str, str]:
     """Return the variables of a job's `env_file`. Raises Unresolved."""
-    data = read_bytes("env_file", file["source"], file["value"], node)
+    data = read_bytes("env_file", file["source"], file["value"], node, stored)
     known = {"PATH": DEFAULT_PATH, **inherited_variables(node)}
     label = f"env_file: {file['source']} {file['value']}"
     variables = parse_env_file(label, data, known, file["library"])
@@ -65,10 +67,11 @@ def read_references(launch: Launch, node: Mapping[str, str]) -> Mask:
     referring = [name for name, source, _ in launch["env"] if source != "literal"]
     if not referring and "env_file" not in launch:
         return NO_MASK
-    variables = resolve(launch["env"], node)
+    stored = launch.get("secrets", NONE_STORED)
+    variables = resolve(launch["env"], node, stored)
     secrets = [variables[name] for name in referring if name not in launch.get("unmasked", ())]
     if "env_file" in launch:
-        in_file = read_env_file(launch["env_file"], node)
+        in_file = read_env_file(launch["env_file"], node, stored)
         from_file = {name: value for name, value in in_file.items() if name not in variables}
         if launch["env_file"]["mask"]:
             secrets += secrets_among(from_file, launch["env_file"].get("masked_names", ()))

@@ -14,7 +14,7 @@ Schema = dict[str, Any]
 _DOTTED: Final = "[A-Za-z_][A-Za-z0-9_]*(\\.[A-Za-z_][A-Za-z0-9_]*)*"
 _REFERENCE: Final[Schema] = {
     "type": "object",
-    "description": "where the node reads the value: from a file, an environment variable or a systemd credential",
+    "description": "where the node reads the value: a file, a variable, a systemd credential or a stored secret",
     "properties": {
         name: {"type": "string", "minLength": 1, "description": field.key.description}
         for name, field in fields_of(ReferenceTable).items()

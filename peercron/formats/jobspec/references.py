@@ -6,14 +6,16 @@ from collections.abc import Collection
 from typing import Any
 
 from peercron.core.model.task_kinds import Reference, SecretSource
+from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.row_copies import replace
 from peercron.formats.jobspec.params import with_declarations_apart
 from peercron.formats.jobspec.problems import AddProblem
 from peercron.formats.jobspec.schema import HttpTable
 
-SOURCES = ("file", "env", "credential")
-FORMS = "one of {file = …}, {env = …} and {credential = …}"
+SOURCES = ("file", "env", "credential", "secret")
+FORMS = "one of {file = …}, {env = …}, {credential = …} and {secret = …}"
+SECRET_NAME = 'must be a name like "dsn", without a namespace: a job can use only the secrets of its own'
 
 
 def parse_reference(
@@ -37,6 +39,8 @@ def parse_reference(
         add_problem(f"{key}.mask", "must be true or false")
     elif sources[0] == "file" and not place.startswith("/"):
         add_problem(f"{key}.file", "must be an absolute path, because it is read on the nodes")
+    elif sources[0] == "secret" and not is_valid_name(place):
+        add_problem(f"{key}.secret", SECRET_NAME)
     else:
         return Reference(SecretSource(sources[0]), place, prefix, mask)
     return None

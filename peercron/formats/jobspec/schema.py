@@ -305,6 +305,7 @@ class ReferenceTable(Table):
     file: Annotated[str | None, Key("a file on the node")] = None
     env: Annotated[str | None, Key("an environment variable of the node")] = None
     credential: Annotated[str | None, Key("a systemd credential of the node")] = None
+    secret: Annotated[str | None, Key("a stored secret of the job's namespace; see `peercron secret`")] = None
 
 
 class HttpTable(Table):
@@ -325,6 +326,7 @@ class HttpTable(Table):
         ""
     )
     proxy: Annotated[bool, Key("false: call directly, also if the node has a forward proxy")] = True
+    send_token: Annotated[bool, Key("false: do not send the run's access token in the header Peercron-Token")] = True
 
 
 #: The tasks that start a program on the node.
@@ -402,7 +404,7 @@ class JobTable(Table):
     webhook_secret: Annotated[
         dict[str, object] | None,
         Key(
-            "where the node reads the value: from a file, an environment variable or a systemd credential",
+            "where the node reads the value: a file, a variable, a systemd credential or a stored secret",
             form="reference",
             in_defaults=False,
         ),

@@ -27,10 +27,17 @@ from peercron.core.model.task_kinds import (
     Task,
     TcpTask,
 )
+from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.formats.jobspec.containers import read_container, render_container
 from peercron.formats.jobspec.problems import AddProblem, exactly_one_of
-from peercron.formats.jobspec.references import parse_reference, render_reference, with_references_in_place
+from peercron.formats.jobspec.references import (
+    FORMS,
+    SECRET_NAME,
+    parse_reference,
+    render_reference,
+    with_references_in_place,
+)
 from peercron.formats.jobspec.schema import (
     KEYS_OF_TASKS,
     METHODS,
@@ -233,14 +240,16 @@ def _entry(name: str, value: object, add_problem: AddProblem) -> Iterator[EnvEnt
 
 def read_reference(key: str, value: object, add_problem: AddProblem) -> tuple[SecretSource, str] | None:
     """Return where a node finds a secret, or None if the value is invalid."""
-    form = "one of {file = …}, {env = …} and {credential = …}"
-    form = f"must be {form}" if key == "webhook_secret" else f"must be text in quotes, a whole number, or {form}"
+    form = f"must be {FORMS}" if key == "webhook_secret" else f"must be text in quotes, a whole number, or {FORMS}"
     if problems := unknown_keys(value, key, ReferenceTable.__struct_fields__):
         add_problem(key, f"{form} ({problems[0]})" if isinstance(value, dict) else form)
         return None
     given = list(value.items()) if isinstance(value, dict) else []
     if len(given) != 1 or not isinstance(given[0][1], str) or not given[0][1]:
         add_problem(key, form)
+        return None
+    if given[0][0] == "secret" and not is_valid_name(given[0][1]):
+        add_problem(f"{key}.secret", SECRET_NAME)
         return None
     return SecretSource(given[0][0]), given[0][1]
 
@@ -292,6 +301,7 @@ def _http(table: HttpTable, add_problem: AddProblem) -> HttpTask:
         expect_json=_expected_json(expect.json, add_problem),
         ca=table.ca,
         direct=not table.proxy,
+        sends_token=table.send_token,
     )
 
 
@@ -370,6 +380,7 @@ def _render_http(task: HttpTask) -> dict[str, Any]:
         table["expect"] = {"status": statuses, **content}
     elif statuses:
         table["expect"] = statuses
+    table |= {} if task.sends_token else {"send_token": False}
     return table | ({"ca": task.ca} if task.ca else {}) | ({"proxy": False} if task.direct else {})
 
 

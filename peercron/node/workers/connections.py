@@ -47,6 +47,8 @@ class ServedWorker:
     lease_ms: int
     #: When the last message arrived, in monotonic seconds.
     heard_s: float
+    #: As in `Origin`.
+    is_private: bool = False
     #: (run id, token) of the assigned attempts whose specs the worker has.
     has_specs: set[tuple[str, int]] = field(default_factory=set)
     #: The last list that the worker got. None: it got none yet.

@@ -110,7 +110,13 @@ class WorkerServer:
             OutputPiece: self.reads.on_piece,
         }
         credential_of = partial(run_credential, settings.secret or b"", settings.cluster, pin=pin)
-        self.updates = Updates(machine, cluster=identity.cluster, url=settings.http_url, credential_of=credential_of)
+        self.updates = Updates(
+            machine,
+            cluster=identity.cluster,
+            url=settings.http_url,
+            credential_of=credential_of,
+            secrets=settings.secrets,
+        )
         self.updates.hooks.append(self._checks.send)
         self._heartbeats = HeartbeatRelay(driver, self._timers.renew_ms / 1000, identity.session, lambda: self._leases)
         self._proposals = FairProposals(proposals.submit)
@@ -137,7 +143,7 @@ class WorkerServer:
                 return
             answer = await self._admit(connection, hello, origin)
             if isinstance(answer, Worker):
-                await self._serve_session(connection, answer, hello)
+                await self._serve_session(connection, answer, hello, origin)
                 return
             if isinstance(answer, Rejected) and not answer.retry:
                 log.warning("worker_rejected", extra={"origin": origin.address, "reason": answer.reason})
@@ -280,8 +286,10 @@ class WorkerServer:
 
     # Open sessions.
 
-    async def _serve_session(self, connection: WorkerConnection, row: Worker, hello: Hello) -> None:
-        worker = ServedWorker(row.info.id, row.session, connection, row.lease_ms, self._clock.monotonic())
+    async def _serve_session(self, connection: WorkerConnection, row: Worker, hello: Hello, origin: Origin) -> None:
+        worker = ServedWorker(
+            row.info.id, row.session, connection, row.lease_ms, self._clock.monotonic(), origin.is_private
+        )
         live = self._machine.state.live_attempts.get(worker.id, {})
         worker.has_specs = {held for held in hello.held if live.get(held[0]) == held[1]}
         self._strangers.pop(connection, None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -18,6 +18,7 @@ from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack
 from peercron.node.cooperative_iteration import TIME_SLICE_S
+from peercron.node.secrets import with_secret_values
 from peercron.node.state_machine import StateMachine
 from peercron.node.workers.admission import WAS_REMOVED, unavailable
 from peercron.node.workers.connections import ServedWorker
@@ -43,11 +44,19 @@ class Updates:
         cluster: the id of the cluster.
         url: the base URL of this node.
         credential_of: takes a run id and a fencing token, and returns the credential of this attempt.
+        secrets: the secrets of the cluster, which decrypt the stored ones.
     """
 
     def __init__(
-        self, machine: StateMachine, *, cluster: str, url: str, credential_of: Callable[[str, int], str]
+        self,
+        machine: StateMachine,
+        *,
+        cluster: str,
+        url: str,
+        credential_of: Callable[[str, int], str],
+        secrets: Sequence[bytes],
     ) -> None:
+        self._secrets = secrets
         self._machine, self._cluster, self._url, self._credential_of = machine, cluster, url, credential_of
         #: The base URLs of the voters.
         self.voters: tuple[str, ...] = ()
@@ -136,6 +145,7 @@ class Updates:
         rows, info = attempt_rows(state, run_id), state.workers[worker.id].info
         credential = self._credential_of(run_id, rows.attempt.token)
         spec = build_spec(state, rows, node=info.name, url=self._url, credential=credential, held=False)
+        spec = with_secret_values(state, spec, self._secrets, is_private=worker.is_private)
         if info.level not in rules.OUTPUT_LIMIT:
             spec = replace(spec, output_bytes_max=0)
         if info.level not in rules.POOL_ORDER:

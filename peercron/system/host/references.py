@@ -1,9 +1,10 @@
-"""Reads the secret that a reference names: a file, a variable of the node, or a credential of systemd."""
+"""Reads the secret that a reference names: a file, a variable of the node, a credential of systemd, or a stored one."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # shepherds import this module, and must stay small
@@ -14,33 +15,41 @@ SECRET_BYTES_MAX = 64 * 1024
 #: Path -> content of the node's systemd credentials. It is filled only in a guardian that has its own unit, and that
 #: therefore cannot open these files.
 NODE_CREDENTIALS: dict[str, str] = {}
+#: The default of `stored`, which maps the names of stored secrets to their values.
+NONE_STORED: Mapping[str, str] = MappingProxyType({})
 
 
 class Unresolved(Exception):
     """A secret could not be read. The message names the key and the place, and never contains the secret."""
 
 
-def resolve_reference(key: str, reference: Reference, node: Mapping[str, str] = os.environ) -> str:
+def resolve_reference(
+    key: str, reference: Reference, node: Mapping[str, str] = os.environ, stored: Mapping[str, str] = NONE_STORED
+) -> str:
     """Return the prefix and the secret, for a header or a URL. It reads a file, so call it in a thread.
 
     White space around the secret and a byte order mark are removed. Raises Unresolved if the secret cannot be read, is
     empty, or is not one line of printable text.
     """
-    secret = read_secret(key, reference.source, reference.value, node).removeprefix("\ufeff").strip()
+    secret = read_secret(key, reference.source, reference.value, node, stored).removeprefix("\ufeff").strip()
     if not secret or not secret.isprintable():
         flaw = "must be one line of printable text in UTF-8" if secret else "is empty"
         raise Unresolved(f"{key}: {reference.source} {reference.value} {flaw}")
     return reference.prefix + secret
 
 
-def read_secret(key: str, source: str, place: str, node: Mapping[str, str]) -> str:
+def read_secret(
+    key: str, source: str, place: str, node: Mapping[str, str], stored: Mapping[str, str] = NONE_STORED
+) -> str:
     """Return a secret. The content of a file loses its trailing newlines. `node` has the variables of the node."""
-    data = read_bytes(key, source, place, node)
+    data = read_bytes(key, source, place, node, stored)
     return os.fsdecode(data if source == "env" else data.rstrip(b"\r\n"))
 
 
-def read_bytes(key: str, source: str, place: str, node: Mapping[str, str]) -> bytes:
-    """Return the unchanged content of a file, variable or credential. Raises Unresolved, which starts with `key`."""
+def read_bytes(
+    key: str, source: str, place: str, node: Mapping[str, str], stored: Mapping[str, str] = NONE_STORED
+) -> bytes:
+    """Return the unchanged content of a secret. Raises Unresolved, which starts with `key`."""
     match source:
         case "env":
             return os.fsencode(_variable(key, place, node))
@@ -48,6 +57,10 @@ def read_bytes(key: str, source: str, place: str, node: Mapping[str, str]) -> by
             return _file(key, place, what="file")
         case "credential":
             return _file(key, _credential(key, place, node), what="credential")
+        case "secret" if place in stored:
+            return stored[place].encode()
+        case "secret":
+            raise Unresolved(f"{key}: the stored secret {place} is not available; see `peercron secret list`")
         case _:
             raise Unresolved(f"{key}: unknown source {source!r}")
 

@@ -16,6 +16,7 @@ from peercron.views.doctor.finding import Finding, Severity
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.problem import ListedProblem, error_of
 from peercron.views.problems.repairs import ConfirmDown, SuggestedRepair, repair_view
+from peercron.views.problems.unreadable_secrets import UNREADABLE_SECRETS
 from peercron.views.repair_texts import repair_text
 
 #: The check of all problems whose job has succeeded since. They are notes.
@@ -79,7 +80,7 @@ def _advice(problem: ListedProblem, repair: SuggestedRepair | None) -> str:
         return f"run `peercron doctor --addr` with the address of {problem.subject}"
     if problem.kind == ProblemKind.NODE_LOST and problem.known_repair is not None:
         return "see the log of the node"  # its repair is the doctor itself
-    if problem.kind == ProblemKind.STATES_DIFFER:
+    if problem.kind in (ProblemKind.STATES_DIFFER, UNREADABLE_SECRETS):
         return repair.note
     if problem.kind == ProblemKind.WORKERS_LOST:
         return (

@@ -28,12 +28,14 @@ from peercron.core.commands.members import Invite
 from peercron.core.commands.message_queues import CancelItem, PutItem, PutQueue, ReceiveItems, RescheduleItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Checkpoint, ReportDefaults, RunJob
+from peercron.core.commands.secrets import DeleteSecret, ReencryptSecret, SetSecret
 from peercron.core.commands.shared_state import IncrKey, PutKey
 from peercron.core.commands.size_limits import oversize
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.locks import Claim
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.secrets import Ciphertext
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger
 from tests.core.builders import NOW, cluster, put
@@ -58,6 +60,9 @@ SAMPLES: tuple[Any, ...] = (
     EmitEvent("default", "e"),
     SetCalendar("holidays", ("12-25",)),
     SetPool("db", 3),
+    SetSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17))),
+    ReencryptSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17)), bytes(12)),
+    DeleteSecret("shop", "dsn"),
     Invite("n9:7400"),
     CreateToken("ops", bytes(32), (Scope.ADMIN,)),
     SetChannel("ops", ChannelKind.MAIL, "ops@example.org"),

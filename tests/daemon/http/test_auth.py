@@ -58,10 +58,11 @@ ROUTES_BY_SCOPE = {
         | GET /v1/logs | GET /v1/history | GET /v1/history/rows | GET /v1/report
         | GET /v1/jobs/{name}/history | GET /v1/jobs/{name}/slot
         | GET /v1/slices | GET /v1/state | GET /v1/state/{namespace}/ | GET /v1/state/{namespace}/{key} | GET /v1/status
-        | GET /v1/application-jobs
+        | GET /v1/application-jobs | GET /v1/secrets
         | GET /v1/jobs/{name}/durations
         | GET /v1/jobs/{name}/revisions | GET /v1/jobs/{name}/revisions/{number} | GET /v1/jobs/{name}/diff
         | GET /v1/backups | GET /v1/history/audit | GET /v1/snapshot | GET /v1/tokens | POST /v1/plan
+        | POST /v1/tokens:personal
     """,
     "data": """
         GET /v1/frames | POST /v1/batch | POST /v1/clients | POST /v1/clients/{id}:renew | DELETE /v1/clients/{id}
@@ -90,6 +91,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/jobs/{name}:move | POST /v1/jobs/{name}:rollback
         | POST /v1/application-jobs:claim | POST /v1/application-jobs:finish
         | POST /v1/jobs | PUT /v1/jobs/{name} | PATCH /v1/jobs/{name} | DELETE /v1/jobs/{name} | POST /v1/apply
+        | PUT /v1/secrets/{namespace}/{name} | DELETE /v1/secrets/{namespace}/{name}
         | PUT /v1/pools/{name} | DELETE /v1/pools/{name} | PUT /v1/calendars/{name} | DELETE /v1/calendars/{name}
     """,
     "admin": """

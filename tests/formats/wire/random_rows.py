@@ -97,6 +97,7 @@ from peercron.core.commands.runs import (
     ReviewBackfill,
     RunJob,
 )
+from peercron.core.commands.secrets import DeleteSecret, ReencryptSecret, SetSecret
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import (
@@ -130,6 +131,7 @@ from peercron.core.model.rates import Rate
 from peercron.core.model.repairs import Success
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.secrets import Ciphertext
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import Fault, FaultKind
@@ -456,4 +458,7 @@ COMMANDS: tuple[commands.Command, ...] = (
     PutJob(dataclasses.replace(CALL, task=task_kinds.CommandTask(script="date\n", script_name="a.sh"))),
     ReviewBackfill("12/m17", 21, ((1, "left out"),)),
     ReportDefaults("12/2000", 77, (("db", "prod"),), ("day",)),
+    SetSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17))),
+    ReencryptSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17)), bytes(12)),
+    DeleteSecret("shop", "dsn"),
 )

@@ -22,6 +22,7 @@ from peercron.core.model.placement_history import Incumbent, Interruptions, Well
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.model.revisions import Revision
 from peercron.core.model.runs import Attempt, Run, Shard
+from peercron.core.model.secrets import StoredSecret
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
 from peercron.core.model.workers import Worker
@@ -71,6 +72,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
         "last_recoveries",
         "returnable_jobs",
         "pool_starts",
+        "secrets",
     ),
     Attempt: ("assigned_ms", "started_ms", "finished_ms"),
     BackfillRow: ("created_ms", "ended_ms"),
@@ -103,6 +105,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
     Stage: ("touched_ms",),
     StagedFile: ("touched_ms",),
     Step: ("ended_ms",),
+    StoredSecret: ("created_ms", "updated_ms"),
     Streak: ("success_ms", "slot_ms", "skipped_since_ms", "skipped_slot_ms", "flow_slot_ms"),
     Token: ("created_ms",),
     Tries: ("first_started_ms", "last_started_ms"),

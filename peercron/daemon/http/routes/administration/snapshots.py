@@ -24,10 +24,12 @@ from peercron.formats.api import snapshots as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.wire.snapshot_file import Header
 from peercron.node.commit import log_change
+from peercron.node.secrets import unreadable_secrets
 from peercron.node.snapshot_content import file_pieces, header_of
 from peercron.node.snapshot_restore import receive_snapshot, restore_snapshot
 from peercron.units import counted
 from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
+from peercron.views.problems.unreadable_secrets import note_on_secrets
 from peercron.views.restored_tokens import token_notes
 
 #: How many snapshots a node may save, and how many it may restore, at the same time. Both need much memory: a save
@@ -126,6 +128,8 @@ async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored
     tokens = [token_view(request, token) for token in sorted(state.tokens.values(), key=lambda token: token.name)]
     restored["tokens"] = [token for token in tokens if not token["expired"]]
     notes = [*token_notes(before, upload.tokens, state.tokens), *member_notes(state)]
+    if unreadable := await unreadable_secrets(state, node_of(request).settings.secrets):
+        notes.append(note_on_secrets(unreadable))
     if notes := notes + [WORKERS_AWAITED] * bool(state.awaited_grace_ms):
         restored["notes"] = notes
     return restored

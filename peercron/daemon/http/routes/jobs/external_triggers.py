@@ -17,11 +17,13 @@ from peercron.core.commands.external_triggers import CallHook, EmitEvent, StageP
 from peercron.core.limits import PAYLOAD_BYTES_MAX, PAYLOAD_PART_BYTES_MAX
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.params import flaw
+from peercron.core.model.secrets import is_stored
 from peercron.core.model.task_kinds import CommandTask, EnvEntry
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.queries.jobs_by_topic import event_topic
 from peercron.core.queries.runs import skip_reason
+from peercron.core.queries.secrets import ciphertext_of
 from peercron.core.reasons import first_code, words
 from peercron.daemon.http.auth import authorize, caller_of
 from peercron.daemon.http.body_fields import json_body, parse_json
@@ -51,6 +53,7 @@ from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.jobs import RunBody
 from peercron.formats.api.runs import StartedRun
 from peercron.formats.jobspec.params import read_params
+from peercron.formats.wire.secret_keys import decrypt
 from peercron.node.commit import propose
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.system.host.references import Unresolved
@@ -166,10 +169,20 @@ async def _read_call(request: web.Request, secret: EnvEntry | None) -> HookCall:
     return HookCall(inner or body, "application/json" if inner else request.content_type, fields)
 
 
+async def _read_secret(request: web.Request, secret: EnvEntry) -> bytes:
+    """Return the `webhook_secret` of the request's job. Raises Unresolved."""
+    stored, name = {}, secret.value
+    if is_stored(secret):
+        node, namespace = node_of(request), job_key(request).partition("/")[0]
+        found = ciphertext_of(node.state, namespace, name)
+        stored[name] = await asyncio.to_thread(decrypt, node.settings.secrets, found, namespace=namespace, name=name)
+    entries = [[secret.name, secret.source.value, name]]
+    return os.fsencode((await asyncio.to_thread(resolve, entries, os.environ, stored))[secret.name])
+
+
 async def _check_signature(request: web.Request, secret: EnvEntry, bodies: list[bytes]) -> None:
-    entries = [[secret.name, secret.source.value, secret.value]]
     try:
-        key = os.fsencode((await asyncio.to_thread(resolve, entries, os.environ))[secret.name])
+        key = await _read_secret(request, secret)
     except Unresolved as error:
         raise Refused("not_ready", f"cannot read webhook_secret on node {node_of(request).name}: {error}") from None
     if not key:

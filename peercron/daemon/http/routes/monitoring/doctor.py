@@ -16,6 +16,7 @@ from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.daemon.doctor.certificates import certificate_findings
 from peercron.daemon.doctor.channels import channel_findings
 from peercron.daemon.doctor.node import node_findings
+from peercron.daemon.doctor.secrets import secret_findings
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
 from peercron.daemon.http.polled_results import current_problems
@@ -53,6 +54,7 @@ async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
     findings = list(certificate_findings(f"node {node.name}", request.app[CERTIFICATES], now_ms))
     findings += request.app[BACKGROUND].output_sender.mailer.findings(now_ms)
     findings += await channel_findings(node)
+    findings += await secret_findings(node)
     counts: Counter[str] = Counter()
     whole_cluster = query.scope == "all"
     stalled = await _stalled_runs(node, now_ms) if whole_cluster else ()
