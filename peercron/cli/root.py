@@ -102,6 +102,9 @@ SECTIONS = {
     },
     "Administer": {
         "token": LazyCommand("peercron.cli.administration.tokens:token", "Create, list and revoke access tokens."),
+        "namespace": LazyCommand(
+            "peercron.cli.administration.namespaces:namespace", "Give a team its workers, pools, channels and people."
+        ),
         "authority": LazyCommand(
             "peercron.cli.administration.authority:authority", "Print the certificate or the pin of --tls auto."
         ),

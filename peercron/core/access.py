@@ -6,9 +6,16 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition
 from peercron.core.model.namespaces import Namespace
+from peercron.core.model.one_off_jobs import is_one_off
+from peercron.core.model.resources import DeclaredCalendar, DeclaredPool, Resource
+from peercron.core.model.task_kinds import ApplicationTask, ClassTask, SecretSource
 from peercron.core.model.tokens import INCLUDED_SCOPES, Scope, allowed, scope_text
+from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
+from peercron.core.queries.health_checks import is_probed_by_members
+from peercron.core.queries.jobs_by_topic import keys_of_condition
 from peercron.core.queries.namespaces import namespace_of_resource
 from peercron.core.struct_rows import as_struct
 
@@ -75,6 +82,15 @@ def sees_group(state: ClusterState, rights: Rights, name: str) -> bool:
     return rights.has(Scope.READ) or any(name in row.workers for row in _rows(state, rights))
 
 
+def sees_resource(state: ClusterState, rights: Rights, resource: Resource) -> bool:
+    """Return whether the caller may compare an entry of a job file with the cluster's. Channels have hidden targets."""
+    if isinstance(resource, DeclaredPool):
+        return sees_pool(state, rights, resource.name)
+    if isinstance(resource, DeclaredCalendar):
+        return sees_calendar(rights, resource.name)
+    return rights.has(Scope.READ, resource.name if isinstance(resource, Namespace) else "")
+
+
 def sees_silence(rights: Rights, pattern: str) -> bool:
     """Return whether the silence concerns only jobs of one of the caller's namespaces."""
     return rights.has(Scope.READ, namespace_of_pattern(pattern))
@@ -92,3 +108,176 @@ def namespace_of_pattern(pattern: str) -> str:
 
 def _rows(state: ClusterState, rights: Rights) -> Iterator[Namespace]:
     return filter(None, map(state.namespaces.get, rights.namespaces(Scope.READ) or ()))
+
+
+# The scopes that a change needs.
+
+
+@as_struct
+class Need:
+    """A scope that a part of a change needs: in a namespace or, without one, in the whole cluster."""
+
+    what: str
+    scope: Scope
+    namespace: str = ""
+    #: How to do without the scope. Empty: there is no other way.
+    instead: str = ""
+
+
+def need_of_resource(resource: Resource) -> tuple[Scope, str]:
+    """Return the scope that may change a resource, and the namespace in which that is enough, if any."""
+    is_of_jobs = isinstance(resource, DeclaredCalendar | DeclaredPool)
+    return (Scope.JOBS, namespace_of_resource(resource.name)) if is_of_jobs else (Scope.ADMIN, "")
+
+
+def need_of_silence(pattern: str) -> Need:
+    """Return the scope that may set or end a silence. A pattern without a namespace can also match nodes."""
+    if namespace := namespace_of_pattern(pattern):
+        return Need("this silence", Scope.RUN, namespace)
+    return Need("a pattern without a namespace", Scope.JOBS, instead="write NAMESPACE/PATTERN")
+
+
+def rights_for_plan(rights: Rights, namespaces: Iterable[str]) -> Rights:
+    """Return the rights by which `plan` judges a file with jobs in these namespaces.
+
+    A caller that may apply there gets the refusals of `apply`. Any other plans as the author of all that it can read.
+    """
+    if rights.namespaces(Scope.JOBS) and all(rights.has(Scope.JOBS, name) for name in namespaces):
+        return rights
+    if (readable := rights.namespaces(Scope.READ)) is None:
+        return ALL_RIGHTS
+    return rights_from([], [(scope, name) for name in readable for scope in (Scope.JOBS, Scope.DATA)])
+
+
+def needs_of_definition(state: ClusterState, definition: Definition) -> Iterator[Need]:
+    """Yield what a confined caller needs to store the definition. Stop at the first need that it does not meet.
+
+    No need depends on whether something exists in another namespace.
+    """
+    yield Need("", Scope.JOBS, definition.namespace)
+    if definition != _present(state, definition):
+        row = _row(state, definition.namespace)
+        yield from _needs_of_hosts(row, definition)
+        yield from _needs_of_shared_resources(row, definition)
+        yield from (need for need in _needs_of_names(definition) if need.namespace != row.name)
+
+
+def _needs_of_hosts(row: Namespace, definition: Definition) -> Iterator[Need]:
+    """Yield a need for each part that a foreign worker or a member carries out. A member has the cluster's secret."""
+    trigger = definition.trigger
+    own = f'write workers = ["{row.workers[0]}"]' if row.workers else _get_listed(row, "--workers")
+    if is_one_off(definition):
+        yield Need("`peercron exec`", Scope.JOBS, instead="define a job")
+    if not definition.workers and not isinstance(definition.task, ApplicationTask):
+        yield Need("a job without `workers` runs on the members, so it", Scope.JOBS, instead=own)
+    for group in definition.workers:
+        if group not in row.workers:
+            yield Need(f"group {group} is not one of namespace {row.name}, so it", Scope.JOBS, instead=own)
+    if definition.ping or definition.ping_reference:
+        yield Need("a member sends `ping`, so it", Scope.JOBS, instead="let the job request that URL")
+    if is_probed_by_members(definition):
+        yield Need("the members probe for `on`, so it", Scope.JOBS, instead="use a schedule with `checks`")
+    if isinstance(trigger, HookTrigger) and trigger.secret and trigger.secret.source is not SecretSource.SECRET:
+        yield Need("the members read this `webhook_secret`, so it", Scope.JOBS, instead='write {secret = "NAME"}')
+
+
+def _needs_of_shared_resources(row: Namespace, definition: Definition) -> Iterator[Need]:
+    pool = definition.pool
+    if pool and namespace_of_resource(pool) != row.name:
+        if pool not in row.pools:
+            instead = f"use a pool named {row.name}.NAME, or {_get_listed(row, '--pool')}"
+            yield Need(f"pool {pool}", Scope.JOBS, instead=instead)
+        if definition.priority > 0:
+            yield Need(f"a priority above 0 in the shared pool {pool}", Scope.JOBS, instead="write 0 or less")
+    for channel in definition.notify.to:
+        if channel not in row.channels:
+            yield Need(f"channel {channel}", Scope.JOBS, instead=_get_listed(row, "--channel"))
+
+
+def _needs_of_names(definition: Definition) -> Iterator[Need]:
+    """Yield a need for each name with a namespace. A follower gets results, fails the flow and prevents deletion."""
+    trigger, own = definition.trigger, definition.namespace
+
+    def need(key: str, scope: Scope, name: str, mark: str = "/") -> Need:
+        namespace, _, rest = name.partition(mark)
+        instead = f"write {own}{mark}{rest}" if namespace == "default" else ""
+        return Need(f"{name} in `{key}`", scope, namespace, instead)
+
+    for upstream in definition.after:
+        yield need("after", Scope.JOBS, upstream)
+    if definition.lock:
+        yield need("lock", Scope.DATA, definition.lock)
+    if definition.queue:
+        yield need("queue", Scope.DATA, definition.queue)
+    if isinstance(trigger, EventTrigger | QueueTrigger):
+        yield need("on", Scope.READ, f"{trigger.namespace}/{trigger.name}")
+    for namespace, key in keys_of_condition(trigger.condition) if isinstance(trigger, ConditionTrigger) else ():
+        yield need("when", Scope.READ, f"{namespace}:{key}", ":")
+    for calendar in (*definition.include, *definition.exclude):
+        if namespace := namespace_of_resource(calendar):
+            yield Need(f"calendar {calendar}", Scope.READ, namespace)
+
+
+def _get_listed(row: Namespace, option: str) -> str:
+    return f"have an administrator allow it with `peercron namespace set {row.name} {option} …`"
+
+
+def _row(state: ClusterState, namespace: str) -> Namespace:
+    return state.namespaces.get(namespace) or Namespace(namespace)
+
+
+def _present(state: ClusterState, definition: Definition) -> Definition | None:
+    job = state.jobs.get(state.job_uids.get(definition.key, ""))
+    return job.definition if job is not None else None
+
+
+# The worker token of an application, which every host of its group has.
+
+
+def beyond_application(state: ClusterState, definition: Definition, namespace: str) -> Iterator[str]:
+    """Yield the ways in which a job would reach beyond the worker token of an application in this namespace."""
+    trigger = definition.trigger
+    names = [definition.key, *definition.after, definition.lock, definition.queue]
+    if isinstance(trigger, EventTrigger | QueueTrigger):
+        names.append(f"{trigger.namespace}/{trigger.name}")
+    for name in [name if "/" in name else f"default/{name}" for name in names if name]:
+        if name.partition("/")[0] != namespace:
+            yield f"{name} is outside the token's namespace, {namespace}"
+    if not _may_use_pool(state, definition, namespace):
+        yield (
+            f"pool {definition.pool} is outside the token's namespace; declare a peercron.Pool such as "
+            f"{namespace}.db, or define this job in a jobs.toml with `class` and `workers`"
+        )
+    elif not _may_have_priority(state, definition, namespace):
+        yield f"priority: must be at most 0, because pool {definition.pool} is outside the token's namespace"
+    if not isinstance(definition.task, ClassTask):
+        yield "must be a Python job"
+    has_secret = isinstance(trigger, HookTrigger) and trigger.secret is not None
+    if (
+        isinstance(trigger, ConditionTrigger | ProbeTrigger)
+        or has_secret
+        or definition.ping
+        or definition.ping_reference
+    ):
+        yield (
+            "a worker token cannot set when, a probe, webhook_secret or ping, because the members carry them out; "
+            "define this job in a jobs.toml with `class` and `workers`"
+        )
+
+
+def _may_use_pool(state: ClusterState, definition: Definition, namespace: str) -> bool:
+    """Return whether the pool is named after the namespace or is listed in its row, or the job has it already."""
+    pool, present = definition.pool, _present(state, definition)
+    is_own = is_pool_of_application(pool, namespace) or pool in _row(state, namespace).pools
+    return not pool or is_own or (present is not None and present.pool == pool)
+
+
+def _may_have_priority(state: ClusterState, definition: Definition, namespace: str) -> bool:
+    """Return whether the job passes no runs of others, unless an administrator has given it this priority."""
+    present = _present(state, definition)
+    granted = max(0, present.priority) if present is not None else 0
+    return definition.priority <= granted or is_pool_of_application(definition.pool, namespace)
+
+
+def is_pool_of_application(pool: str, namespace: str) -> bool:
+    return namespace in (pool, namespace_of_resource(pool))

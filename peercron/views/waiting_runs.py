@@ -13,17 +13,20 @@ from typing import Final, NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
+from peercron.core.model.locks import Claim
 from peercron.core.model.rates import format_rate
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
 from peercron.core.part_names import part_name
 from peercron.core.queries.capacity import pool_room, pool_use
-from peercron.core.queries.locks import lock_of, lock_taken, waiter_id_of
-from peercron.core.queries.pool_queues import priority_of, runs_ahead
+from peercron.core.queries.locks import FOREIGN_HOLDER, lock_of, lock_taken, namespace_of_claim, waiter_id_of
+from peercron.core.queries.pool_queues import priority_of, priority_with_item, runs_ahead
 from peercron.core.queries.pool_rates import next_start_ms, rate_use
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import code_of, coded, words
+from peercron.core.row_copies import replace
 from peercron.units import counted
+from peercron.views.sight import sight_of
 
 LOCK_CODES: Final = ("lock_held", "lock_queue", "lock_delayed")
 #: The earliest start of a queue's last item rests on the priorities of this many items. More could only postpone it.
@@ -94,8 +97,17 @@ def _wait_for_lock(state: ClusterState, job: Job, run: Run) -> Wait:
     code, sentence = code_of(reason), words(reason)
     if claim is None:
         return Wait(code, sentence, lock=key)
-    sentence += f"; it is held by {claim.owner}" if code == "lock_queue" else ""
-    return Wait(code, sentence, lock=key, holder=claim.owner)
+    holder = visible_claim(state, key, claim).owner
+    if code == "lock_held":
+        sentence = words(coded("lock_held", key, holder))
+    sentence += f"; it is held by {holder}" if code == "lock_queue" else ""
+    return Wait(code, sentence, lock=key, holder=holder)
+
+
+def visible_claim(state: ClusterState, key: str, claim: Claim) -> Claim:
+    """Return a claim on a lock, without its owner if the reader does not see that."""
+    is_seen = sight_of(state).key(namespace_of_claim(state, key, claim))
+    return claim if is_seen else replace(claim, owner=FOREIGN_HOLDER, client=0, run_id="")
 
 
 def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
@@ -112,7 +124,7 @@ def reason_of_items(state: ClusterState, job: Job, now_ms: int = 0) -> str:
     queued = [state.runs[each] for each in state.live_runs.get(job.uid, ()) if each in state.pool_lines.get(name, ())]
     oldest = (item for item in islice(items.items.values(), EXAMINED_MAX) if item.group not in items.delayed_groups)
     due = (item.priority for item in oldest if not item.token and item.not_before_ms <= now_ms)
-    lowest = job.definition.priority + min(due, default=math.inf)
+    lowest = min((priority_with_item(state, job.definition, each) for each in due), default=math.inf)
     ahead = max((runs_ahead(state, name, run) + 1 for run in queued if priority_of(state, run) >= lowest), default=0)
     last_ms = min(next_start_ms(state, name, now_ms, ahead + ready - 1), INSTANT_MS_MAX)
     if last_ms > now_ms and state.pools[name]:

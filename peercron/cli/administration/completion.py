@@ -27,6 +27,7 @@ LISTS: Final = MappingProxyType(
         "calendar": ("/v1/calendars", "calendars", "name"),
         "pool": ("/v1/pools", "pools", "name"),
         "secret": ("/v1/secrets", "secrets", "name"),
+        "namespace": ("/v1/namespaces", "namespaces", "name"),
         "token": ("/v1/tokens", "tokens", "name"),
         "channel": ("/v1/channels", "channels", "name"),
     }

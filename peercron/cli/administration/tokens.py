@@ -14,12 +14,13 @@ import click
 from peercron.cli.administration.authority import authorities_of, pin_for_secret, read_secret
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import conflict_advice
+from peercron.cli.jobs.older_nodes import TOO_NEW
 from peercron.cli.options import PATH, Options, common, options_of
 from peercron.cli.output import Column, Row, format_instant, print_line, print_message, print_record, print_rows
 from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
-from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
-from peercron.errors import OutcomeUnknown, PeercronError
+from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope, parse_scopes
+from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Problem
 from peercron.system.host.atomic_files import sync_folder
 
 if TYPE_CHECKING:
@@ -27,8 +28,21 @@ if TYPE_CHECKING:
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-_SCOPE = click.Choice([scope.value for scope in Scope])
 _SCOPES = "\n".join(f"  {scope:<6} {allowed}" for scope, allowed in SCOPE_DESCRIPTIONS.items())
+
+
+class _ScopeType(click.Choice):  # type: ignore[type-arg]
+    """A scope, which may end in @NAMESPACE."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        try:
+            parse_scopes([value])
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+        return str(value)
+
+
+_SCOPE = _ScopeType([scope.value for scope in Scope])
 
 
 def root_options(command: Command) -> Command:
@@ -63,6 +77,7 @@ def token() -> None:
     epilog=f"""\b
 Scopes (all but `worker` include `read`, and `jobs` also includes `run`):
 {_SCOPES}
+The first four can end in @NAMESPACE, and then hold only there.
 
 \b
 If you have no token, authenticate with --secret-file FILE.
@@ -74,6 +89,7 @@ Examples:
   peercron token create ops --scope admin --out ops.token
   peercron token create ci --scope jobs --expires 90d --token-file ops.token
   peercron --token-file ci.token apply -f jobs.toml
+  peercron token create shop-ci --scope jobs@shop
   peercron token create web-hosts --scope worker --group web --out web.token"""
 )
 @named("name")
@@ -124,12 +140,10 @@ def create(
         # proves to the cluster that the caller has the token.
         caller = replace(options, token=with_pin(secret, pin_in(options.access_token())))
     secret = with_pin(secret, next(iter(authorities_of(options.connection())), ""))
-    body = api.NewTokenBody(
-        name, [Scope(scope) for scope in scopes], expires, digest_of(secret).hex(), group, namespace
-    )
+    body = api.NewTokenBody(name, list(scopes), expires, digest_of(secret).hex(), group, namespace)
     advice = f"choose another name, or revoke the old token: peercron token revoke {name}"
     try:
-        with _written_to(out, secret), conflict_advice(advice):
+        with _written_to(out, secret), conflict_advice(advice), _upgrade_advice(scopes):
             row = caller.call(api.CREATE, body)
     except (OutcomeUnknown, KeyboardInterrupt):
         if not out:  # print the token all the same: the cluster may have stored it, and may now require it
@@ -141,6 +155,18 @@ def create(
         print_record(options, row, (), name="name")
     if options.for_people:
         _explain(row, is_first=is_first)
+
+
+@contextmanager
+def _upgrade_advice(scopes: tuple[str, ...]) -> Iterator[None]:
+    """Reword the refusal of an older node, which takes a scope in a namespace for a mistyped one."""
+    try:
+        yield
+    except ConfigError as error:
+        confined = [scope for scope in scopes if "@" in scope]
+        if confined and any(each.path == "scopes" and "must be a list" in each.message for each in error.problems):
+            raise ConfigError([Problem("scopes", f"{confined[0]} is {TOO_NEW}")]) from None
+        raise
 
 
 def _print_token(options: Options, row: Row, secret: str) -> None:

@@ -61,6 +61,7 @@ def adopt_jobs(state: ClusterState, command: AdoptJobs) -> Verdict:
         more_prune_owners=command.more_prune_owners,
         is_file=command.is_file,
         take_over=command.take_over,
+        prune_namespaces=command.prune_namespaces,
         moves=tuple(pair for part in in_order for pair in part.moves),
         statuses=tuple(pair for part in in_order for pair in part.statuses),
         resources=tuple(resource for part in in_order for resource in part.resources),

@@ -77,7 +77,14 @@ from peercron.core.queries.file_pauses import (
 )
 from peercron.core.queries.job_statuses import pause_after
 from peercron.core.queries.locks import lock_of
-from peercron.core.queries.owners import new_resource_owners, overwrites, own_moves, owner_conflicts, pruned_owners
+from peercron.core.queries.namespace_jobs import enter_namespace, leave_namespace
+from peercron.core.queries.owners import (
+    new_resource_owners,
+    overwrites,
+    own_moves,
+    owner_conflicts,
+    pruning,
+)
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.part_plans import obstacle_to_retry
 from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
@@ -500,6 +507,7 @@ def _add(state: ClusterState, job: Job) -> Job:
     state.job_uids[key] = uid
     if state.job_order is not None:
         state.job_order.append(uid)
+    enter_namespace(state, job)
     follow_upstreams(state, job, None)
     arrange(state, job)
     index_triggers(state, job, None)
@@ -537,6 +545,9 @@ def _edit(
     job = revisions.as_next_revision(state, present, job, is_applied=is_applied, restored=restored)
     job = without_outdated_defaults(state, job, present.definition)
     state.jobs[job.uid] = job
+    if definition.namespace != present.definition.namespace:
+        leave_namespace(state, present)
+        enter_namespace(state, job)
     follow_upstreams(state, job, with_moved_upstreams(present.definition, moves))
     follow_default_params(state, job, present.definition)
     _follow_pool_and_lock(state, job, present.definition)
@@ -574,6 +585,7 @@ def _delete(state: ClusterState, job: Job) -> None:
     keep_for_return(state, job)
     del state.jobs[job.uid], state.job_uids[key], state.cursors[job.uid]
     state.job_order = None
+    leave_namespace(state, job)
     state.deleted_jobs[job.uid] = key
     state.record_event("job", "deleted", key)
     drop_results_of_job(state, job.uid)
@@ -642,8 +654,7 @@ def _requested_changes(state: ClusterState, command: ApplyJobs, candidates: Iter
     moves = due_moves(state, own_moves(state, command, wanted), wanted)
     if command.prune_owner is None:
         return _Changes(wanted, [], moves)
-    owners = pruned_owners(command)
-    owned = [job for job in candidates if job.definition.owner in owners]
+    owned = filter(pruning(command), candidates)
     return _Changes(wanted, [job for job in owned if job.key not in wanted and job.key not in moves], moves)
 
 

@@ -8,6 +8,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.namespaces import DeleteNamespace, SetNamespace
 from peercron.core.limits import NAMESPACES_MAX
 from peercron.core.model.namespaces import Namespace
+from peercron.core.model.resources import resource_key
 from peercron.core.row_copies import replace
 from peercron.core.validation.namespaces import flaw_of_namespace
 
@@ -50,4 +51,5 @@ def delete_namespace(state: ClusterState, command: DeleteNamespace) -> Verdict:
     if key := next((key for key in state.job_uids if key.startswith(prefix)), ""):
         return refuse(state.index, Refusal.CONFLICT, "namespace_in_use", name, key)
     state.namespaces = {other: row for other, row in state.namespaces.items() if other != name}
+    state.resource_owners.pop(resource_key(Namespace, name), None)
     return Done(state.index, name)

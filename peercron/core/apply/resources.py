@@ -1,4 +1,4 @@
-"""The calendars, pools and channels of a job file. They change in the same command as its jobs."""
+"""The calendars, pools, channels and namespaces of a job file. They change in the same command as its jobs."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ from collections.abc import Mapping, Sequence
 
 from peercron.core.apply.alerts.channels import store_channel
 from peercron.core.apply.calendars import store_calendars
+from peercron.core.apply.namespaces import store_namespace
 from peercron.core.apply.pools import store_pool
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused, refuse
-from peercron.core.limits import CALENDARS_MAX, CHANNELS_MAX, NAME_LENGTH_MAX, POOLS_MAX
+from peercron.core.limits import CALENDARS_MAX, CHANNELS_MAX, NAME_LENGTH_MAX, NAMESPACES_MAX, POOLS_MAX
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.queries.resources import present_resource
 from peercron.core.validation.resources import flaw_of_resource
@@ -32,6 +34,7 @@ def refusal_of_count(state: ClusterState, resources: Sequence[Resource]) -> Refu
         (DeclaredCalendar, state.calendars, CALENDARS_MAX),
         (DeclaredPool, state.pools, POOLS_MAX),
         (DeclaredChannel, state.channels, CHANNELS_MAX),
+        (Namespace, state.namespaces, NAMESPACES_MAX),
     ):
         names = Counter(each.name for each in resources if isinstance(each, kind))
         if repeated := [name for name, count in names.items() if count > 1]:
@@ -52,6 +55,8 @@ def store_resources(state: ClusterState, resources: Sequence[Resource], *, only_
             calendars[resource.name] = resource.rules
         elif isinstance(resource, DeclaredPool):
             store_pool(state, resource.name, resource.size, resource.rate)
+        elif isinstance(resource, Namespace):
+            store_namespace(state, resource)
         else:
             store_channel(state, resource)
     store_calendars(state, calendars)

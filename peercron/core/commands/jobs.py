@@ -78,6 +78,8 @@ class ApplyJobs(Command):
     is_file: bool = since(6, default=False)
     #: True: the files may replace the jobs and resources of other owners.
     take_over: bool = since(6, default=False)
+    #: Jobs are pruned only in these namespaces. None: in all.
+    prune_namespaces: tuple[str, ...] | None = since(6, default=None)
 
 
 @command("stage_jobs", since=3, is_data=True)
@@ -102,6 +104,7 @@ class AdoptJobs(Command):
     more_prune_owners: tuple[str, ...] = since(5, default=())
     is_file: bool = since(6, default=False)
     take_over: bool = since(6, default=False)
+    prune_namespaces: tuple[str, ...] | None = since(6, default=None)
 
 
 @command("delete_job", since=1)

@@ -1,10 +1,11 @@
-"""Calendars, pools and channels as a job file declares them. Together they are called resources."""
+"""Calendars, pools, channels and namespaces as a job file declares them. Together they are called resources."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.rates import Rate
 from peercron.core.model.task_kinds import Reference
 from peercron.core.stored_format import since, tagged
@@ -47,9 +48,14 @@ class DeclaredChannel:
     owner: str = since(6, default="")
 
 
-Resource = DeclaredCalendar | DeclaredPool | DeclaredChannel
+Resource = DeclaredCalendar | DeclaredPool | DeclaredChannel | Namespace
 #: Type of a resource -> its name in messages.
-NOUNS: Final[dict[type, str]] = {DeclaredCalendar: "calendar", DeclaredPool: "pool", DeclaredChannel: "channel"}
+NOUNS: Final[dict[type, str]] = {
+    DeclaredCalendar: "calendar",
+    DeclaredPool: "pool",
+    DeclaredChannel: "channel",
+    Namespace: "namespace",
+}
 
 
 def resource_key(kind: type, name: str) -> str:

@@ -8,6 +8,8 @@ A queue is served in order: the first waiter waits for the holders, and each lat
 A writer in the queue of a read-write lock always waits for the holders too.
 
 Each wait is checked when it begins, and refused if it closes a cycle. So the newest wait is the one that is refused.
+
+Two teams may give their owners the same names. So a search neither leaves nor enters the namespace of a team.
 """
 
 from __future__ import annotations
@@ -29,12 +31,17 @@ def deadlock(state: ClusterState, key: str, claim: Claim) -> str:
     """
     if claim.owner_or_run not in state.lock_owners:
         return ""
-    search = _Search(state)
+    search = _Search(state, _team_of(state, key))
     if not search.gather(
         claim.owner_or_run, _Wait(key, search.blockers(key, claim, len(search.queue(key))), search.any_of(key))
     ):
         return ""
     return search.cycle_from(claim.owner_or_run)
+
+
+def _team_of(state: ClusterState, key: str) -> str:
+    namespace = key.partition("/")[0]
+    return namespace if namespace in state.namespaces else ""
 
 
 @as_struct
@@ -51,8 +58,8 @@ class _Wait:
 class _Search:
     """Searches for the cycle of waits that a new wait for a lock would close."""
 
-    def __init__(self, state: ClusterState) -> None:
-        self._state = state
+    def __init__(self, state: ClusterState, team: str) -> None:
+        self._state, self._team = state, team
         self._waits: dict[str, list[_Wait]] = {}
         self._queues: dict[str, _Queue] = {}
 
@@ -135,7 +142,7 @@ class _Search:
         found = []
         for id_, key in self._state.lock_owners.get(owner, {}).items():
             waiter = self._state.lock_waiters.get(key, {}).get(id_)
-            if waiter is not None:
+            if waiter is not None and _team_of(self._state, key) == self._team:
                 place = self.queue(key).places[id_]
                 any_of = self._state.locks[key].kind is LockKind.SEMAPHORE and not place
                 found.append(_Wait(key, self.blockers(key, waiter.claim, place), any_of))

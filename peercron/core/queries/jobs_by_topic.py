@@ -48,7 +48,7 @@ def topics(definition: Definition) -> tuple[str, ...]:
         always = (*always, *[secret_topic(definition.namespace, name) for name in names])
     match trigger:
         case ConditionTrigger(condition):
-            return (*always, *(key_topic(*read) for read in _keys(condition)))
+            return (*always, *(key_topic(*read) for read in keys_of_condition(condition)))
         case EventTrigger(namespace, name):
             return (*always, event_topic(namespace, name))
         case QueueTrigger(namespace, name):
@@ -57,7 +57,7 @@ def topics(definition: Definition) -> tuple[str, ...]:
             return always
 
 
-def _keys(condition: str) -> tuple[tuple[str, str], ...]:
+def keys_of_condition(condition: str) -> tuple[tuple[str, str], ...]:
     """Return the keys that a condition reads, each as (namespace, key).
 
     Keys that are not valid Unicode are left out: no client can write them, and no snapshot can store them.

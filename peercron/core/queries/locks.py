@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from hashlib import sha256
 from itertools import islice
+from typing import Final
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
@@ -14,7 +15,11 @@ from peercron.core.model.params import variable
 from peercron.core.model.runs import Run
 from peercron.core.names import is_valid_name
 from peercron.core.queries.elements import element_of, params_with_element
+from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.reasons import coded
+
+#: Stands for the holder of a lock that a team must not know. Runs store it, so it never changes.
+FOREIGN_HOLDER: Final = "another namespace"
 
 
 def first_waiter(state: ClusterState, key: str) -> tuple[int, Waiter] | None:
@@ -92,8 +97,11 @@ def _value_of_lock(state: ClusterState, definition: Definition, run: Run) -> str
 
 def waits_in_lock_queue(state: ClusterState, run_id: str) -> bool:
     """Return whether a queued run is behind another waiter for its lock."""
-    waiters = state.lock_owners.get(f"run {run_id}", {}).items()
-    return any(next(iter(state.lock_waiters.get(key, ())), id_) != id_ for id_, key in waiters)
+    for id_, key in state.lock_owners.get(f"run {run_id}", {}).items():
+        queue = state.lock_waiters.get(key, {})
+        if id_ in queue and queue[id_].claim.run_id and next(iter(queue)) != id_:  # any client can take a run's name
+            return True
+    return False
 
 
 def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
@@ -106,8 +114,18 @@ def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
         return coded("lock_queue", key)
     if can_grant(state, key, state.locks.get(key, Lock()), claim_of(run)):
         return ""
-    held = [grant.claim.owner for grant in state.lock_grants[key].values() if not grant.free_ms]
-    return coded("lock_held", key, held[-1]) if held else coded("lock_delayed", key)
+    held = [grant.claim for grant in state.lock_grants[key].values() if not grant.free_ms]
+    if not held:
+        return coded("lock_delayed", key)
+    # The run stores this reason, and its team reads it in many places.
+    namespace = job.definition.namespace
+    is_foreign = namespace in state.namespaces and namespace_of_claim(state, key, held[-1]) != namespace
+    return coded("lock_held", key, FOREIGN_HOLDER if is_foreign else held[-1].owner)
+
+
+def namespace_of_claim(state: ClusterState, key: str, claim: Claim) -> str:
+    """Return the namespace of the run that holds or awaits a lock. A client counts for the namespace of the lock."""
+    return namespace_of_uid(state, claim.run_id) if claim.run_id else key.partition("/")[0]
 
 
 def waiter_id_of(state: ClusterState, job: Job, run: Run) -> int:

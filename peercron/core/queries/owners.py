@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
@@ -19,6 +19,15 @@ from peercron.core.row_copies import replace
 def pruned_owners(command: ApplyJobs) -> set[str]:
     """Return the owners whose other jobs the command deletes. It has all their files, so it speaks for them."""
     return set() if command.prune_owner is None else {command.prune_owner, *command.more_prune_owners}
+
+
+def pruning(command: ApplyJobs) -> Callable[[Job], bool]:
+    """Return a test of whether the command deletes a job that it does not have."""
+    owners = pruned_owners(command)
+    if command.prune_namespaces is None:
+        return lambda job: job.definition.owner in owners
+    namespaces = set(command.prune_namespaces)
+    return lambda job: job.definition.owner in owners and job.definition.namespace in namespaces
 
 
 def overwrites(job: Job, definition: Definition) -> bool:

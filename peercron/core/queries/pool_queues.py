@@ -11,8 +11,10 @@ from operator import indexOf
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition
 from peercron.core.model.pool_queues import PoolIndex, Rank
 from peercron.core.model.runs import Run
+from peercron.core.queries.namespaces import namespace_of_resource
 from peercron.core.queries.runs import live_runs
 
 
@@ -20,7 +22,14 @@ def priority_of(state: ClusterState, run: Run) -> int:
     """Return the priority of a live run: that of its job, plus that of its item."""
     delivery = state.deliveries.get(run.delivery)
     of_item = state.items[delivery.queue][delivery.items[0]].priority if delivery is not None else 0
-    return state.jobs[run.job_uid].definition.priority + of_item
+    return priority_with_item(state, state.jobs[run.job_uid].definition, of_item)
+
+
+def priority_with_item(state: ClusterState, definition: Definition, of_item: int) -> int:
+    """Return the priority of a job's run for an item. In a shared pool, a team's items order only their own queue."""
+    team = definition.queue.partition("/")[0] if of_item else ""
+    is_shared = team in state.namespaces and namespace_of_resource(definition.pool) != team
+    return definition.priority + (0 if is_shared and definition.pool else of_item)
 
 
 def comes_last(state: ClusterState, run: Run) -> bool:

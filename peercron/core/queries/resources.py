@@ -1,18 +1,20 @@
-"""The calendars, pools and channels of the cluster, in the form in which a job file declares them."""
+"""The calendars, pools, channels and namespaces of the cluster, in the form in which a job file declares them."""
 
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
 from peercron.core.row_copies import replace
 
 
 def all_resources(state: ClusterState) -> list[Resource]:
-    """Return the calendars, then the pools, then the channels, each in order of name."""
+    """Return the calendars, the pools, the channels and the namespaces, each in order of name."""
     found: list[Resource] = [
         *(DeclaredCalendar(name, state.calendars[name]) for name in sorted(state.calendars)),
         *(_pool(state, name) for name in sorted(state.pools)),
         *(_channel(state, name) for name in sorted(state.channels)),
+        *(state.namespaces[name] for name in sorted(state.namespaces)),
     ]
     return [replace(each, owner=owner_of(state, each)) for each in found]
 
@@ -29,6 +31,8 @@ def present_resource(state: ClusterState, wanted: Resource) -> Resource | None:
         return DeclaredCalendar(name, state.calendars[name], owner) if name in state.calendars else None
     if isinstance(wanted, DeclaredPool):
         return _pool(state, name, owner) if name in state.pools else None
+    if isinstance(wanted, Namespace):
+        return replace(state.namespaces[name], owner=owner) if name in state.namespaces else None
     if name not in state.channels:
         return None
     cluster = None if wanted.cluster is None else name in state.cluster_alerts

@@ -13,6 +13,7 @@ from peercron.core.limits import (
     RATE_COUNT_MAX,
     RATE_PERIOD_MS_MAX,
 )
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.rates import Rate
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.model.secrets import is_stored
@@ -21,6 +22,7 @@ from peercron.core.portable_text import is_printable
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_rule
 from peercron.core.schedule.quiet_hours import minute_of_day, quiet_minutes
+from peercron.core.validation.namespaces import flaw_of_namespace
 from peercron.core.validation.references import flaw_of_reference
 
 
@@ -32,6 +34,8 @@ def flaw_of_resource(resource: Resource, level: int = rules.NEWEST) -> str:
         return flaw_of_rules(resource.rules, level)
     if isinstance(resource, DeclaredPool):
         return flaw_of_size(resource.size) or flaw_of_rate(resource.rate)
+    if isinstance(resource, Namespace):
+        return flaw_of_namespace(resource)
     return flaw_of_address(resource, level) or flaw_of_delivery(resource, level)
 
 

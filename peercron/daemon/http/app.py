@@ -14,6 +14,7 @@ from peercron.daemon.http.auth import TOKEN_SYNC, TokenSync, authorize
 from peercron.daemon.http.commit import check_idempotency_headers
 from peercron.daemon.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
 from peercron.daemon.http.errors import SERVER_LOG, BadRequest, handle_errors, tls_required_response
+from peercron.daemon.http.group_rights import GROUP_RIGHTS, GroupRights
 from peercron.daemon.http.interfaces import (
     BACKGROUND,
     CERTIFICATES,
@@ -28,9 +29,10 @@ from peercron.daemon.http.interfaces import (
 from peercron.daemon.http.origin_and_host_checks import reject_cross_origin
 from peercron.daemon.http.outputs.recent import RECENT_OUTPUTS, RecentOutputs
 from peercron.daemon.http.polled_results import REUSED_RESULTS
-from peercron.daemon.http.request_parameters import Handler, Route, allows_stale, check_names
+from peercron.daemon.http.request_parameters import Handler, Route, allows_stale, check_names, fresh_state
 from peercron.daemon.http.response import LAST_CHANGES, LastChanges, add_headers
 from peercron.daemon.http.reverse_proxies import read_proxy_headers, restore_paths
+from peercron.daemon.http.route_access import authorize_id, needs_check_of_id
 from peercron.daemon.http.route_table import ROUTES
 from peercron.daemon.http.routes.administration.snapshots import IN_PROGRESS
 from peercron.daemon.http.routes.coordination.websocket_requests import FRAME_CONNECTIONS, stop_frame_connections
@@ -61,6 +63,9 @@ CHUNK_BYTES = 256 * 1024
 #: Maximum length of a request line. It is generous, so that a URL with an overlong name (of a job, for example) usually
 #: still reaches its handler, which can then give a precise error message.
 LINE_BYTES_MAX = 32 * 1024
+HEADER_BYTES_MAX = 8190
+#: The same behind a proxy that signs people in. Its cookie may have all groups of a user, twice encoded in base64.
+PROXY_HEADER_BYTES_MAX = 64 * 1024
 #: How long open responses (followed logs, blocking reads) may continue when the server stops.
 SHUTDOWN_S = 0.5
 
@@ -93,9 +98,12 @@ def make_app(
     app[IN_PROGRESS] = Counter()
     app[OPENAPI] = OpenApiContent(ROUTES)
     app[TOKEN_SYNC] = TokenSync()
+    app[GROUP_RIGHTS] = GroupRights()
     app[FRAME_CONNECTIONS] = set()
     app[DASHBOARD_FILES] = DashboardFiles()
-    app[CONNECTIONS] = Connections(connections_max(), access_log=None, logger=SERVER_LOG, max_line_size=LINE_BYTES_MAX)
+    header_bytes_max = PROXY_HEADER_BYTES_MAX if node.settings.sign_in.networks else HEADER_BYTES_MAX
+    sizes = {"max_line_size": LINE_BYTES_MAX, "max_field_size": header_bytes_max}
+    app[CONNECTIONS] = Connections(connections_max(), access_log=None, logger=SERVER_LOG, **sizes)
     for route in ROUTES:
         if route.endpoint.method == "GET":
             app.router.add_get(route.endpoint.path, _checked(route))  # also adds a route for HEAD
@@ -119,6 +127,8 @@ def _checked(route: Route) -> Handler:
         request[ENDPOINT] = route.endpoint
         if route.endpoint.scope is not None:
             await authorize(request, route.endpoint.scope)
+            if needs_check_of_id(request):
+                await authorize_id(request, await fresh_state(request))
         for name in request.query:
             if name not in route.parameters:
                 hint = nearest(name, tuple(route.parameters))

@@ -19,13 +19,14 @@ from aiohttp import web
 from peercron.core.access import ALL_RIGHTS, Rights, rights_from
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.task_kinds import HttpTask
-from peercron.core.model.tokens import KnownTokens, Scope
+from peercron.core.model.tokens import KnownTokens, Scope, Token
 from peercron.core.placement.shard_actions import holder_of
 from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.group_rights import group_rights
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.reverse_proxies import PROXY_USER, ProxyUser
-from peercron.daemon.http.rights import CALLER, GET_A_TOKEN, RIGHTS, rights_of, visible_namespaces
+from peercron.daemon.http.rights import CALLER, GET_A_TOKEN, REQUIRED_SCOPE, RIGHTS, visible_namespaces
 from peercron.daemon.http.route_access import check_access
 from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN, WorkerRun, check_route, worker_run
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
@@ -43,8 +44,6 @@ from peercron.node.port import NodePort
 from peercron.system.net.local_users import Sender, sender_of
 from peercron.views.json_rows import instant
 
-#: The scope that a request needs. Not set if the route needs none. Some handlers set it later, by calling `authorize`.
-REQUIRED_SCOPE: web.RequestKey[Scope] = web.RequestKey("required_scope", Scope)
 #: Rights of the PEERCRON_TOKEN of a running attempt. With this token the attempt can also save its checkpoint, and
 #: acquire locks that end with the attempt.
 RUN_RIGHTS: Final = rights_from([Scope.DATA])
@@ -128,6 +127,7 @@ async def authorize(request: web.Request, scope: Scope) -> None:
         # checked again after that.
         await _catch_up(request)
     await catch_up_for_attempt(request)
+    await _catch_up_for_person(request, scope)
     try:
         authorize_again(request)
     except Refused as refused:
@@ -141,6 +141,21 @@ async def authorize(request: web.Request, scope: Scope) -> None:
         if node.access().required and not node.access().tokens:
             raise NoLeader("this node has just started and does not know the access tokens yet") from None
         authorize_again(request)
+
+
+async def _catch_up_for_person(request: web.Request, scope: Scope) -> None:
+    """Let a node that has just started learn what the namespaces allow a person's groups. Raises NoLeader."""
+    if request.app[TOKEN_SYNC].caught_up:
+        return
+    person = proxy_user(request) or personal_token(request)
+    if person is not None and not rights_from(person.scopes).has(scope):
+        await _catch_up(request)
+
+
+def personal_token(request: web.Request) -> Token | None:
+    """Return the token of the request, if it is a personal one."""
+    token = node_of(request).access().tokens.get(digest_of(bearer_token(request)))
+    return token if token is not None and token.user else None
 
 
 async def catch_up_for_attempt(request: web.Request) -> None:
@@ -183,8 +198,8 @@ def authorize_again(request: web.Request) -> None:
     scope, known = request.get(REQUIRED_SCOPE), node_of(request).access()
     if scope is None:
         return
-    if (user := _proxy_user(request)) is not None:
-        caller = Caller(f"user {user.name}", user.rights)
+    if (user := proxy_user(request)) is not None:
+        caller = Caller(f"user {user.name}", group_rights(request).rights(user.scopes, user.groups))
     elif known.required or _is_stranger(request) or NAMESPACES_HEADER in request.headers:
         caller = _caller(request, known)
     else:
@@ -219,12 +234,7 @@ def _is_stranger(request: web.Request) -> bool:
     )
 
 
-def scopes_of(request: web.Request) -> list[Scope]:
-    """Return the scopes that the request's sender has in the whole cluster."""
-    return sorted(rights_of(request).everywhere)
-
-
-def _proxy_user(request: web.Request) -> ProxyUser | None:
+def proxy_user(request: web.Request) -> ProxyUser | None:
     """Return the user whom a trusted proxy has named, unless the request has a credential of peercron.
 
     Other bearer tokens are ignored, because some proxies pass on the token of their own sign-in. So is every token
@@ -245,7 +255,7 @@ def forwarded_credentials(request: web.Request) -> dict[str, str]:
     reads the user's namespaces.
     """
     node, now_ms = node_of(request), request.app[CLOCK].wall_ms()
-    if _proxy_user(request) is None and (node.access().required or not node.settings.has_parent):
+    if proxy_user(request) is None and (node.access().required or not node.settings.has_parent):
         return {name: request.headers[name] for name in ("Authorization",) if name in request.headers}
     visible = visible_namespaces(request)
     headers = {} if visible is None else {NAMESPACES_HEADER: ",".join(sorted(visible))}
@@ -307,9 +317,10 @@ def _caller(request: web.Request, known: KnownTokens) -> Caller:
     if (token := known.tokens.get(digest_of(shown))) is not None:
         # The cluster's time stands still while nothing is committed. So the token also expires by this node's clock.
         if not token.alive(max(node.state.now_ms, wall_ms)):
-            raise Refused(
-                "unauthenticated", f"token {token.name} expired at {instant(token.expires_ms)}; {GET_A_TOKEN}"
-            )
+            advice = "get a new one in the dashboard, under Settings and Tokens" if token.user else GET_A_TOKEN
+            raise Refused("unauthenticated", f"token {token.name} expired at {instant(token.expires_ms)}; {advice}")
+        if token.user:
+            return Caller(f"user {token.user}", group_rights(request).rights(token.scopes, token.user_groups))
         if token.namespace:
             rights = rights_from([], [(Scope.DATA, token.namespace), (Scope.JOBS, token.namespace)])
             return Caller(f"token {token.name}", rights, WorkerRun(token.namespace, (), token.group))

@@ -7,14 +7,21 @@ from contextlib import suppress
 
 from aiohttp import web
 
-from peercron.core.command_result import Done
+from peercron.core.command_result import Done, Verdict
 from peercron.core.commands import Command
 from peercron.core.commands.audit import RecordChange
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.idempotency import Once
+from peercron.core.model.tokens import Scope
+from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.daemon.http.auth import caller_of
+from peercron.daemon.http.definition_access import JobEdit, authorize_edit
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.rights import REQUIRED_SCOPE, namespace_in_path, rights_of
+from peercron.daemon.http.route_access import is_of_team, label_of_namespaces
+from peercron.daemon.http.worker_runs import WORKER_RUN
 from peercron.errors import ProposalError
 from peercron.node.commit import TIMEOUT_S, log_change, propose, wait_applied
 
@@ -45,6 +52,11 @@ async def commit(request: web.Request, command: Command) -> Done:
     The cluster then refuses a retry for which it has no result.
     """
     node = node_of(request)
+    if isinstance(command, JobEdit) and not rights_of(request).has(Scope.JOBS) and WORKER_RUN not in request:
+        state = await fresh_state(request)
+        if (earlier := await earlier_result(request)) is not None:  # it may have changed what the command would do now
+            return earlier
+        command = authorize_edit(request, state, command)
     done = await propose(node, command, await once_of(request), caller_of(request))
     await wait_applied(node, done)
     return done
@@ -55,8 +67,42 @@ async def was_committed_before(request: web.Request) -> bool:
     node = node_of(request)
     if "Idempotency-Since" in request.headers:  # a retry: catch up first, to see what the first try has done
         await node.read_barrier(TIMEOUT_S)
-    key = idempotency_key(request)
+    key = await stored_key(request)
     return key is not None and _numbered(key, request.get(COMMITS, 0) + 1) in node.state.answers
+
+
+async def earlier_result(request: web.Request) -> Done | None:
+    """Return the result of the first command, if an earlier try of this very request has carried it out."""
+    key = await stored_key(request)
+    answer = await _answer_under(request, key) if key is not None else None
+    return answer if isinstance(answer, Done) else None
+
+
+async def _answer_under(request: web.Request, key: str) -> Verdict | None:
+    known = node_of(request).state.answers.get(key)
+    if known is None or known.request != digest_of_request(request.method, request.path_qs, await request.read()):
+        return None
+    return known.answer
+
+
+async def stored_key(request: web.Request) -> str | None:
+    """Return the key under which the cluster stores the result of the request. Each team has keys of its own."""
+    key = idempotency_key(request)
+    if key is None or not (label := _team_of(request)):
+        return key
+    if (WORKER_RUN in request or REQUIRED_SCOPE not in request) and await _answer_under(request, key) is not None:
+        return key  # the first try came before the namespace had its row
+    own = f"{key}@{label}"
+    return own if len(own) <= IDEMPOTENCY_KEY_MAX else hashlib.blake2b(own.encode(), digest_size=32).hexdigest()
+
+
+def _team_of(request: web.Request) -> str:
+    """Return the label of the sender's team, or "". A signed webhook and a checkpoint belong to that of their job."""
+    if REQUIRED_SCOPE in request:
+        return label_of_namespaces(request) if is_of_team(request) else ""
+    state, run_id = node_of(request).state, request.match_info.get("id")
+    namespace = namespace_of_uid(state, run_id) if run_id else namespace_in_path(request)
+    return namespace if namespace in state.namespaces else ""
 
 
 async def once_of(request: web.Request) -> Once | None:
@@ -65,7 +111,7 @@ async def once_of(request: web.Request) -> Once | None:
     The `Once` keeps the cluster from applying the command twice if the client retries. Call this function exactly one
     time before each command of the request.
     """
-    key = idempotency_key(request)
+    key = await stored_key(request)
     if key is None:
         return None
     request[COMMITS] = number = request.get(COMMITS, 0) + 1

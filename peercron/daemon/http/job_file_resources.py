@@ -10,33 +10,27 @@ from typing import Any, Final
 from aiohttp import web
 
 from peercron.core import rules
+from peercron.core.access import NO_RIGHTS, Rights, need_of_resource, sees_resource
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.alerts import Channel
 from peercron.core.model.jobs import Job
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
-from peercron.core.model.tokens import Scope
+from peercron.core.model.tokens import Scope, scope_text
 from peercron.core.queries.owners import new_resource_owners
 from peercron.core.queries.resources import owner_of, present_resource
 from peercron.core.row_copies import replace
-from peercron.daemon.http.auth import authorize, scopes_of
 from peercron.daemon.http.interfaces import CLOCK
+from peercron.daemon.http.rights import lacks, require, rights_of
 from peercron.daemon.http.routes.jobs.calendars import notes_on_calendar
 from peercron.errors import Refused
-from peercron.formats.api.alerts import PUT_CHANNEL
 from peercron.formats.api.jobs_toml import ResourceChange
-from peercron.formats.api.pools_and_calendars import PUT_CALENDAR, PUT_POOL
 from peercron.formats.jobspec.parse import JobsDocument
 from peercron.formats.jobspec.resources import render_resource
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.system.redaction.credentials import without_passwords
 
-#: Type of a resource -> the scope of its own route.
-_SCOPES: Final[dict[type, Scope]] = {
-    kind: endpoint.scope or Scope.ADMIN
-    for kind, endpoint in ((DeclaredCalendar, PUT_CALENDAR), (DeclaredPool, PUT_POOL), (DeclaredChannel, PUT_CHANNEL))
-}
 #: The slots are examined for this many changed calendars of a file. Each one takes a pass over all jobs.
 CALENDAR_PREVIEWS_MAX: Final = 20
 
@@ -44,14 +38,17 @@ CALENDAR_PREVIEWS_MAX: Final = 20
 def without_kept_resources(
     request: web.Request, state: ClusterState, document: JobsDocument
 ) -> tuple[JobsDocument, list[ResourceChange]]:
-    """Return the document without the resources that `if_missing` leaves alone, and a row for each of those."""
-    if not document.if_missing:
-        return document, []
-    scopes, wanted, kept = scopes_of(request), list[Resource](), list[ResourceChange]()
+    """Return the document without the resources that `if_missing` leaves alone, and a row for each of those.
+
+    Raises Refused if it has another resource that the sender may not see.
+    """
+    rights, wanted, kept = rights_of(request), list[Resource](), list[ResourceChange]()
     for resource in document.resources:
-        present, scope = present_resource(state, resource), _SCOPES[type(resource)]
-        is_forbidden = Scope.JOBS in scopes and scope not in scopes
-        if (type(resource), resource.name) not in document.if_missing or (present is None and not is_forbidden):
+        if not sees_resource(state, rights, resource):
+            kept.append(_hidden(request, resource, if_missing=(type(resource), resource.name) in document.if_missing))
+            continue
+        present, scope = present_resource(state, resource), _lacking_scope(rights, resource)
+        if (type(resource), resource.name) not in document.if_missing or (present is None and not scope):
             wanted.append(resource)
             continue
         kept.append(ResourceChange(kind=NOUNS[type(resource)], name=resource.name, action="unchanged"))
@@ -62,23 +59,39 @@ def without_kept_resources(
     return dataclasses.replace(document, resources=tuple(wanted)), kept
 
 
+def _hidden(request: web.Request, resource: Resource, *, if_missing: bool) -> ResourceChange:
+    """Return the row of a resource that the sender may not see, or raise Refused. Neither tells whether it exists."""
+    kind, need = NOUNS[type(resource)], need_of_resource(resource)
+    if not if_missing:
+        raise lacks(request, *need, what=f"{kind} {resource.name}", instead="take it out of the file")
+    note = f"it is left alone, because only a token with scope {scope_text(*need)} can create it"
+    return ResourceChange(kind=kind, name=resource.name, action="unchanged", notes=[note])
+
+
+def _lacking_scope(rights: Rights, resource: Resource) -> str:
+    """Return the scope that an author of jobs lacks to change the resource. A caller that only plans lacks none."""
+    need, is_author = need_of_resource(resource), rights.namespaces(Scope.JOBS) != frozenset()
+    return scope_text(*need) if is_author and not rights.has(*need) else ""
+
+
 def needed_resources(request: web.Request, state: ClusterState, resources: Sequence[Resource]) -> tuple[Resource, ...]:
     """Return the resources without the unchanged ones that the sender or the cluster's feature level cannot set.
 
     The others stay even if they are unchanged, so that a request that is sent again has the same parts.
     """
-    scopes = scopes_of(request) if resources and state.level in rules.JOB_FILE_RESOURCES else []
-    return tuple(each for each in resources if _SCOPES[type(each)] in scopes or present_resource(state, each) != each)
+    rights = rights_of(request) if state.level in rules.JOB_FILE_RESOURCES else NO_RIGHTS
+    return tuple(
+        each for each in resources if rights.has(*need_of_resource(each)) or present_resource(state, each) != each
+    )
 
 
-async def authorize_resources(request: web.Request, resources: Sequence[Resource]) -> None:
+def authorize_resources(request: web.Request, resources: Sequence[Resource]) -> None:
     """Raise Refused unless the sender may set all these resources on their own routes."""
-    for kind, scope in _SCOPES.items():
-        if (first := next((each for each in resources if type(each) is kind), None)) is not None:
-            try:
-                await authorize(request, scope)
-            except Refused as refused:
-                raise Refused(refused.code, f"{NOUNS[kind]} {first.name} would change: {refused.message}") from None
+    for each in resources:
+        try:
+            require(request, *need_of_resource(each))
+        except Refused as refused:
+            raise Refused(refused.code, f"{NOUNS[type(each)]} {each.name} would change: {refused.message}") from None
 
 
 async def resource_changes(
@@ -87,7 +100,7 @@ async def resource_changes(
     """Return how a file changes each of its resources."""
     changes = await list_cooperatively(_difference(present_resource(state, each), each) for each in resources)
     new_owners = new_resource_owners(state, command)
-    scopes, previews = scopes_of(request) if resources else [], 0
+    previews = 0
     async for resource, change in iterate_cooperatively(zip(resources, changes, strict=True)):
         notes: list[str] = []
         if change["action"] == "update" and isinstance(resource, DeclaredCalendar):
@@ -95,8 +108,7 @@ async def resource_changes(
             edit, now_ms = SetCalendar(resource.name, resource.rules), request.app[CLOCK].wall_ms()
             is_examined = previews <= CALENDAR_PREVIEWS_MAX
             notes += await notes_on_calendar(state, edit, now_ms) if is_examined else ["its slots were not examined"]
-        scope = _SCOPES[type(resource)]
-        if change["action"] != "unchanged" and Scope.JOBS in scopes and scope not in scopes:
+        if change["action"] != "unchanged" and (scope := _lacking_scope(rights_of(request), resource)):
             notes.append(f"only a token with scope {scope} can apply this")
         if (owner := owner_of(state, resource)) and resource_key(type(resource), resource.name) in new_owners:
             change["action"] = "update"

@@ -10,7 +10,7 @@ from aiohttp import web
 from peercron.core import rules
 from peercron.core.command_result import Done
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, StageJobs
-from peercron.daemon.http.commit import commit, idempotency_key
+from peercron.daemon.http.commit import commit, stored_key
 from peercron.daemon.http.interfaces import node_of
 from peercron.formats.jobspec.commands import parts_of
 from peercron.node.cooperative_iteration import list_cooperatively
@@ -24,7 +24,7 @@ async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
     parts = await list_cooperatively(parts_of(command))
     if len(parts) < 2 or node_of(request).state.level not in rules.STAGED_JOB_FILES:
         return await commit(request, command)
-    key = idempotency_key(request)
+    key = await stored_key(request)
     # The id is derived from the Idempotency-Key. So a client that sends the request again, to any node, continues the
     # upload of the same file.
     file_id = hashlib.blake2b(key.encode(), digest_size=16).hexdigest() if key else secrets.token_hex(16)
@@ -37,5 +37,6 @@ async def commit_job_file(request: web.Request, command: ApplyJobs) -> Done:
         command.more_prune_owners,
         is_file=command.is_file,
         take_over=command.take_over,
+        prune_namespaces=command.prune_namespaces,
     )
     return await commit(request, adopt)

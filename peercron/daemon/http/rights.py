@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Final
+from unicodedata import normalize
 
 from aiohttp import web
 
@@ -11,6 +12,8 @@ from peercron.core.model.tokens import Scope, scope_text
 from peercron.core.names import is_valid_name
 from peercron.errors import Refused
 
+#: The scope that a request needs. Not set if the route needs none. Some handlers set it later, by calling `authorize`.
+REQUIRED_SCOPE: web.RequestKey[Scope] = web.RequestKey("required_scope", Scope)
 #: Set when the request is authorized, and again at each later check.
 RIGHTS: web.RequestKey[Rights] = web.RequestKey("rights", Rights)
 #: Sender of the request, for the audit log: a token, a user, root, a run or a webhook. Not set: the sender is unknown,
@@ -38,8 +41,10 @@ def require(request: web.Request, scope: Scope, namespace: str = "") -> None:
         raise lacks(request, scope, namespace)
 
 
-def lacks(request: web.Request, scope: Scope, namespace: str = "", *, what: str = "this request") -> Refused:
-    """Return the refusal that names a missing scope, and says who can give it."""
+def lacks(
+    request: web.Request, scope: Scope, namespace: str = "", *, what: str = "this request", instead: str = ""
+) -> Refused:
+    """Return the refusal that names a missing scope, and says who can give it. `instead`: how to do without."""
     rights, caller = rights_of(request), request.get(CALLER, "")
     namespace = namespace if rights.confined and is_valid_name(namespace) else ""
     own, texts = rights.namespaces(scope), rights.texts()
@@ -48,7 +53,15 @@ def lacks(request: web.Request, scope: Scope, namespace: str = "", *, what: str 
     advice = GET_A_TOKEN
     if caller.startswith("user "):
         how = f"peercron namespace set {namespace} --allow" if namespace else "--proxy-scopes"
+        how = how if texts else f"peercron namespace set NAME --allow, or {how}"
         advice = f"ask an administrator of the cluster to give one of your groups this scope ({how})"
-    if namespace == "default" and own:
-        advice = f"a name without a namespace is in default: write {min(own)}/NAME or {min(own)}:KEY, or {advice}"
+    if namespace == "default" and own and not instead:
+        instead = f"a name without a namespace is in default: name the namespace {min(own)}"
+    advice = f"{instead}, or {advice}" if instead else advice
     return Refused("forbidden", f"permission denied: {what} needs scope {needed}; {caller} has {has}; {advice}")
+
+
+def namespace_in_path(request: web.Request) -> str:
+    """Return the path parameter `namespace`, or else the namespace of the parameter `name`."""
+    namespace, slash, _ = normalize("NFC", request.match_info.get("name", "")).partition("/")
+    return request.match_info.get("namespace", namespace if slash else "default")

@@ -2,18 +2,30 @@
 
 from __future__ import annotations
 
-from unicodedata import normalize
+from contextlib import suppress
+from hashlib import blake2b
+from typing import Final
 
 from aiohttp import web
 
 from peercron.core.access import sees_calendar, sees_pool
+from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.namespaces import namespace_of_resource
+from peercron.core.queries.namespaces import namespace_of_resource, namespace_of_uid, namespaces_of_flow
+from peercron.core.reasons import coded, words
 from peercron.daemon.http.interfaces import node_of
-from peercron.daemon.http.rights import lacks, require, rights_of
-from peercron.daemon.http.worker_runs import ENDPOINT
+from peercron.daemon.http.rights import REQUIRED_SCOPE, lacks, namespace_in_path, require, rights_of
+from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN
+from peercron.errors import Refused, RunNotFound
+from peercron.formats.api import client_sessions
 from peercron.formats.api.endpoint import Access
 from peercron.formats.api.pools_and_calendars import GET_CALENDAR, GET_POOL
+from peercron.node.history_queries import find_old_run
+
+#: Routes whose id is a client session. Their handlers ask `lease_access`.
+OF_SESSIONS: Final = frozenset({client_sessions.RENEW, client_sessions.CLOSE})
+#: Set by `authorize_id`: the namespace of a run whose job only the history still knows, or else "".
+FORMER_NAMESPACE: web.RequestKey[str] = web.RequestKey("former_namespace", str)
 
 
 def check_access(request: web.Request, scope: Scope) -> None:
@@ -23,14 +35,11 @@ def check_access(request: web.Request, scope: Scope) -> None:
         require(request, scope, namespace_in_path(request))
     elif access is Access.RESOURCE:
         _check_resource(request, scope)
-    elif access in (Access.CLUSTER, Access.OPEN, Access.ID) or not rights_of(request).namespaces(scope):
+    elif access is Access.ID and request[ENDPOINT] not in OF_SESSIONS and rights_of(request).confined:
+        if FORMER_NAMESPACE in request:
+            _check_id(request, scope)
+    elif access in (Access.CLUSTER, Access.OPEN) or not rights_of(request).namespaces(scope):
         raise lacks(request, scope)
-
-
-def namespace_in_path(request: web.Request) -> str:
-    """Return the path parameter `namespace`, or else the namespace of the parameter `name`."""
-    namespace, slash, _ = normalize("NFC", request.match_info.get("name", "")).partition("/")
-    return request.match_info.get("namespace", namespace if slash else "default")
 
 
 def _check_resource(request: web.Request, scope: Scope) -> None:
@@ -40,3 +49,48 @@ def _check_resource(request: web.Request, scope: Scope) -> None:
     if endpoint is GET_CALENDAR and rights.confined and sees_calendar(rights, name):
         return
     require(request, scope, namespace_of_resource(name))
+
+
+def needs_check_of_id(request: web.Request) -> bool:
+    """Return whether the run, flow or backfill in the path decides about an authorized request."""
+    has_id = request[ENDPOINT].access is Access.ID and request[ENDPOINT] not in OF_SESSIONS
+    return has_id and WORKER_RUN not in request and not rights_of(request).has(request[REQUIRED_SCOPE])
+
+
+async def authorize_id(request: web.Request, state: ClusterState) -> None:
+    """Raise Refused unless the id in the path is of the sender's namespaces. Each later check repeats this one."""
+    id_, old = request.match_info["id"], None
+    if not namespace_of_uid(state, id_):
+        with suppress(Refused):
+            old = await find_old_run(node_of(request), id_)
+    request[FORMER_NAMESPACE] = old.job_key.partition("/")[0] if old is not None else ""
+    _check_id(request, request[REQUIRED_SCOPE])
+
+
+def _check_id(request: web.Request, scope: Scope) -> None:
+    state, id_, rights = node_of(request).state, request.match_info["id"], rights_of(request)
+    kind = request[ENDPOINT].path.split("/")[2]
+    of_job = namespace_of_uid(state, id_) or request[FORMER_NAMESPACE]
+    namespaces = {of_job, *(namespaces_of_flow(state, id_) if kind == "flows" else ())}
+    if not of_job or not all(rights.has(Scope.READ, name) for name in namespaces):
+        if kind == "runs":
+            raise RunNotFound(id_)
+        raise Refused("not_found", words(coded("no_flow", id_) if kind == "flows" else coded("no_backfill", id_)))
+    for name in sorted(namespaces):
+        require(request, scope, name)
+
+
+def is_of_team(request: web.Request) -> bool:
+    """Return whether the sender is confined. A run or an application counts only in a namespace that has a row."""
+    if (sender := request.get(WORKER_RUN)) is not None:
+        return sender.namespace in node_of(request).state.namespaces
+    return REQUIRED_SCOPE in request and not rights_of(request).has(request[REQUIRED_SCOPE])
+
+
+def label_of_namespaces(request: web.Request) -> str:
+    """Return a short text for the namespaces in which the sender has the scope of the request, or "" for all.
+
+    The label of one namespace is its name. That of several is no valid name.
+    """
+    names = ",".join(sorted(rights_of(request).namespaces(request[REQUIRED_SCOPE]) or ()))
+    return f"+{blake2b(names.encode(), digest_size=16).hexdigest()}" if "," in names else names

@@ -1,22 +1,20 @@
 """Limits of the credential of a run on a worker: it covers its own run, and the data of its job's namespace.
 
-A worker may be stolen, so its runs get less than the runs on members, which can read everything. The worker token of
-an application has the same limits, and can also define and claim the application's jobs.
+A worker may be stolen, so its runs get less than the runs on members, which can read everything. The runs in a team's
+namespace have the same limits on members. So has the worker token of an application, which can also define and claim
+the application's jobs. These callers get only the routes that are listed here, and never a new one by its class.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
-from unicodedata import normalize
 
 from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.core.model.leases import LeaseKind
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.struct_rows import as_struct
-from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.rights import namespace_in_path
 from peercron.errors import Refused
 from peercron.formats.api import (
     application_jobs,
@@ -30,7 +28,6 @@ from peercron.formats.api import (
     workers,
 )
 from peercron.formats.api.endpoint import Endpoint
-from peercron.node.commit import TIMEOUT_S
 
 Endpoints = frozenset[Endpoint[Any, Any]]
 
@@ -75,7 +72,7 @@ OF_RUN: Final[Endpoints] = frozenset({runs.GET, runs.READ_LOG, runs.READ_PAYLOAD
 CHECKED_LATER: Final[Endpoints] = frozenset(
     {batches.RUN, batches.OPEN_FRAMES, client_sessions.OPEN, client_sessions.RENEW, client_sessions.CLOSE}
 )
-#: Routes for the token of an application. Their handlers call `check_namespace` or `check_client_session`.
+#: Routes for the token of an application. Their handlers call `require` or `check_client_session`.
 OF_APPLICATION: Final[Endpoints] = frozenset(
     {
         workers.IMPORT,
@@ -127,55 +124,18 @@ def check_route(request: web.Request, sender: WorkerRun) -> None:
     if endpoint in OF_APPLICATION and sender.group:
         return
     if endpoint not in IN_NAMESPACE and endpoint not in BY_FULL_NAME:
-        raise _forbidden(sender, "for more, use an access token with other scopes")
-    namespace, slash, _ = normalize("NFC", path.get("name", "")).partition("/")
-    if path.get("namespace", namespace if slash else "default") != sender.namespace:
-        raise _forbidden(sender, f"write a key as {sender.namespace}:KEY, and other names as {sender.namespace}/NAME")
+        raise beyond_limits(sender, "for more, use an access token with other scopes")
+    if namespace_in_path(request) != sender.namespace:
+        raise beyond_limits(
+            sender, f"write a key as {sender.namespace}:KEY, and other names as {sender.namespace}/NAME"
+        )
 
 
-def check_namespace(request: web.Request, namespace: str) -> None:
-    """Raise Refused if the request may not use this namespace."""
-    if namespace_of_sender(request) not in ("", namespace):
-        raise _forbidden(request[WORKER_RUN], f"it cannot use {namespace[:NAME_LENGTH_MAX]}")
-
-
-def namespace_of_sender(request: web.Request) -> str:
-    """Return the only namespace that the request may use, or "" if it may use all."""
-    sender: WorkerRun | None = request.get(WORKER_RUN)
-    return sender.namespace if sender is not None else ""
-
-
-async def check_was_issued(request: web.Request, token: int) -> None:
-    """Make sure that this node knows the lease with this token, so that the caller can check what it belongs to.
-
-    Otherwise a run on a worker could end a lease of another namespace through a node that lags behind.
-    """
-    node = node_of(request)
-    if WORKER_RUN in request and token > node.state.index:
-        await node.read_barrier(TIMEOUT_S)
-        if token > node.state.index:
-            raise Refused("stale_token", f"the cluster has not issued token {token}")
-
-
-async def check_client_session(request: web.Request, client: int) -> None:
-    """Raise Refused if a run on a worker names a session that was not opened for its namespace. 0: no session."""
-    sender: WorkerRun | None = request.get(WORKER_RUN)
-    if sender is None or not client:
-        return
-    await check_was_issued(request, client)
-    state = node_of(request).state
-    if (lease := state.leases.get(client)) is None:
-        return
-    namespace = state.schedulers.get(client, lease.namespace) if sender.group else lease.namespace
-    if lease.kind is not LeaseKind.CLIENT or namespace != sender.namespace:
-        raise _forbidden(sender, "open a client session with this credential")
-
-
-def _forbidden(sender: WorkerRun, advice: str) -> Refused:
+def beyond_limits(sender: WorkerRun, advice: str) -> Refused:
     who = (
         "this worker token can use only its application's jobs"
         if sender.group
-        else "a run on a worker can use only its own run"
+        else "a run on a worker or of a team can use only its own run"
     )
     data = f"the keys, locks, queues and events of namespace {sender.namespace}"
     return Refused("forbidden", f"permission denied: {who}, and {data}; {advice}")

@@ -22,12 +22,12 @@ from peercron.core.commands.locks import ReleaseLock
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.idempotency import Once
 from peercron.core.model.tokens import Scope
-from peercron.daemon.http.auth import REQUIRED_SCOPE, TOKEN_SYNC, authorize_again, bearer_token, caller_of
+from peercron.daemon.http.auth import TOKEN_SYNC, authorize_again, bearer_token, caller_of
 from peercron.daemon.http.commit import IDEMPOTENCY_KEY_MAX, digest_of_request
 from peercron.daemon.http.errors import handle_errors
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.response import revision_etag
-from peercron.daemon.http.rights import CALLER, RIGHTS, rights_of
+from peercron.daemon.http.rights import CALLER, REQUIRED_SCOPE, RIGHTS, rights_of
 from peercron.daemon.http.routes.coordination.locks import acquire, is_accepted
 from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY
 from peercron.daemon.http.subrequests import InnerRequest

@@ -196,16 +196,16 @@ class ChannelTested(TypedDict):
 
 _CHANNEL: Final = "/v1/channels/{name}"
 LIST_ALERTS: Final = Endpoint[NoQuery, AlertList](
-    "listAlerts", "GET", "/v1/alerts", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "listAlerts", "GET", "/v1/alerts", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 SILENCE: Final = Endpoint[SilenceBody, SilenceSet](
-    "silenceAlerts", "POST", "/v1/alerts:silence", Scope.JOBS, Access.BODY
+    "silenceAlerts", "POST", "/v1/alerts:silence", Scope.RUN, Access.BODY
 )
 ROUTE: Final = Endpoint[ChannelNamesBody, ChannelNames](
     "routeAlerts", "PUT", "/v1/alerts/cluster", Scope.ADMIN, Access.CLUSTER
 )
 LIST_CHANNELS: Final = Endpoint[NoQuery, ChannelList](
-    "listChannels", "GET", "/v1/channels", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "listChannels", "GET", "/v1/channels", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 PUT_CHANNEL: Final = Endpoint[ChannelBody, ChannelView](
     "setChannel", "PUT", _CHANNEL, Scope.ADMIN, Access.CLUSTER, headers=("If-Match", "If-None-Match")

@@ -11,7 +11,7 @@ from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint,
 from peercron.formats.api.field_types import AnyJson, Count, Instant, JsonObject, Key, Number, Query, parsed_by
 from peercron.formats.api.jobs import TOML as TOML
 from peercron.formats.api.jobs import JobFilters
-from peercron.formats.jobspec.resources import CalendarEntry, ChannelEntry, PoolEntry
+from peercron.formats.jobspec.resources import CalendarEntry, ChannelEntry, NamespaceEntry, PoolEntry
 from peercron.formats.jobspec.schema import JobTable
 
 TAG: Final = "job files"
@@ -30,6 +30,7 @@ class JobsFile(JsonObject):
     calendars: list[CalendarEntry] = msgspec.field(default_factory=list)
     pools: list[PoolEntry] = msgspec.field(default_factory=list)
     channels: list[ChannelEntry] = msgspec.field(default_factory=list)
+    namespaces: list[NamespaceEntry] = msgspec.field(default_factory=list)
     jobs: list[JobTable] = msgspec.field(default_factory=list)
 
 
@@ -122,9 +123,9 @@ class Change(Preview, Draft):
 
 
 class ResourceChange(TypedDict):
-    """The change of one calendar, pool or channel. A file never deletes one.
+    """The change of one calendar, pool, channel or namespace. A file never deletes one.
 
-    kind: calendar, pool or channel
+    kind: calendar, pool, channel or namespace
     fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
     notes: the slots that a calendar moves, skips or costs, and a scope that the token lacks
     """
@@ -223,7 +224,7 @@ EXPORT: Final = Endpoint[ExportQuery, NotJson](
     "GET",
     "/v1/export",
     Scope.READ,
-    Access.CLUSTER,
+    Access.LIST,
     reads=Reads.ONCE,
     responses={200: Content(kinds={JSON: ExportedJobs, TOML: TEXT})},
     extra_errors=(404,),

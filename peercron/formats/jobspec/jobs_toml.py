@@ -22,7 +22,7 @@ from peercron.system.text.toml_errors import cure
 #: filling the memory.
 FILE_BYTES_MAX = 64 * 1024 * 1024
 _JSON = re.compile(r"\s*(\{|\[\s*\{)")
-_SECTIONS = ("calendars", "pools", "channels", "jobs")
+_SECTIONS = ("calendars", "pools", "channels", "namespaces", "jobs")
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 _ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 

@@ -1,4 +1,4 @@
-"""The calendars, pools and channels of a job file: their keys, and how they are read and rendered."""
+"""The calendars, pools, channels and namespaces of a job file: their keys, and how they are read and rendered."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from typing import Annotated, Any, Final
 
 from peercron.core import limits
 from peercron.core.model.alerts import ChannelKind
+from peercron.core.model.namespaces import GroupScopes, Namespace
 from peercron.core.model.rates import NO_RATE, Rate, format_rate, parse_rate
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
+from peercron.core.model.tokens import NAMESPACE_SCOPES, Scope
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
 from peercron.core.schedule.zones import similar_zone, zone_named
@@ -84,13 +86,34 @@ class ChannelEntry(Table):
     owner: _Owner = None
 
 
+class NamespaceEntry(Table):
+    """The namespace of a team."""
+
+    name: Annotated[str, Key("the name that jobs give in `namespace`", form="name")]
+    workers: Annotated[tuple[str, ...], Key("the groups of workers on which the team may run jobs")] = ()
+    pools: Annotated[tuple[str, ...], Key("the pools that its jobs may use besides those named NAMESPACE.NAME")] = ()
+    channels: Annotated[tuple[str, ...], Key("the channels that its jobs may notify")] = ()
+    allow: Annotated[
+        dict[str, object] | None,
+        Key('the scopes of each group of a sign-in proxy, like {shop-devs = ["jobs", "data"]}'),
+    ] = None
+    if_missing: _IfMissing = False
+    owner: _Owner = None
+
+
 #: Key of a document -> the type of its entries.
 RESOURCE_TABLES: Final[dict[str, type[Table]]] = {
     "calendars": CalendarEntry,
     "pools": PoolEntry,
     "channels": ChannelEntry,
+    "namespaces": NamespaceEntry,
 }
-_MOST: Final = {"calendars": limits.CALENDARS_MAX, "pools": limits.POOLS_MAX, "channels": limits.CHANNELS_MAX}
+_MOST: Final = {
+    "calendars": limits.CALENDARS_MAX,
+    "pools": limits.POOLS_MAX,
+    "channels": limits.CHANNELS_MAX,
+    "namespaces": limits.NAMESPACES_MAX,
+}
 
 
 def resource_steps(
@@ -150,6 +173,9 @@ def _read_resource(table: object, kind: type[Table], path: str, owner: str) -> R
         resource = DeclaredPool(entry.name, entry.size, rate=_read_rate(entry.rate, add_problem))
     elif isinstance(entry, ChannelEntry):
         resource = read_channel(entry, add_problem)
+    elif isinstance(entry, NamespaceEntry):
+        allow = _read_allow(entry.allow or {}, add_problem)
+        resource = Namespace(entry.name, workers=entry.workers, pools=entry.pools, channels=entry.channels, allow=allow)
     if isinstance(own := table.get("owner"), str) and len(owner := own) > limits.NAME_LENGTH_MAX:
         add_problem("owner", f"must be text of at most {limits.NAME_LENGTH_MAX} characters")
     if not problems and (problem := words(flaw_of_resource(resource))):
@@ -158,6 +184,18 @@ def _read_resource(table: object, kind: type[Table], path: str, owner: str) -> R
     if problems:
         raise ConfigError(problems)
     return replace(resource, owner=owner)
+
+
+def _read_allow(given: Mapping[str, object], add_problem: AddProblem) -> GroupScopes:
+    found = []
+    for group, scopes in given.items():
+        if isinstance(scopes, list | tuple) and scopes and all(scope in NAMESPACE_SCOPES for scope in scopes):
+            found.append((group, tuple(map(Scope, dict.fromkeys(scopes)))))
+        else:
+            add_problem(
+                "allow", f"group {group!r:.80} must have a list of one or more of {', '.join(NAMESPACE_SCOPES)}"
+            )
+    return tuple(sorted(found))
 
 
 def _read_rate(text: str | None, add_problem: AddProblem) -> Rate | None:
@@ -226,10 +264,23 @@ def _render_settings(resource: Resource) -> dict[str, Any]:
     if isinstance(resource, DeclaredPool):
         rate = {"rate": format_rate(resource.rate)} if resource.rate else {}
         return {"name": resource.name, "size": resource.size} | rate
+    if isinstance(resource, Namespace):
+        return {key: value for key, value in render_namespace(resource).items() if value}
     table: dict[str, Any] = {"name": resource.name, "kind": str(resource.kind)}
     table |= {key: text for key in _CHANNEL_TEXTS if (text := getattr(resource, key))}
     table |= {"token": render_reference(resource.token)} if resource.token is not None else {}
     return table | ({} if resource.cluster is None else {"cluster": resource.cluster})
+
+
+def render_namespace(row: Namespace) -> dict[str, Any]:
+    """Return the settings of a namespace as a table with all its keys."""
+    return {
+        "name": row.name,
+        "workers": list(row.workers),
+        "pools": list(row.pools),
+        "channels": list(row.channels),
+        "allow": {group: list(map(str, scopes)) for group, scopes in row.allow},
+    }
 
 
 def by_section(resources: Iterable[Resource]) -> dict[str, list[Resource]]:

@@ -24,6 +24,7 @@ from peercron.core.model.triggers import ManualTrigger
 from peercron.daemon.http.app import ROUTES
 from peercron.daemon.http.auth import TOKEN_SYNC, TokenSync
 from peercron.daemon.http.interfaces import CLOCK, NODE
+from peercron.daemon.http.rights import REQUIRED_SCOPE
 from peercron.daemon.http.write_fast_path import may_write
 from peercron.errors import NoLeader
 from peercron.formats.api.credentials import ROOT_MS, digest_of, fresh_token, root_credential, run_credential
@@ -41,7 +42,7 @@ ROUTES_BY_SCOPE = {
     """,
     "read": """
         GET /metrics | GET /v1/calendars | GET /v1/calendars/{name} | GET /v1/clients | GET /v1/digest | GET /v1/doctor
-        | GET /v1/cluster/rewind
+        | GET /v1/cluster/rewind | GET /v1/namespaces | GET /v1/namespaces/{namespace}
         | GET /v1/events | GET /v1/export | GET /v1/fence/{name} | GET /v1/health | GET /v1/jobs | GET /v1/jobs/{name}
         | GET /v1/jobs/{name}/explain | GET /v1/jobs/{name}/ledger | GET /v1/jobs/{name}/next | GET /v1/jobs/{name}/runs
         | GET /v1/locks | GET /v1/locks/{namespace}/{name} | GET /v1/members | GET /v1/pools | GET /v1/pools/{name}
@@ -82,11 +83,11 @@ ROUTES_BY_SCOPE = {
     "run": """
         POST /v1/jobs/{name}:run | POST /v1/jobs/{name}:pause | POST /v1/jobs/{name}:resume
         | POST /v1/jobs/{name}:failback | POST /v1/jobs/{name}:backfill | POST /v1/runs/{id}:cancel
-        | POST /v1/backfills/{id}:cancel
+        | POST /v1/backfills/{id}:cancel | POST /v1/alerts:silence
         | POST /v1/runs/{id}:retry | POST /v1/flows/{id}:retry | POST /v1/flows/{id}:cancel
     """,
     "jobs": """
-        POST /v1/alerts:silence | POST /v1/workers:import | POST /v1/modules:reload
+        POST /v1/workers:import | POST /v1/modules:reload
         | POST /v1/schedulers | POST /v1/application-jobs:declare | POST /v1/application-jobs:withdraw
         | POST /v1/jobs/{name}:move | POST /v1/jobs/{name}:rollback
         | POST /v1/application-jobs:claim | POST /v1/application-jobs:finish
@@ -102,7 +103,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/workers/{name}:drain | POST /v1/workers/{name}:undrain | POST /v1/workers/{name}:confirm-down
         | POST /v1/leader:transfer | PUT /v1/snapshot | POST /v1/cluster:pause | PUT /v1/outputs/{name}
         | POST /v1/cluster:rewind | POST /v1/cluster:resume | POST /v1/tokens | DELETE /v1/tokens/{name}
-        | GET /v1/relay | POST /v1/relay
+        | GET /v1/relay | POST /v1/relay | PUT /v1/namespaces/{namespace} | DELETE /v1/namespaces/{namespace}
     """,
 }
 #: These routes need the credential of a run.
@@ -401,6 +402,7 @@ async def test_a_run_writes_on_the_fast_path_only_after_its_node_has_caught_up(s
     own = with_token(run_credential(site.node.credential_key, site.node.settings.cluster, "7/1", 3))
     app = {NODE: site.node, CLOCK: ManualClock(), TOKEN_SYNC: TokenSync()}
     connection = make_mocked_request("GET", "/", **own, app=MagicMock(__getitem__=lambda _, key: app[key]))
+    connection[REQUIRED_SCOPE] = Scope.DATA
     assert not may_write(connection)
     app[TOKEN_SYNC].caught_up = True
     assert may_write(connection)

@@ -20,7 +20,7 @@ from peercron.core.placement.workers import ring, takes_any_worker
 from peercron.core.queries.admission import is_under_way, waits_for_flow
 from peercron.core.queries.capacity import limit_on_node, live_attempts_of, pool_room
 from peercron.core.queries.locks import waiter_id_of
-from peercron.core.queries.pool_queues import new_rank, pool_index
+from peercron.core.queries.pool_queues import new_rank, pool_index, priority_with_item
 from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
 from peercron.core.queries.workers import worker_index
 from peercron.core.reasons import coded
@@ -66,7 +66,7 @@ def free_capacity(state: ClusterState, job: Job) -> int:
 def next_priority(state: ClusterState, job: Job) -> int:
     """Return the priority that the run for the next item of the job's queue would have."""
     head = queue_index(state, job.definition.queue).next
-    return job.definition.priority + (head.priority if head is not None else 0)
+    return priority_with_item(state, job.definition, head.priority if head is not None else 0)
 
 
 def _consumers(state: ClusterState, job: Job, enough: int) -> Sequence[Member]:

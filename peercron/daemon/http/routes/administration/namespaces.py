@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import cast
+
 from aiohttp import web
 
 from peercron.core.apply.namespaces import changed_namespace
@@ -18,6 +20,7 @@ from peercron.daemon.http.rights import visible_namespaces
 from peercron.errors import Refused
 from peercron.formats.api import namespaces as api
 from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.jobspec.resources import render_namespace
 
 
 @serves(api.LIST)
@@ -49,7 +52,7 @@ async def put_namespace(request: web.Request, body: api.NamespaceBody) -> api.Na
         workers=_names(body.workers),
         pools=_names(body.pools),
         channels=_names(body.channels),
-        allow=None if body.allow is None else tuple(pairs),
+        allow=None if body.allow is None else tuple(sorted(pairs)),
     )
     if flaw := flaw_of_namespace(changed_namespace(node_of(request).state, command)):  # keeps long lists out of the log
         raise Refused("invalid", words(flaw))
@@ -70,10 +73,4 @@ def _names(given: list[str] | None) -> tuple[str, ...] | None:
 
 
 def _view(row: Namespace) -> api.NamespaceSettings:
-    return {
-        "name": row.name,
-        "workers": list(row.workers),
-        "pools": list(row.pools),
-        "channels": list(row.channels),
-        "allow": {group: list(scopes) for group, scopes in row.allow},
-    }
+    return cast("api.NamespaceSettings", render_namespace(row))

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
 from aiohttp import web
 
-from peercron.core.cluster_state import ClusterState
-from peercron.core.model.jobs import Definition
-from peercron.core.model.task_kinds import ClassTask
-from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
+from peercron.core.access import beyond_application, is_pool_of_application
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
-from peercron.daemon.http.request_parameters import fresh_state, with_namespace
+from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.worker_runs import WORKER_RUN, WorkerRun
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import workers as api
@@ -42,8 +38,12 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
     tables = [{**table, "workers": [sender.group]} for table in body.jobs]
     document = await asyncio.to_thread(_read, owner, tables)
     state = await fresh_state(request)
-    problems = [Problem(spec.key, text) for spec in document.specs for text in _beyond(state, spec.definition, sender)]
-    if foreign := [each.name for each in document.resources if not _is_own_pool(each.name, sender.namespace)]:
+    problems = [
+        Problem(spec.key, text)
+        for spec in document.specs
+        for text in beyond_application(state, spec.definition, sender.namespace)
+    ]
+    if foreign := [each.name for each in document.resources if not is_pool_of_application(each.name, sender.namespace)]:
         advice = f'write Pool("{sender.namespace}.{foreign[0].rpartition(".")[2]}", …)'
         problems = [Problem("pool", f"{foreign[0]} is outside the token's namespace; {advice}")]
     if problems:
@@ -75,52 +75,3 @@ def _read(owner: str, tables: list[dict[str, Any]]) -> JobsDocument:
     pairs = [split_pool(table) for table in tables]
     document = read_document({"version": 1, "owner": owner, "jobs": [table for table, _ in pairs]})
     return replace(document, resources=tuple({pool.name: pool for _, pool in pairs if pool}.values()))
-
-
-def _beyond(state: ClusterState, definition: Definition, sender: WorkerRun) -> Iterator[str]:
-    """Yield the ways in which a job would reach beyond the sender's group and namespace."""
-    trigger = definition.trigger
-    names = [definition.key, *definition.after, definition.lock, definition.queue]
-    if isinstance(trigger, EventTrigger | QueueTrigger):
-        names.append(f"{trigger.namespace}/{trigger.name}")
-    for name in map(with_namespace, filter(None, names)):
-        if name.partition("/")[0] != sender.namespace:
-            yield f"{name} is outside the token's namespace, {sender.namespace}"
-    if not _may_use_pool(state, definition, sender.namespace):
-        yield (
-            f"pool {definition.pool} is outside the token's namespace; declare a peercron.Pool such as "
-            f"{sender.namespace}.db, or define this job in a jobs.toml with `class` and `workers`"
-        )
-    elif not _may_have_priority(state, definition, sender.namespace):
-        yield f"priority: must be at most 0, because pool {definition.pool} is outside the token's namespace"
-    if not isinstance(definition.task, ClassTask):
-        yield "must be a Python job"
-    has_secret = isinstance(trigger, HookTrigger) and trigger.secret is not None
-    if (
-        isinstance(trigger, ConditionTrigger | ProbeTrigger)
-        or has_secret
-        or definition.ping
-        or definition.ping_reference
-    ):
-        yield (
-            "a worker token cannot set when, a probe, webhook_secret or ping, because the members carry them out; "
-            "define this job in a jobs.toml with `class` and `workers`"
-        )
-
-
-def _may_use_pool(state: ClusterState, definition: Definition, namespace: str) -> bool:
-    """Return whether the pool is named after the namespace, or the job has it already. Pools have no namespaces."""
-    pool, present = definition.pool, state.jobs.get(state.job_uids.get(definition.key, ""))
-    is_own = _is_own_pool(pool, namespace)
-    return not pool or is_own or (present is not None and present.definition.pool == pool)
-
-
-def _may_have_priority(state: ClusterState, definition: Definition, namespace: str) -> bool:
-    """Return whether the job passes no runs of others, unless an administrator has given it this priority."""
-    present = state.jobs.get(state.job_uids.get(definition.key, ""))
-    granted = max(0, present.definition.priority) if present is not None else 0
-    return definition.priority <= granted or _is_own_pool(definition.pool, namespace)
-
-
-def _is_own_pool(pool: str, namespace: str) -> bool:
-    return namespace in (pool, pool.rpartition(".")[0])

@@ -9,7 +9,8 @@ from peercron.core.model.leases import LeaseKind
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import node_of
-from peercron.daemon.http.worker_runs import check_client_session, namespace_of_sender
+from peercron.daemon.http.lease_access import check_client_session
+from peercron.daemon.http.route_access import label_of_namespaces
 from peercron.errors import Refused
 from peercron.formats.api import client_sessions as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -38,7 +39,7 @@ async def open_client(request: web.Request, body: api.ClientBody) -> api.ClientO
     `expires_in` is the lifetime in seconds. It is counted from the moment when the client sent the request.
     """
     ttl_ms, is_repeated = millis(body.ttl), await was_committed_before(request)
-    client = int((await commit(request, OpenClient(body.label or "", ttl_ms, namespace_of_sender(request)))).value or 0)
+    client = int((await commit(request, OpenClient(body.label or "", ttl_ms, label_of_namespaces(request)))).value or 0)
     await check_client_session(request, client)  # a retry gets the first result for its key, whoever asked for that
     if is_repeated:  # an earlier try of this request opened the session; renew it so that its lifetime starts now
         ttl_ms = await node_of(request).renew(client, TIMEOUT_S)

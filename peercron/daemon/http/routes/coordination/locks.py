@@ -14,11 +14,13 @@ from peercron.core.commands.locks import AcquireLock, ReleaseLock
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.locks import Claim, Grant, LockKind, Waiter
 from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import authenticate_attempt, caller_of
 from peercron.daemon.http.commit import idempotency_key, once_of
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import LOCK_WAITERS, node_of
+from peercron.daemon.http.lease_access import check_client_session, check_lease
 from peercron.daemon.http.request_parameters import (
     check_names,
     fresh_state,
@@ -27,7 +29,7 @@ from peercron.daemon.http.request_parameters import (
 )
 from peercron.daemon.http.response import WAIT_MS_MAX
 from peercron.daemon.http.subrequests import InnerRequest
-from peercron.daemon.http.worker_runs import check_client_session, check_was_issued
+from peercron.daemon.http.visible_node import check_readable, visible_node
 from peercron.errors import Refused
 from peercron.formats.api import locks as api
 from peercron.formats.api.endpoint import NoQuery
@@ -38,6 +40,8 @@ from peercron.node.lock_waiters import LockRequest
 from peercron.node.port import NodePort
 from peercron.views import json_rows
 from peercron.views.name_pagination import page_of_names
+from peercron.views.sight import sight_of
+from peercron.views.waiting_runs import visible_claim
 
 
 @serves(api.LIST)
@@ -46,7 +50,8 @@ async def list_locks(request: web.Request, query: api.LocksQuery) -> api.LockLis
 
     If there are more locks than `limit`, the response has `next`. Give it as `after` to get the next page.
     """
-    state, namespace = node_of(request).state, query.namespace
+    state, namespace = visible_node(request).state, query.namespace
+    check_readable(request, query.namespace)
     keys = [key for key in state.locks if namespace is None or key.startswith(f"{namespace}/")]
     names, more = page_of_names(keys, query.after, query.limit)
     page: api.LockList = {"locks": await list_cooperatively(lock_view(state, key) for key in names), "total": len(keys)}
@@ -65,6 +70,10 @@ def lock_view(state: ClusterState, key: str) -> api.LockView:
     """Return the JSON of a lock."""
     namespace, _, name = key.partition("/")
     lock, grants, waiters = state.locks.get(key), state.lock_grants.get(key, {}), state.lock_waiters.get(key, {})
+    line = list(islice(waiters.values(), api.WAITERS_LISTED))
+    if not sight_of(state).is_whole:
+        grants = {token: replace(each, claim=visible_claim(state, key, each.claim)) for token, each in grants.items()}
+        line = [replace(each, claim=visible_claim(state, key, each.claim)) for each in line]
     return {
         "namespace": namespace,
         "name": name,
@@ -77,7 +86,7 @@ def lock_view(state: ClusterState, key: str) -> api.LockView:
             if grant.free_ms
         ],
         "waiting": len(waiters),
-        "line": [_waiter_view(state, waiter) for waiter in islice(waiters.values(), api.WAITERS_LISTED)],
+        "line": [_waiter_view(state, waiter) for waiter in line],
     }
 
 
@@ -160,7 +169,7 @@ async def renew(request: web.Request, body: api.TokenBody) -> api.Granted:
     Fails with `stale_token` if the lock was lost.
     """
     token = body.token
-    await check_was_issued(request, token)
+    await check_lease(request, token, "lease_ended")
     node, key = node_of(request), path_key(request)
     lease, grant = node.state.leases.get(token), node.state.lock_grants.get(key, {}).get(token)
     if lease is not None and (lease.kind is not LeaseKind.LOCK or f"{lease.namespace}/{lease.name}" != key):

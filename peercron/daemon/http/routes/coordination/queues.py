@@ -15,6 +15,7 @@ import msgspec
 from aiohttp import web
 
 from peercron.core import rules
+from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.message_queues import (
     AckItems,
@@ -32,6 +33,7 @@ from peercron.core.commands.message_queues import (
 )
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.message_queues import Item, Queue, oldest_ms
+from peercron.core.model.tokens import Scope
 from peercron.core.queries.calls import consumer_of
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import coded, words
@@ -41,13 +43,16 @@ from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
+from peercron.daemon.http.lease_access import check_client_session, check_lease
 from peercron.daemon.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,
     path_key,
 )
 from peercron.daemon.http.response import WAIT_MS_MAX, revision_etag
-from peercron.daemon.http.worker_runs import check_client_session, check_was_issued
+from peercron.daemon.http.rights import require
+from peercron.daemon.http.route_access import is_of_team
+from peercron.daemon.http.visible_node import check_readable, visible_node
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import queues as api
 from peercron.formats.api.endpoint import NoQuery
@@ -67,7 +72,8 @@ async def list_queues(request: web.Request, query: api.QueuesQuery) -> api.Queue
 
     If there are more queues than `limit`, the response has `next`. Give it as `after` to get the next page.
     """
-    state = node_of(request).state
+    state = visible_node(request).state
+    check_readable(request, query.namespace)
     chosen = {queue.key: queue for queue in state.queues.values() if query.namespace in (None, queue.namespace)}
     names, more = page_of_names(chosen, query.after, query.limit)
     queues = await list_cooperatively(queue_view(state, chosen[key]) for key in names)
@@ -365,7 +371,7 @@ async def _chosen_items(request: web.Request, body: api.AckBody) -> tuple[int, .
 
 async def _check_delivery(request: web.Request, token: int) -> None:
     """Raise Refused if the token belongs to another queue, or to something else, such as a lock."""
-    await check_was_issued(request, token)
+    await check_lease(request, token, "stale_delivery")
     state = node_of(request).state
     delivery = state.deliveries.get(token)
     if delivery is not None and delivery.queue != path_key(request):
@@ -395,6 +401,9 @@ async def move_calls(request: web.Request, body: api.MoveBody) -> api.Moved:
     They keep their ids and delays. One request moves a limited number, the oldest first.
     """
     key, job = path_key(request), body.job if "/" in body.job else f"default/{body.job}"
+    require(request, Scope.DATA, job.partition("/")[0])
+    if is_of_team(request) and (taker := find(await fresh_state(request), job)) and taker.definition.queue:
+        require(request, Scope.DATA, taker.definition.queue.partition("/")[0])
     moved = int((await commit(request, MoveCalls(*_namespace_and_name(request), job))).value or 0)
     return {"queue": key, "job": job, "moved": moved, "left": len(node_of(request).state.items.get(key, ()))}
 

@@ -14,6 +14,7 @@ from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state, path_key, query_duration_ms
 from peercron.daemon.http.response import WAIT_MS_MAX
+from peercron.daemon.http.route_access import is_of_team
 from peercron.errors import Refused
 from peercron.formats.api import queues as api
 from peercron.views.calls import call_view, is_pending, queue_of_call
@@ -35,7 +36,7 @@ async def get_call(request: web.Request, _: api.CallQuery) -> api.CallView:
         release = RELEASES[rules.first_level(rules.CALL_RESULTS)]
         detail = f"results of calls are not kept until all members run peercron {release}"
         raise Refused("unsupported", with_missing_members(state, detail))
-    if not 0 < id_ <= state.last_place:
+    if not 0 < id_ <= state.last_place and not is_of_team(request):  # the ids count the items of all teams
         raise Refused("not_found", f"this cluster never had an item {id_}")
     while is_pending(node.state, queue, id_) and (left_s := until_s - clock.monotonic()) > 0:
         await node.wait_for(("call", queue_of_call(node.state, queue, id_), str(id_)), min(left_s, LOOK_AGAIN_S))

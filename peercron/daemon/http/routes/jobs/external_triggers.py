@@ -22,7 +22,8 @@ from peercron.core.model.task_kinds import CommandTask, EnvEntry
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.queries.jobs_by_topic import event_topic
-from peercron.core.queries.runs import skip_reason
+from peercron.core.queries.namespaces import namespace_of_uid
+from peercron.core.queries.runs import find_run, skip_reason
 from peercron.core.queries.secrets import ciphertext_of
 from peercron.core.reasons import first_code, words
 from peercron.daemon.http.auth import authorize, caller_of
@@ -33,7 +34,8 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.origin_and_host_checks import check_host
 from peercron.daemon.http.request_parameters import fresh_state, with_namespace
-from peercron.daemon.http.rights import CALLER
+from peercron.daemon.http.rights import CALLER, rights_of
+from peercron.daemon.http.route_access import is_of_team
 from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
 from peercron.daemon.http.routes.jobs.runs import started_run
 from peercron.daemon.http.webhook_bodies import (
@@ -95,7 +97,11 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
     assert job is not None, "a secret was found, so its job exists"
     if request.content_type == FORM:
         request = request.clone(client_max_size=FORM_BYTES_MAX)
-    call = await _read_call(request, secret)
+    try:
+        call = await _read_call(request, secret)
+    except (BadRequest, Refused):
+        await _refuse_other_team(request)
+        raise
     if secret is not None:
         request[CALLER] = f"webhook {key}"
     event = read_event(request.headers, call.fields)
@@ -112,6 +118,15 @@ async def call_hook(request: web.Request, _: NoQuery) -> api.Pong | Reply[Starte
         done = await commit(request, CallHook(key, params, payload if payload != Payload() else None, upload))
     _refuse_if_skipped(node_of(request).state, str(done.value), done.index)
     return Reply(started_run(node_of(request).state, str(done.value)), status=202)
+
+
+async def _refuse_other_team(request: web.Request) -> None:
+    """Give a caller that is confined to other namespaces the refusal that it would get for an unknown job."""
+    try:
+        await authorize(request, Scope.RUN)
+    except (Refused, NoLeader):
+        if rights_of(request).confined and is_of_team(request):
+            raise
 
 
 def _refuse_if_skipped(state: ClusterState, run_id: str, index: int) -> None:
@@ -143,7 +158,9 @@ async def emit_event(request: web.Request, body: RunBody) -> api.Emitted:
     state = node_of(request).state
     async for uid in iterate_cooperatively(tuple(state.listening.get(event_topic(namespace, name), ()))):
         reason = skip_reason(state, run_id_of_event(uid, done.index))
-        if reason is not None and uid in state.jobs:
+        if is_of_team(request) and not rights_of(request).has(Scope.READ, namespace_of_uid(state, uid)):
+            emitted["jobs"] -= reason is None and find_run(state, run_id_of_event(uid, done.index)) is not None
+        elif reason is not None and uid in state.jobs:
             emitted.setdefault("skipped", []).append({"job": state.jobs[uid].key, "reason": words(reason)})
     return emitted
 

@@ -10,6 +10,7 @@ from typing import Any
 from aiohttp import web
 
 from peercron.core import rules
+from peercron.core.access import rights_for_plan
 from peercron.core.apply.job_moves import due_moves
 from peercron.core.apply.jobs import checks_of_file, find, refusal_of_put
 from peercron.core.cluster_state import ClusterState
@@ -22,15 +23,17 @@ from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.resources import Resource
 from peercron.core.model.task_kinds import ApplicationTask
+from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.deleted_jobs import returning_job
 from peercron.core.queries.file_pauses import is_exported_as_paused_by_hand, pause_after_file
 from peercron.core.queries.job_statuses import is_done, pause_after, pause_of
-from peercron.core.queries.owners import own_moves
+from peercron.core.queries.owners import own_moves, pruning
 from peercron.core.queries.resources import all_resources
 from peercron.core.queries.revisions import waiting_on_own_revision
 from peercron.core.reasons import words
+from peercron.daemon.http.definition_access import authorize_definition, authorize_file
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_bodies import json_or_toml, notes_on_text, only_job, status_for_level
@@ -50,7 +53,9 @@ from peercron.daemon.http.request_parameters import (
     with_namespace,
 )
 from peercron.daemon.http.response import encoded_list, json_response
+from peercron.daemon.http.rights import require, rights_of
 from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job
+from peercron.daemon.http.visible_node import check_readable, fresh_visible_state, readable_key
 from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_details
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
 from peercron.daemon.overview.job_users import notes_on_user
@@ -68,6 +73,7 @@ from peercron.formats.jobspec.resources import by_section, render_resource
 from peercron.formats.jobspec.statuses import render_status
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 from peercron.units import counted
+from peercron.views.sight import sight_of
 
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
 FILE_BYTES_MAX = 32 * 1024 * 1024
@@ -86,8 +92,10 @@ async def plan(request: web.Request, query: api.PlanQuery) -> api.Plan:
     state = await fresh_state(request)
     document, kept = without_kept_resources(request, state, document)
     document, command = await _for_cluster(request, state, document, query, is_file=is_file)
+    rights = rights_for_plan(rights_of(request), (each.namespace for each in command.definitions))
+    command = await authorize_file(request, state, rights, command)
     refuse_newer_keys(state, command)
-    owned = await _owned_jobs(state, document, query.prune)
+    owned = await _owned_jobs(state, command)
     await asyncio.sleep(0)
     # `_read_document` has checked the definitions by the rules of this release. If the cluster runs at an older feature
     # level, other rules apply, so `checks_of_file` must check the definitions again.
@@ -109,6 +117,10 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     """Return the change that saving a draft would make. If the edited job was deleted meanwhile, the draft is new."""
     spec, state = only_job(await json_or_toml(request)), await fresh_state(request)
     spec = _for_level(spec, state.level)
+    rights = rights_for_plan(rights_of(request), [spec.definition.namespace])
+    authorize_definition(request, state, rights, spec.definition)
+    if query.replaces:
+        require(request, Scope.READ, with_namespace(query.replaces).partition("/")[0])
     job = find(state, with_namespace(query.replaces)) if query.replaces else None
     command = PutJob(spec.definition)
     # A job that others follow cannot move, but the draft may still be saved as a copy.
@@ -132,17 +144,19 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
 async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     """Create or update the jobs of a file atomically. ?prune=1 also deletes the other jobs of the file's owner.
 
-    The calendars, pools and channels of the file change in the same step, and are never deleted. A new or changed
-    channel needs the scope admin. Fails with `conflict` if the file changes what another owner has.
+    The calendars, pools, channels and namespaces of the file change in the same step, and are never deleted. A new or
+    changed channel or namespace needs the scope admin. Fails with `conflict` if the file changes what another owner
+    has. With the scope in some namespaces, only jobs there are pruned.
     """
     request = request.clone(client_max_size=FILE_BYTES_MAX)
     document, is_file = await _read_document(request, query.prune)
     state = await fresh_state(request)
     document, kept = without_kept_resources(request, state, document)
     document, command = await _for_cluster(request, state, document, query, is_file=is_file)
-    await authorize_resources(request, command.resources)
+    command = await authorize_file(request, state, rights_of(request), command)
+    authorize_resources(request, command.resources)
     refuse_newer_keys(state, command)
-    changes = await _changes(request, state, document, await _owned_jobs(state, document, query.prune), command)
+    changes = await _changes(request, state, document, await _owned_jobs(state, command), command)
     of_resources = await resource_changes(request, state, document.resources, command) + kept
     done = await commit_job_file(request, command)
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
@@ -156,11 +170,12 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     The file also has the calendars, pools and channels. ?namespace=, ?owner= and ?tag= select jobs, with those that
     they use, which then have `if_missing`. ?name= selects one job alone. ?format=toml returns TOML instead of JSON.
     """
-    state, mark = await fresh_state(request), dict[str, bool]()
+    state, mark = await fresh_visible_state(request), dict[str, bool]()
+    check_readable(request, query.namespace)
     if query.name is not None:
-        jobs, resources = [find_job(state, with_namespace(query.name))], list[Resource]()
+        jobs, resources = [find_job(state, readable_key(request, query.name))], list[Resource]()
     else:
-        resources = all_resources(state)
+        resources = list(filter(sight_of(state).owns, all_resources(state)))
         chosen = await chosen_jobs(state, query.namespace, query.owner, query.tag)
         jobs = [job async for job in iterate_cooperatively(chosen) if not is_one_off(job.definition)]
         if (query.namespace, query.owner, query.tag) != (None, None, None):
@@ -275,10 +290,9 @@ async def _read_cooperatively(body: object) -> JobsDocument:
     return found[0]
 
 
-async def _owned_jobs(state: ClusterState, document: JobsDocument, prune: bool) -> list[Job]:
+async def _owned_jobs(state: ClusterState, command: ApplyJobs) -> list[Job]:
     """Return the jobs that are deleted unless the file has them."""
-    owners = _pruned_owners(document, prune)
-    return await filter_cooperatively(lambda job: job.definition.owner in owners, state.jobs.values()) if prune else []
+    return [] if command.prune_owner is None else await filter_cooperatively(pruning(command), state.jobs.values())
 
 
 def _pruned_owners(document: JobsDocument, prune: bool) -> set[str]:

@@ -16,6 +16,7 @@ from peercron.core.model.revisions import Revision
 from peercron.core.queries.revisions import change_of, find_revision, revisions_of
 from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
+from peercron.daemon.http.definition_access import authorize_edit
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.preconditions import expected_revision
@@ -95,6 +96,7 @@ async def roll_back_job(request: web.Request, body: api.RollbackBody) -> Reply[a
 def _planned_rollback(request: web.Request, state: ClusterState, command: RollBackJob) -> api.RolledBack:
     if detail := objection(state, command):
         raise Refused("unsupported", with_missing_members(state, words(detail)))
+    authorize_edit(request, state, command)
     found = plan_rollback(state, command)
     if isinstance(found, RefusedCommand):
         raise Refused(found.code.value, words(found.detail))

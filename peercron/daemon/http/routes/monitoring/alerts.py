@@ -10,11 +10,13 @@ from peercron import errors
 from peercron.alerts.failures import NotSent
 from peercron.alerts.message import example
 from peercron.alerts.senders import send
+from peercron.core.access import need_of_silence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.queries.late_founders import real_problems
 from peercron.core.reasons import words
+from peercron.core.row_copies import replace
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import BACKGROUND, CLOCK, node_of
@@ -22,6 +24,8 @@ from peercron.daemon.http.polled_results import current_problems
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list
+from peercron.daemon.http.rights import lacks, rights_of
+from peercron.daemon.http.visible_node import fresh_visible_state, visible_node
 from peercron.formats.api import alerts as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
@@ -32,6 +36,7 @@ from peercron.views.json_rows import instant
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.problem import ListedProblem, error_of, wording_of
 from peercron.views.problems.repairs import repair_view
+from peercron.views.sight import sight_of
 
 
 @serves(api.LIST_ALERTS)
@@ -45,11 +50,11 @@ async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
         if each.alert is not None
     }
     others = await filter_cooperatively(lambda each: each.alert is None and each.is_shown, found.problems)
-    state, now_ms = node_of(request).state, request.app[CLOCK].wall_ms()
+    state, now_ms = visible_node(request).state, request.app[CLOCK].wall_ms()
     rows = sorted(real_problems(state), key=lambda problem: problem.since_ms)
     untold = {
         (name, notice.problem.kind, notice.problem.subject)
-        for name, waiting in state.notices.items()
+        for name, waiting in sight_of(state).state.notices.items()
         for notice in waiting.values()
         if notice.kind is NoticeKind.OPENED
     }
@@ -73,8 +78,11 @@ async def list_alerts(request: web.Request, _: NoQuery) -> api.AlertList:
 async def silence_alerts(request: web.Request, body: api.SilenceBody) -> api.SilenceSet:
     """Send no alerts about some jobs, nodes and queues for a while.
 
-    `pattern` selects them by name; * stands for any text. A `duration` of 0s ends the silence.
+    `pattern` selects them by name; * stands for any text. A `duration` of 0s ends the silence. A pattern that does not
+    begin with a namespace, as shop/* does, needs the scope jobs.
     """
+    if not rights_of(request).has((need := need_of_silence(body.pattern)).scope, need.namespace):
+        raise lacks(request, need.scope, need.namespace, what=need.what, instead=need.instead)
     node = node_of(request)
     earlier = node.state.silences.get(body.pattern)
     done = await commit(request, SilenceAlerts(body.pattern, millis(body.duration), body.why))
@@ -94,7 +102,7 @@ async def route_alerts(request: web.Request, body: api.ChannelNamesBody) -> api.
 @serves(api.LIST_CHANNELS)
 async def list_channels(request: web.Request, _: NoQuery) -> api.ChannelList:
     """List the channels, and whether they work."""
-    state = await fresh_state(request)
+    state = await fresh_visible_state(request)
     return {"channels": [_channel_view(state, name) for name in sorted(state.channels)]}
 
 
@@ -146,6 +154,7 @@ def _alert_view(
     since_ms: int,
 ) -> api.Alert:
     """Return an alert as JSON. `found`: its entry in the list of problems; None: its cause has just ended."""
+    shown = sight_of(state).channel_names
     waiting = [name for name in alert.told if (name, alert.kind, alert.subject) in untold]
     view: api.Alert = {
         "problem": alert.kind.value,
@@ -157,8 +166,8 @@ def _alert_view(
         "run": alert.run_id,
         "reason": words(alert.reason),
         "last_line": error_of(state, found).text if found is not None else "",
-        "told": [name for name in alert.told if name not in waiting and name not in alert.rejected_by],
-        "waiting": waiting,
+        "told": shown(name for name in alert.told if name not in waiting and name not in alert.rejected_by),
+        "waiting": shown(waiting),
     }
     if found is not None and (repair := advice_for(state, found, since_ms).repair) is not None:
         view["repair"] = repair_view(repair)
@@ -187,6 +196,11 @@ def _problem_view(state: ClusterState, problem: ListedProblem, since_ms: int) ->
 
 def _channel_view(state: ClusterState, name: str) -> api.ChannelView:
     channel: Channel = state.channels[name]
+    waiting, sight = state.notices.get(name, {}).values(), sight_of(state)
+    if not sight.is_whole:  # an error may quote the target
+        why = "an administrator sees why in `peercron channel list`"
+        error, drop_reason = channel.error and why, channel.drop_reason and why
+        channel = replace(channel, target="", file="", token=None, error=error, drop_reason=drop_reason)
     return {
         "name": name,
         "kind": channel.kind.value,
@@ -195,7 +209,7 @@ def _channel_view(state: ClusterState, name: str) -> api.ChannelView:
         "digest": channel.digest,
         "quiet": channel.quiet,
         "timezone": channel.timezone,
-        "waiting": len(state.notices.get(name, {})),
+        "waiting": sum(sight.alert(notice.problem) for notice in waiting),
         "sent_at": instant(channel.sent_ms or None),
         "failing_since": instant(channel.failing_since_ms or None),
         "error": channel.error,
