@@ -51,6 +51,7 @@ from peercron.core.model.runs import (
 )
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigger, Trigger
+from peercron.core.queries import namespace_jobs
 from peercron.core.queries.capacity import count_all
 from peercron.core.queries.disconnected_attempts import is_of_old_cluster
 from peercron.core.queries.member_names_and_sessions import find_node
@@ -375,6 +376,9 @@ def _creation(uid: str) -> tuple[int, int]:
 def _jobs(state: ClusterState) -> Iterator[str]:
     if state.job_uids != {job.key: uid for uid, job in state.jobs.items()} or len(state.job_uids) != len(state.jobs):
         yield "`job_uids` and `jobs` have different jobs"
+    if state.namespace_jobs not in (None, namespace_jobs.index_all(state)):
+        yield f"the index of jobs by namespace is wrong: {state.namespace_jobs}"
+    namespace_jobs.uids_in(state, ())  # from now on, `apply` must keep it
     if list(state.jobs) != sorted(state.jobs, key=_creation) or state.job_order not in (None, list(state.jobs)):
         yield f"jobs are not in order of creation: {list(state.jobs)}, {state.job_order}"
     if state.cursors.keys() != state.jobs.keys():
@@ -508,9 +512,9 @@ def _waits_as_step(state: ClusterState, run: Run) -> bool:
 
 def _tokens(state: ClusterState) -> Iterator[str]:
     rows = list(state.tokens.values())
-    if len({row.name for row in rows}) < len(rows) or len(rows) > TOKENS_MAX:
+    if len({row.name for row in rows}) < len(rows) or sum(not row.user for row in rows) > TOKENS_MAX:
         yield f"{len(rows)} tokens: two have the same name, or they are too many"
-    if rows and not any(Scope.ADMIN in row.scopes for row in rows):
+    if rows and not any(Scope.ADMIN in row.scopes and not row.user for row in rows):
         yield "no token has the scope admin"
     if any(not row.scopes or row.created_ms > state.now_ms for row in rows) or any(len(d) != 32 for d in state.tokens):
         yield "a token has no scope, a future creation time or an invalid hash"

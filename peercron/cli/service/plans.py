@@ -18,13 +18,13 @@ from peercron.cli.service.unit_files import (
     EXAMPLES,
     FOR_OTHER_PROGRAMS,
     MEMBER,
-    SECOND_SECRET_DROP_IN,
-    SECOND_SECRET_LINES,
+    OPTIONAL_CREDENTIALS,
     SHARED_UNITS,
     SHIPPED,
     UNITS,
     WORKER,
     Service,
+    credential_drop_in,
     directives,
     environment,
     rendered,
@@ -151,14 +151,15 @@ def _credential_files(host: Host, credentials: dict[str, bytes]) -> Iterator[Fil
     for key, path in CREDENTIALS.items():
         if key not in credentials:
             continue
-        is_second, stored = key == "second_secret_file", host.read(path)
-        if is_second and not credentials[key]:
-            yield from (File(SECOND_SECRET_DROP_IN, None), File(path, None))
+        is_optional, stored = key in OPTIONAL_CREDENTIALS, host.read(path)
+        drop_in, lines = credential_drop_in(key)
+        if is_optional and not credentials[key]:
+            yield from (File(drop_in, None), File(path, None))
             continue
         is_same = stored is not None and stored.strip() == credentials[key]
         yield File(path, stored if is_same else credentials[key] + b"\n", PRIVATE)
-        if is_second:
-            yield File(SECOND_SECRET_DROP_IN, SECOND_SECRET_LINES.encode())
+        if is_optional:
+            yield File(drop_in, lines.encode())
 
 
 def _env_file(host: Host, service: Service, text: str) -> File:

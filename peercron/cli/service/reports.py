@@ -108,6 +108,8 @@ def _has_secret(key: str, text: str) -> bool:
 
 def _install_line(host: Host, values: dict[str, str], first: list[str], keys: list[str]) -> str:
     words = [*first, *(word for key in keys if key in values for word in (OPTIONS[key].flag, values[key]))]
+    if values.get("proxy_secret_file"):
+        words += ["--proxy-secret-file", "FILE"]
     if "tls_cert" in values:
         words += ["--tls-cert", "FILE", "--tls-key", "FILE", *["--tls-ca", "FILE"] * ("tls_ca" in values)]
     elif values.get("tls") != "auto":

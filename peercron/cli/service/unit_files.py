@@ -31,18 +31,13 @@ SHARED_UNITS: Final = (
 )
 #: Key of a setting -> the file that systemd passes on as a credential. Only root can read these files.
 CREDENTIALS: Final = {
+    "proxy_secret_file": "/etc/peercron/proxy-secret",
     "second_secret_file": "/etc/peercron/second-secret",
     "secret_file": "/etc/peercron/secret",
     "token_file": "/etc/peercron/worker.token",
 }
-SECOND_SECRET_DROP_IN: Final = f"{UNITS}/peercron.service.d/second-secret.conf"
-SECOND_SECRET_LINES: Final = f"""\
-# Written by `peercron service install --second-secret-file`. An empty value of that option removes it.
-
-[Service]
-LoadCredential=second-secret:{CREDENTIALS["second_secret_file"]}
-Environment=PEERCRON_SECOND_SECRET_FILE=%t/credentials/%n/second-secret
-"""
+#: A member may lack these. systemd refuses a missing credential, so each is loaded by a drop-in of its own.
+OPTIONAL_CREDENTIALS: Final = ("proxy_secret_file", "second_secret_file")
 #: File of another program -> the shipped file with its content. That program may be installed later.
 FOR_OTHER_PROGRAMS: Final = {
     "/etc/needrestart/conf.d/peercron.conf": "needrestart.pl",
@@ -73,6 +68,19 @@ class Service:
 
 MEMBER: Final = Service("peercron", "node", FIELDS)
 WORKER: Final = Service("peercron-worker", "worker", WORKER_FIELDS)
+
+
+def credential_drop_in(key: str) -> tuple[str, str]:
+    """Return the path and the text of the drop-in that loads one of OPTIONAL_CREDENTIALS."""
+    name = CREDENTIALS[key].rpartition("/")[2]
+    text = f"""\
+# Written by `peercron service install --{name}-file`. An empty value of that option removes it.
+
+[Service]
+LoadCredential={name}:{CREDENTIALS[key]}
+Environment=PEERCRON_{key.upper()}=%t/credentials/%n/{name}
+"""
+    return f"{UNITS}/{MEMBER.unit}.d/{name}.conf", text
 
 
 def installed_services(host: Host) -> list[Service]:

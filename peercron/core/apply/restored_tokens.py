@@ -29,8 +29,11 @@ def tokens_after_restore(state: ClusterState, snapshot: ClusterState) -> dict[by
     tokens = {digest: token for digest, token in state.tokens.items() if keeps_first or token.name != FIRST_TOKEN}
     own_names = {token.name for token in tokens.values()}
     names = own_names | {token.name for token in snapshot.tokens.values()}
+    places = TOKENS_MAX + sum(bool(token.user) for token in tokens.values())
     for digest, token in snapshot.tokens.items():
-        if digest not in tokens and (keeps_first or token.name != FIRST_TOKEN) and len(tokens) < TOKENS_MAX:
+        if token.user:  # its user may have a newer one here
+            continue
+        if digest not in tokens and (keeps_first or token.name != FIRST_TOKEN) and len(tokens) < places:
             name = _free_name(token.name, names) if token.name in own_names else token.name
             names.add(name)
             tokens[digest] = replace(token, name=name)
@@ -60,7 +63,7 @@ def _may_be_own(state: ClusterState, snapshot: ClusterState) -> bool:
 def _is_new(state: ClusterState) -> bool:
     """Return False if the cluster is in use with tokens of its own, or may have got tokens from an earlier restore."""
     has_data = state.jobs or state.key_count or state.queues
-    has_own_tokens = any(token.name != FIRST_TOKEN for token in state.tokens.values())
+    has_own_tokens = any(token.name != FIRST_TOKEN and not token.user for token in state.tokens.values())
     return state.takeover_generation == 1 and not (has_data and has_own_tokens)
 
 

@@ -10,13 +10,15 @@ from peercron.core.stored_format import since
 @command(
     "create_token",
     since=2,
-    bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes"), "group": NAME, "namespace": NAME},
+    bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes"), "group": NAME, "namespace": NAME, "user": NAME},
 )
 class CreateToken(Command):
     """Create an access token. Once a token exists, clients need one to access the nodes.
 
     Refused (conflict) if a valid token has the same name, or if any token has the same digest. Refused (invalid) if
     neither the new token nor any valid token has scope admin, which is needed to create further tokens.
+
+    A personal token replaces the earlier one of its user. It is refused (conflict) while the cluster has no tokens.
     """
 
     name: str
@@ -29,6 +31,8 @@ class CreateToken(Command):
     group: str = since(4, default="")
     namespace: str = since(4, default="")
     confined: tuple[tuple[Scope, str], ...] = since(6, default=())
+    user: str = since(6, default="")
+    user_groups: tuple[str, ...] = since(6, default=())
 
 
 @command("revoke_token", since=2)

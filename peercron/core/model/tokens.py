@@ -66,6 +66,10 @@ class Token:
     #: Pairs of (scope, namespace). They must stay out of `scopes` and `namespace`, where older releases would take them
     #: for greater rights.
     confined: tuple[tuple[Scope, str], ...] = since(6, default=())
+    #: The person who has made this personal token after a sign-in at a proxy. Empty: an administrator has made it.
+    user: str = since(6, default="")
+    #: That person's groups. The token has the scopes that namespaces allow them at the time of each request.
+    user_groups: tuple[str, ...] = since(6, default=())
 
     @property
     def scope_texts(self) -> list[str]:

@@ -148,8 +148,14 @@ async def _catch_up_for_person(request: web.Request, scope: Scope) -> None:
     if request.app[TOKEN_SYNC].caught_up:
         return
     person = proxy_user(request) or personal_token(request)
-    if person is not None and not rights_from(person.scopes).has(scope):
+    if person is None or rights_from(person.scopes).has(scope):
+        return
+    try:
         await _catch_up(request)
+    except (NoLeader, OutcomeUnknown):
+        # The dashboard must work without a leader. A stale read then gets the rights of the state that it reads.
+        if request.method not in SAFE_METHODS or not node_of(request).state.namespaces:
+            raise
 
 
 def personal_token(request: web.Request) -> Token | None:

@@ -16,6 +16,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from aiohttp import web
+from aiohttp.http_exceptions import LineTooLong
 
 from peercron.core.limits import WORKERS_MAX
 from peercron.system.background_tasks import start_task
@@ -77,6 +78,18 @@ class Connection(web.RequestHandler):
         if self.request is None and self.head_since_s is None:
             self.head_since_s = self.heard_s
         super().data_received(data)
+
+    def handle_error(
+        self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
+    ) -> web.StreamResponse:
+        """Say what to do about a header that is too long. aiohttp only quotes its beginning, which may be a secret."""
+        if isinstance(exc, LineTooLong):
+            message = (
+                f"the request is too large: a header must have at most {self.max_field_size} bytes, and the URL "
+                f"{self.max_line_size}; behind a proxy that signs people in, let the identity provider name only the "
+                "groups that peercron needs, and keep the proxy's cookies small\n"
+            )
+        return super().handle_error(request, status, exc, message)
 
     @property
     def receives_body(self) -> bool:

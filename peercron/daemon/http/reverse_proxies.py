@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import hmac
 from collections.abc import Awaitable, Callable
 from ipaddress import IPv6Address, ip_address
 from typing import Any, Final
@@ -11,7 +13,7 @@ from aiohttp import web
 from aiohttp.http import RawRequestMessage
 from yarl import URL
 
-from peercron.core.access import Rights, rights_from
+from peercron.core.model.tokens import Scope
 from peercron.core.portable_text import is_printable
 from peercron.core.struct_rows import as_struct
 from peercron.daemon.http.errors import BadRequest
@@ -22,6 +24,7 @@ from peercron.system.config.proxies import EVERYONE, ProxySignIn
 #: A proxy that cuts off the prefix also decodes the rest, and %2F in a name would then separate two parts of the path.
 PATH_HEADER: Final = "Peercron-Path"
 USER_LENGTH_MAX: Final = 100
+GROUPS_BYTES_MAX: Final = 32 * 1024
 
 
 @as_struct
@@ -29,7 +32,9 @@ class ProxyUser:
     """A user who has signed in at a trusted proxy."""
 
     name: str
-    rights: Rights
+    #: The scopes of --proxy-scopes. Those in namespaces can change during a request; see `group_rights`.
+    scopes: tuple[Scope, ...]
+    groups: frozenset[str]
 
 
 #: Set if a trusted proxy has named the user of the request.
@@ -61,15 +66,38 @@ def _is_trusted(sign_in: ProxySignIn, remote: str | None) -> bool:
 
 
 def _user_of(request: web.Request, sign_in: ProxySignIn) -> ProxyUser:
+    if sign_in.secret is not None and not _has_password(request, sign_in.secret):
+        message = (
+            f"a request with {sign_in.user_header} must have the secret of --proxy-secret-file as its Basic password; "
+            "let the proxy send it (oauth2-proxy: --basic-auth-password)"
+        )
+        raise BadRequest("header.Authorization", message, code="forbidden", status=403)
     name = request.headers[sign_in.user_header]
     if len(name) > USER_LENGTH_MAX or not is_printable(name):
         raise BadRequest(f"header.{sign_in.user_header}", f"must be at most {USER_LENGTH_MAX} printable characters")
     for header in (sign_in.user_header, sign_in.groups_header):
         if len(request.headers.getall(header, ())) > 1:
             raise BadRequest(f"header.{header}", "must be sent once; the proxy must replace the header of its client")
-    groups = [EVERYONE, *(group.strip() for group in request.headers.get(sign_in.groups_header, "").split(","))]
-    scopes = tuple(scope for group in groups for scope in sign_in.scopes.get(group, ()))
-    return ProxyUser(name, rights_from(scopes))
+    listed = request.headers.get(sign_in.groups_header, "")
+    if (size := len(listed.encode(errors="replace"))) > GROUPS_BYTES_MAX:
+        message = (
+            f"the groups of {name} have {size} bytes, and must have at most {GROUPS_BYTES_MAX}; let the identity "
+            "provider name only the groups that peercron needs"
+        )
+        raise BadRequest(f"header.{sign_in.groups_header}", message)
+    groups = frozenset([EVERYONE, *map(str.strip, listed.split(","))])
+    scopes = {scope for group, each in sign_in.scopes.items() if group in groups for scope in each}
+    return ProxyUser(name, tuple(sorted(scopes)), groups)
+
+
+def _has_password(request: web.Request, secret: bytes) -> bool:
+    scheme, _, encoded = request.headers.get("Authorization", "").partition(" ")
+    try:
+        login = base64.b64decode(encoded)
+    except ValueError:
+        return False
+    # The name before the password may have colons, as the ids of some providers do.
+    return scheme.lower() == "basic" and hmac.compare_digest(login[-len(secret) - 1 :], b":" + secret)
 
 
 def restore_paths(server: web.Server) -> None:

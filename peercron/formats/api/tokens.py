@@ -74,15 +74,17 @@ class TokenView(TypedDict):
 
     group: with scope worker, the group that the workers join
     namespace: with scope worker, the namespace in which the token may use data, and define Python jobs for its group
+    user: the person whose personal token this is; its scopes in namespaces follow their `allow`, and can all be gone
     """
 
     name: str
-    scopes: Annotated[list[_ScopeText], Meta(min_length=1)]
+    scopes: list[_ScopeText]
     created_at: Instant
     expires_at: Instant | None
     expired: bool
     group: NotRequired[str]
     namespace: NotRequired[str]
+    user: NotRequired[str]
 
 
 class TokenMade(TokenView):
@@ -125,6 +127,9 @@ LIST: Final = Endpoint[NoQuery, TokenList](
 )
 CREATE: Final = Endpoint[NewTokenBody, TokenMade](
     "createToken", "POST", "/v1/tokens", Scope.ADMIN, Access.CLUSTER, status=201
+)
+CREATE_PERSONAL: Final = Endpoint[NoQuery, TokenMade](
+    "createPersonalToken", "POST", "/v1/tokens:personal", Scope.READ, Access.BODY, status=201
 )
 REVOKE: Final = Endpoint[RevokeQuery, TokenRevoked](
     "revokeToken", "DELETE", "/v1/tokens/{name}", Scope.ADMIN, Access.CLUSTER

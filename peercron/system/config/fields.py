@@ -279,8 +279,15 @@ FIELDS = (
     ),
     Field(
         "proxy_scopes", "K=V",
-        "Scopes of a group of such users; repeatable. * is every user. Example: ops=admin,dev=run+data,*=read.",
+        "Scopes of a group of such users in all namespaces; repeatable. * is every user. "
+        "Example: ops=admin,dev=run+data,*=read.",
         Kind.TABLE, None,
+    ),
+    Field(
+        "proxy_secret_file", "FILE",
+        "File with a secret that a trusted proxy must send as the Basic password. Without it, every program at the "
+        "proxy's address can name any user.",
+        Kind.PATH, None,
     ),
     Field("mail_from", "ADDRESS", "Sender of mail. Default: peercron@<hostname>."),
     Field(

@@ -27,12 +27,15 @@ class ProxySignIn:
     groups_header: str = ""
     #: Group or EVERYONE -> its scopes.
     scopes: Mapping[str, tuple[Scope, ...]] = field(default_factory=dict, hash=False)
+    #: The Basic password that a proxy must send with each user. None: its address is enough.
+    secret: bytes | None = field(default=None, repr=False)
 
 
-def read_sign_in(get: Callable[[str], Any], wrong: Callable[[str, str], None]) -> ProxySignIn:
+def read_sign_in(get: Callable[[str], Any], wrong: Callable[[str, str], None], secret: bytes | None) -> ProxySignIn:
     """Read the settings. `get` returns the value of a key, and `wrong` takes a key and its problem."""
-    needed = ("trusted_proxies", "proxy_user_header", "proxy_scopes")
-    if given := next((key for key in (*needed, "proxy_groups_header") if get(key)), None):
+    needed = ("trusted_proxies", "proxy_user_header")
+    optional = ("proxy_scopes", "proxy_groups_header", "proxy_secret_file")
+    if given := next((key for key in (*needed, *optional) if get(key)), None):
         for key in (key for key in needed if not get(key)):
             wrong(given, f"requires --{key.replace('_', '-')}")
     for key in ("proxy_user_header", "proxy_groups_header"):
@@ -55,4 +58,4 @@ def read_sign_in(get: Callable[[str], Any], wrong: Callable[[str, str], None]) -
             wrong("proxy_scopes", f"{group}={text}: must be one of {', '.join(_OF_PEOPLE)}, or several joined by +")
         if group != EVERYONE and not get("proxy_groups_header"):
             wrong("proxy_scopes", f"group {group} requires --proxy-groups-header; {EVERYONE} stands for every user")
-    return ProxySignIn(tuple(networks), get("proxy_user_header"), get("proxy_groups_header"), scopes)
+    return ProxySignIn(tuple(networks), get("proxy_user_header"), get("proxy_groups_header"), scopes, secret)

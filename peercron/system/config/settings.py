@@ -656,7 +656,16 @@ class _SettingsReader(ValueReader):
         return text
 
     def sign_in(self, secret: bytes | None) -> ProxySignIn:
-        sign_in = read_sign_in(self.get, self.wrong)
+        sign_in = read_sign_in(self.get, self.wrong, self.secret_in("proxy_secret_file"))
+        make = "write a new one to the file (openssl rand -hex 32)"
+        if sign_in.secret is None:
+            if sign_in.networks:
+                risk = "every program and job at an address of --trusted-proxies can name any user"
+                self.warn("no_proxy_secret", f"{risk}; let the proxy send a secret, and give --proxy-secret-file")
+        elif sign_in.secret == secret:
+            self.wrong("proxy_secret_file", f"has the secret of the cluster, which a proxy must not know; {make}")
+        elif len(sign_in.secret) < SECRET_BYTES_ADVISED:
+            self.wrong("proxy_secret_file", f"the secret must have at least {SECRET_BYTES_ADVISED} bytes; {make}")
         has_others = self.get("join") or max(len(self.get("peers")), self.get("expect")) > 1
         if sign_in.networks and secret is None and has_others:
             self.wrong("trusted_proxies", "requires --secret-file, so that a node can ask other nodes for such a user")

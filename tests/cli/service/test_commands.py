@@ -137,6 +137,18 @@ def test_the_three_steps_change_the_secret(host, tmp_path):
     assert not host.path(SECOND).exists()
 
 
+def test_only_root_can_read_the_secret_of_a_proxy_and_a_new_member_needs_it_too(host):
+    path, drop_in = "/etc/peercron/proxy-secret", f"{UNIT}.d/proxy-secret.conf"
+    host.write("/given", NEW.encode(), 0o600)
+    trust = ["--trusted-proxies", "127.0.0.1", "--proxy-user-header", "X-User"]
+    host.install("--peers", "a", *trust, "--proxy-secret-file", host.path("/given"))
+    assert (host.read_text(path).strip(), host.path(path).stat().st_mode & 0o777) == (NEW, 0o600)
+    assert f"LoadCredential=proxy-secret:{path}" in host.read_text(drop_in)
+    assert "--proxy-secret-file FILE" in host.attempt_service("join-command", "d").stdout
+    host.install("--proxy-secret-file", "")
+    assert (host.path(path).exists(), host.path(drop_in).exists()) == (False, False)
+
+
 def test_a_later_member_joins(host):
     assert "--secret-file: required because this node joins" in host.refusal("--join", "b", "--self", "a")
     host.install("--join", "b", "--self", "a", "--secret-file", "-", stdin=OLD)

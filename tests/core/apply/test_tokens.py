@@ -13,7 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken, RevokeToken
-from peercron.core.limits import TOKEN_MS_MAX
+from peercron.core.limits import PERSONAL_TOKEN_MS, TOKEN_MS_MAX
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.tokens import INCLUDED_SCOPES, SCOPE_DESCRIPTIONS, Scope, allowed
 from tests.core.apply import test_snapshot_restore
@@ -154,3 +154,35 @@ def test_a_restore_does_not_bring_back_a_revoked_token() -> None:
     old, new = guarded(CI), guarded()
     test_snapshot_restore.restored(old, new)
     assert names(new) == ["ops"]
+
+
+def personal(user: str, secret: str = "", ttl_ms: int = SECOND) -> CreateToken:
+    return CreateToken(f"user-{user}", (secret or user).encode().ljust(32), (Scope.ADMIN,), ttl_ms, user=user)
+
+
+def test_a_person_has_one_token_which_expires_and_takes_no_other_name() -> None:
+    state = guarded(personal("ada"), personal("bob"), newer := personal("ada", "new"))
+    assert list(state.tokens) == [OPS.digest, personal("bob").digest, newer.digest]
+    for ttl_ms in (0, PERSONAL_TOKEN_MS + 1):
+        assert refused(state, personal("eve", ttl_ms=ttl_ms)) is Refusal.INVALID
+    for taken in ({"name": "ops"}, {"digest": OPS.digest}):
+        assert refused(state, replace(personal("ada"), **taken)) is Refusal.CONFLICT
+
+
+def test_a_personal_token_is_never_the_first_or_the_last_admin_token() -> None:
+    assert refused(cluster("a"), personal("ada")) is Refusal.CONFLICT
+    state = guarded(CI, personal("ada"))
+    assert refused(state, RevokeToken("ops", open=True)) is Refusal.CONFLICT
+    done(state, RevokeToken("ci"))
+    assert refused(state, RevokeToken("ops")) is Refusal.CONFLICT
+    done(state, RevokeToken("ops", open=True))
+    assert not state.tokens
+
+
+def test_personal_tokens_have_their_own_limit_which_expired_ones_leave(monkeypatch: pytest.MonkeyPatch) -> None:
+    for limit in ("TOKENS_MAX", "PERSONAL_TOKENS_MAX"):
+        monkeypatch.setattr(f"peercron.core.apply.tokens.{limit}", 2)
+    state = guarded(personal("ada"), personal("bob"), CI, personal("ada", "new"))
+    assert refused(state, personal("eve")) is Refusal.LIMIT
+    done(state, personal("eve"), NOW + SECOND)
+    assert names(state) == ["ops", "ci", "user-eve"]

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import base64
+from pathlib import Path
+
 import pytest
 
 from peercron.errors import ConfigError
@@ -135,3 +138,52 @@ async def test_the_operations_of_a_batch_have_the_user_of_the_batch(start_site):
 def test_incomplete_settings_are_refused(changes, message):
     with pytest.raises(ConfigError, match=message):
         load({"peers": "127.0.0.1:7400", "self": "127.0.0.1:7400"} | SIGN_IN | changes, {})
+
+
+SECRET = "the secret of the proxy"
+
+
+def basic(login):
+    return f"Basic {base64.b64encode(login.encode()).decode()}"
+
+
+@pytest.fixture
+def secret_file(tmp_path):
+    (path := tmp_path / "proxy-secret").touch(0o600)
+    path.write_text(f"{SECRET}\n")
+    return str(path)
+
+
+async def test_with_a_secret_only_the_proxy_can_name_a_user(start_site, secret_file):
+    site, user = await start_site(**SIGN_IN, proxy_secret_file=secret_file), {"X-User": "ada", "X-Groups": "ops"}
+    wrong = ["", "Basic ü", "Basic a", basic("ada:"), basic(SECRET), basic(f"ada:x{SECRET}"), f"Bearer {TOKEN}"]
+    for shown in wrong:
+        answer = await site.get("/v1/jobs", headers=user | {"Authorization": shown})
+        assert (answer.status, "--proxy-secret-file" in answer.text) == (403, True)
+    for name in ("ada", "urn:ada"):
+        assert await status_of_write(site, user | {"Authorization": basic(f"{name}:{SECRET}")}) == 200
+    assert await status_of_write(await with_token(site), BEARER) == 200
+    assert await status_of_write(site, {"Authorization": basic(f"ada:{SECRET}")}) == 401
+
+
+async def test_the_doctor_warns_of_a_proxy_without_a_secret(start_site, secret_file):
+    sites = [await start_site(**SIGN_IN), await start_site("n2", **SIGN_IN, proxy_secret_file=secret_file)]
+    texts = [(await site.get("/v1/doctor")).text for site in sites]
+    assert ["can name any user" in text for text in texts] == [True, False]
+    assert SECRET.encode().hex() not in texts[1]
+
+
+def test_the_secret_of_a_proxy_is_long_and_not_that_of_the_cluster(secret_file):
+    given = {"peers": "127.0.0.1:7400", "proxy_secret_file": secret_file} | SIGN_IN
+    with pytest.raises(ConfigError, match="has the secret of the cluster"):
+        load(given | {"secret_file": secret_file}, {})
+    Path(secret_file).write_text("short")
+    with pytest.raises(ConfigError, match="at least 16 bytes"):
+        load(given, {})
+
+
+@pytest.mark.parametrize(("size", "status"), [(32 * 1024, 200), (32 * 1024 + 1, 400), (70_000, 400)])
+async def test_a_user_may_have_32_kib_of_groups_and_learns_what_to_do_beyond(start_site, size, status):
+    site, user = await start_site(**SIGN_IN), {"X-User": "ada", "X-Groups": ",ops".rjust(size, "x")}
+    async with site.session.get(f"{site.url}/v1/jobs", headers=user) as answer:
+        assert (answer.status, "only the groups that peercron needs" in await answer.text()) == (status, status != 200)

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import re
+from hashlib import sha256
 from typing import Final, cast
 
 from aiohttp import web
 
 from peercron.core.commands.tokens import CreateToken, RevokeToken
+from peercron.core.limits import PERSONAL_TOKEN_MS
 from peercron.core.model.tokens import Token, parse_scopes
-from peercron.daemon.http.auth import bearer_token, is_root
+from peercron.daemon.http.auth import bearer_token, is_root, personal_token, proxy_user
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
+from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.group_rights import group_rights
 from peercron.daemon.http.interfaces import CERTIFICATES, CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import ConfigError, Problem, Refused
@@ -44,6 +49,9 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
     This proves that you have the token and will not be locked out once the cluster requires one. The rule does not
     apply if you use a root credential, which is made from the cluster's secret.
     """
+    if personal_token(request) is not None:
+        advice = "create it in the dashboard, or with another token that has scope admin"
+        raise Refused("forbidden", f"permission denied: a personal token cannot create a token; {advice}")
     token = fresh_token() if body.digest is None else ""
     digest = digest_of(token) if body.digest is None else bytes.fromhex(body.digest)
     scopes, confined = parse_scopes(body.scopes)
@@ -52,10 +60,38 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
     )
     if not node_of(request).access().required and not _is_shown(request, command.digest) and not is_root(request):
         raise ConfigError([Problem("digest", FIRST_TOKEN)])
+    return await _create(request, command, token)
+
+
+@serves(api.CREATE_PERSONAL)
+async def create_personal_token(request: web.Request, _: NoQuery) -> api.TokenMade:
+    """Create a token for the person who has signed in at a proxy, with their name and rights. It lasts 12 hours.
+
+    It replaces that person's earlier token. A request with a token is refused, so that no token can prolong itself.
+    """
+    if (user := proxy_user(request)) is None:
+        advice = "open the dashboard through the proxy, and go to Settings and Tokens"
+        raise BadRequest("header.Authorization", f"only a sign-in at a proxy gives a personal token; {advice}")
+    await fresh_state(request)
+    token, groups = fresh_token(), tuple(sorted(group_rights(request).named(user.groups)))
+    command = CreateToken(
+        _personal_name(user.name), digest_of(token), user.scopes, PERSONAL_TOKEN_MS, user=user.name, user_groups=groups
+    )
+    return await _create(request, command, token)
+
+
+def _personal_name(user: str) -> str:
+    """Return a valid name for the token of a user. Its end tells apart users whose names lose characters here."""
+    return "-".join(["user", *re.findall("[a-z0-9]+", user[:40].lower()), sha256(user.encode()).hexdigest()[:8]])
+
+
+async def _create(request: web.Request, command: CreateToken, token: str) -> api.TokenMade:
+    """Commit the command, and return its token. `token` is empty if only the client knows it."""
     await commit(request, command)
     row = node_of(request).state.tokens.get(command.digest)
     if row is None:  # a retry: the first try created a token, but its response was lost
-        detail = f"token {command.name} was created by an earlier try, whose response was lost; revoke it and try again"
+        advice = "try again" if command.user else "revoke it and try again"
+        detail = f"token {command.name} was created by an earlier try, whose response was lost; {advice}"
         raise Refused("conflict", detail)
     if (certificates := request.app[CERTIFICATES]) is not None:
         token = with_pin(token, certificates.pin)
@@ -89,4 +125,7 @@ def token_view(request: web.Request, token: Token) -> api.TokenView:
         view["group"] = token.group
     if token.namespace:
         view["namespace"] = token.namespace
+    if token.user:
+        view["user"] = token.user
+        view["scopes"] = group_rights(request).rights(token.scopes, token.user_groups).texts()
     return view
