@@ -18,6 +18,7 @@ from peercron.node.port import HistoryPort, NodePort
 from peercron.views.activity_report import ReportLine
 from peercron.views.json_rows import instant
 from peercron.views.problems.repairs import Look
+from peercron.views.problems.team_repairs import within_sight
 
 
 async def find_old_run(node: NodePort, run_id: str) -> HistoryRow | None:
@@ -74,13 +75,13 @@ def unknown_periods(
     return found
 
 
-def unknown_lines(node: str, periods: Sequence[MissingTime], since_ms: int) -> list[ReportLine]:
+def unknown_lines(node: NodePort, periods: Sequence[MissingTime], since_ms: int) -> list[ReportLine]:
     """Return the line of a report which says that a part of its period is unknown, and so cannot be called fine."""
     if not periods:
         return []
     last = max(periods, key=lambda period: period["to"])
     why = f"not all is known before {last['to']}: {last['why']}"
-    return [ReportLine("history", node, since_ms, why, Look())]
+    return [ReportLine("history", node.name, since_ms, why, within_sight(node.state, Look()))]
 
 
 def _gap_view(gap: Gap, copy_problem: str) -> MissingTime:

@@ -16,6 +16,7 @@ from peercron.core.queries.member_names_and_sessions import node_of
 from peercron.core.reasons import code_of
 from peercron.units import counted, span
 from peercron.views.problems.repairs import ConfirmDown
+from peercron.views.sight import sight_of
 from peercron.views.waiting_runs import wait_of
 
 #: The leader waits this many percent longer than an attempt's `lost_after`, because clocks differ in speed.
@@ -46,6 +47,8 @@ def disconnection(state: ClusterState, run: Run, now_ms: int | None = None) -> s
     found = _first_disconnected(state, _awaited(state, run) if is_queued else _with_shards(state, run))
     if found is None:
         return ""
+    if not sight_of(state).key(found.job_key):
+        return "it waits for a run of another namespace, whose host is unreachable"
     attempt = found.attempts[-1]
     which = f"attempt {attempt.n}" if found is run else f"attempt {attempt.n} of run {found.id}"
     when = when_it_moves(state, attempt, now_ms)
@@ -59,9 +62,15 @@ def disconnection(state: ClusterState, run: Run, now_ms: int | None = None) -> s
     return f"{_cause(state, member)}: {which} may still run there, and {fate}; {confirm_down_advice(state, member)}"
 
 
+def visible_disconnected(state: ClusterState, member_id: str) -> list[tuple[Run, Attempt]]:
+    """Return those disconnected attempts of a member or a worker that the reader sees."""
+    sees = sight_of(state).key
+    return [(run, attempt) for run, attempt in disconnected_on(state, member_id) if sees(run.job_key)]
+
+
 def member_disconnection(state: ClusterState, member_id: str, now_ms: int | None = None) -> str:
     """Return a sentence on all disconnected attempts of the member, or "" if it has none."""
-    attempts = [attempt for _, attempt in disconnected_on(state, member_id)]
+    attempts = [attempt for _, attempt in visible_disconnected(state, member_id)]
     if not attempts:
         return ""
     when = when_it_moves(state, min(attempts, key=lambda attempt: attempt.lost_after_ms), now_ms)
@@ -79,7 +88,8 @@ def member_notes(state: ClusterState) -> Iterator[str]:
 def confirm_down_advice(state: ClusterState, member_id: str) -> str:
     member = node_of(state, member_id)
     host = "that host" if member.open else member.info.name
-    return f"if {host} is off, run `{ConfirmDown.of(state, member_id).command}`"
+    who = "" if sight_of(state).is_whole else "ask an administrator to "
+    return f"if {host} is off, {who}run `{ConfirmDown.of(state, member_id).command}`"
 
 
 def _cause(state: ClusterState, member_id: str) -> str:
@@ -110,7 +120,8 @@ def _awaited(state: ClusterState, run: Run) -> Iterator[Run]:
     if code in ("lock_held", "lock_queue"):
         ids = (grant.claim.run_id for grant in state.lock_grants.get(lock_of(state, job, run), {}).values())
     elif code == "pool_full":
-        offline = (member_id for member_id in state.live_attempts if not node_of(state, member_id).open)
+        busy = sight_of(state).state.live_attempts
+        offline = (member_id for member_id in busy if not node_of(state, member_id).open)
         held = (state.runs[run_id] for member_id in offline for run_id in state.live_attempts.get(member_id, ()))
         ids = (other.id for other in held if other.definition and other.definition.pool == job.definition.pool)
     elif code == "pool_rate":  # an attempt counts against the rate until its start is recorded

@@ -14,6 +14,7 @@ from peercron.core.model.runs import Run
 from peercron.core.names import short_name
 from peercron.core.queries.history_rows import NODES_NAMED_MAX
 from peercron.core.queries.jobs_of_flow import awaited, remaining_steps, steps_behind
+from peercron.core.queries.locks import lock_of
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.next_flow_steps import steps_to_retry, without_successes
 from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_of_run
@@ -27,6 +28,8 @@ from peercron.views.json_rows import instant
 from peercron.views.problems.advice import repair_of_kept_flow
 from peercron.views.problems.repairs import repair_view
 from peercron.views.shard_summaries import with_late_result
+from peercron.views.sight import sight_of
+from peercron.views.visible_state import visible_state
 from peercron.views.waiting_runs import wait_of
 
 if TYPE_CHECKING:
@@ -80,14 +83,21 @@ def _with_runs_of_now(state: ClusterState, known: KnownFlow) -> ClusterState:
     uids = [step.run_id.partition("/")[0] for step in known.steps.values()]
     live = [state.runs[step.run_id] for step in known.steps.values() if step.run_id in state.runs]
     run_ids = [each for run in live for each in (run.id, *(f"{run.id}#{n}" for n in range(run.shards)))]
-    return replace(
-        state,
+    sight = sight_of(state)
+    if not sight.is_whole:  # the job of a lock's holder decides whether the reader may know it
+        locks = {lock_of(state, state.jobs[run.job_uid], run) for run in live if run.job_uid in state.jobs}
+        uids += [
+            each.claim.run_id.partition("/")[0] for key in locks for each in state.lock_grants.get(key, {}).values()
+        ]
+    then = replace(
+        sight.state,
         runs=_rows(state.runs, run_ids),
         ended_runs=_rows(state.ended_runs, uids),
         ledger=_rows(state.ledger, uids),
         jobs=_rows(state.jobs, uids),
         deleted_jobs=_rows(state.deleted_jobs, uids),
     )
+    return visible_state(then, sight.rights)
 
 
 def _rows(table: dict[str, Row], keys: Iterable[str]) -> dict[str, Row]:

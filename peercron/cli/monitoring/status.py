@@ -44,6 +44,8 @@ def status() -> int:
     problems = problem_list.fetch_problems(options.connection())
     for line in _summary(cluster, problem_list.verdict_text(cluster, problems)):
         print_message(options, line)
+    if "namespace_scopes" in cluster and "read" not in cluster["scopes"]:
+        print_message(options, f"showing  only {', '.join(cluster['namespace_scopes'])}, for {cluster['caller']}")
     if workers := cluster.get("workers"):
         print_message(options, f"workers  {counts_text(workers['counts'])}")
     if cluster.get("paused"):

@@ -56,7 +56,7 @@ def room_on(state: ClusterState, member_id: str) -> int:
     """
     if state.level not in rules.NODE_CAPACITY:
         return NODE_RUNS_MAX
-    counts = _counts(state)
+    counts = attempt_counts(state)
     processes, calls = counts.get(_processes_key(member_id), 0), counts.get(_calls_key(member_id), 0)
     room = NODE_UNSTARTED_MAX - processes - calls // CALLS_PER_UNSTARTED
     if room <= 0:
@@ -144,12 +144,12 @@ def blocks_pool(state: ClusterState, job: Job, run: Run) -> bool:
 
 def pool_use(state: ClusterState, name: str) -> int:
     """Return the number of live attempts that count against the pool's size."""
-    return _counts(state).get(_pool_key(name), 0)
+    return attempt_counts(state).get(_pool_key(name), 0)
 
 
 def live_attempts_of(state: ClusterState, job_uid: str, member_id: str = "") -> int:
     """Return the number of live attempts of a job on a member, or on all members if `member_id` is empty."""
-    return _counts(state).get(f"{job_uid}\n{member_id}" if member_id else job_uid, 0)
+    return attempt_counts(state).get(f"{job_uid}\n{member_id}" if member_id else job_uid, 0)
 
 
 def occupy(state: ClusterState, run: Run, member_id: str) -> None:
@@ -183,7 +183,8 @@ def count_all(state: ClusterState) -> dict[str, int]:
     return found
 
 
-def _counts(state: ClusterState) -> dict[str, int]:
+def attempt_counts(state: ClusterState) -> dict[str, int]:
+    """Return the result of `count_all`, which `apply` keeps up to date from now on."""
     if state.occupied is None:
         state.occupied = count_all(state)
     return state.occupied

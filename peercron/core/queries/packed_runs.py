@@ -207,6 +207,11 @@ def is_of(run_id: str, packed: bytes) -> bool:
     return packed.startswith(_prefix(run_id))
 
 
+def created_ms_of(packed: bytes) -> int:
+    """Return when a packed run was created. This does not unpack the run."""
+    return int(packed.split(b",", 4)[3])
+
+
 def id_of_packed(job_uid: str, packed: bytes) -> str:
     """Return the id of a packed run. This does not unpack the run."""
     name, _, rest = packed[2:].partition(b'"')

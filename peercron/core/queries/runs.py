@@ -11,6 +11,7 @@ from peercron.core.limits import RECENT_RUNS_KEPT
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Attempt, LedgerEntry, Run, RunState, Shard
 from peercron.core.queries.packed_runs import (
+    created_ms_of,
     decided_ms_of,
     id_of_packed,
     is_of_request,
@@ -199,6 +200,21 @@ def placed_runs(state: ClusterState, after: Place | None = None) -> Iterator[tup
     for number, run_id in ids:
         if (run := find_run(state, run_id)) is not None:
             yield Place(number, run.created_ms, run_id), run
+
+
+def places_of_job(state: ClusterState, job_uid: str, after: Place | None = None) -> list[Place]:
+    """Return places without a number for the kept runs of a job that are older than `after`, the newest first."""
+    places = [Place(OLDER, run.created_ms, run.id) for run in live_runs(state, job_uid)]
+    places += [
+        Place(OLDER, created_ms_of(each), id_of_packed(job_uid, each)) for each in state.ended_runs.get(job_uid, ())
+    ]
+    return sorted((each for each in places if after is None or age_rank(each) < age_rank(after)), key=age_rank)[::-1]
+
+
+def age_rank(place: Place) -> tuple[int, int, str, int, str]:
+    """Return the sort key of a place without a number. The lengths sort the numbers in ids by their values."""
+    uid, _, name = place.run_id.partition("/")
+    return place.created_ms, len(uid), uid, len(name), name
 
 
 def _older_runs(state: ClusterState, after: Place | None) -> list[str]:

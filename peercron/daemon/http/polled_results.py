@@ -9,8 +9,9 @@ import msgspec
 from aiohttp import web
 
 from peercron.daemon.http.history_periods import now_ms
-from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.response import content_etag, encoded_response
+from peercron.daemon.http.rights import visible_namespaces
+from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.problem_list import ProblemList, problems_of
 from peercron.daemon.overview.reused_results import ReusedResults
 from peercron.daemon.overview.running import slow_runs
@@ -24,21 +25,25 @@ SLOW_RUNS_REUSED_S: Final = 5.0
 
 
 async def reused(request: web.Request, compute: Callable[[], Awaitable[T]]) -> T:
-    """Return the result for the path and the query of this request. See `ReusedResults`."""
-    return await request.app[REUSED_RESULTS].get(request.path_qs, compute)
+    """Return the result for the path, the query and the namespaces of this request. See `ReusedResults`."""
+    return await request.app[REUSED_RESULTS].get((request.path_qs, visible_namespaces(request)), compute)
 
 
 async def slow_run_ids(request: web.Request) -> list[str]:
     """Return the ids of the runs that take much longer than usual. Some of them may have ended."""
     return await request.app[REUSED_RESULTS].get(
-        slow_runs, lambda: slow_runs(node_of(request), now_ms(request)), at_least_s=SLOW_RUNS_REUSED_S
+        (slow_runs, visible_namespaces(request)),
+        lambda: slow_runs(visible_node(request), now_ms(request)),
+        at_least_s=SLOW_RUNS_REUSED_S,
     )
 
 
 async def current_problems(request: web.Request, since_ms: int | None = None) -> ProblemList:
     """Return the list of problems. Without `since_ms`, it has the period that all views share."""
     slow, until_ms = await slow_run_ids(request), now_ms(request)
-    return await problems_of(node_of(request), slow, until_ms - PERIOD_MS if since_ms is None else since_ms, until_ms)
+    return await problems_of(
+        visible_node(request), slow, until_ms - PERIOD_MS if since_ms is None else since_ms, until_ms
+    )
 
 
 def polled_response(request: web.Request, content: Any) -> web.Response:

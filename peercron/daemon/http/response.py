@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from inspect import isawaitable
 from typing import Any, TypeVar, cast
 
@@ -16,6 +16,7 @@ from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state, query_duration_ms, query_integer
+from peercron.daemon.http.rights import visible_namespaces
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
 
@@ -44,9 +45,9 @@ class LastChanges:
 
     def __init__(self) -> None:
         #: Resource -> (fingerprint of its content, index at which this content was first seen).
-        self._seen: OrderedDict[str, tuple[bytes, int]] = OrderedDict()
+        self._seen: OrderedDict[Hashable, tuple[bytes, int]] = OrderedDict()
 
-    def changed_at(self, resource: str, body: bytes, index: int) -> int:
+    def changed_at(self, resource: Hashable, body: bytes, index: int) -> int:
         """Remember `body` as the content of the resource, and return the index at which this content was first seen.
 
         `index`: index of the state from which `body` was made.
@@ -144,7 +145,7 @@ async def blocking_response(
     )
     # Read the index before building the view, so that the client's next request sees any change made in the meantime.
     seen, body = node.state.index, await _body(view)
-    changed_at = changes.changed_at(resource, body, seen)
+    changed_at = changes.changed_at((resource, visible_namespaces(request)), body, seen)
     deadline = clock.monotonic() + wait_ms / 1_000
     while index >= changed_at and (left := deadline - clock.monotonic()) > 0 and not is_disconnected(request):
         await node.wait_changed(seen, left)
@@ -153,7 +154,7 @@ async def blocking_response(
         await asyncio.sleep(min(COALESCE_S, left))
         authorize_again(request)
         seen, body = node.state.index, await _body(view)
-        changed_at = changes.changed_at(resource, body, seen)
+        changed_at = changes.changed_at((resource, visible_namespaces(request)), body, seen)
     return encoded_response(body, headers=headers() | {"Peercron-Index": str(seen)})
 
 

@@ -60,7 +60,7 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     repeats = await repeats_since(node, since_ms, now_ms)
     lines += repeat_lines(repeats)
     lines += running_lines(node.state, longest, slow, past["usual"], now_ms)
-    lines += unknown_lines(node.name, past["unknown"], since_ms)
+    lines += unknown_lines(node, past["unknown"], since_ms)
     running = await filter_cooperatively(_is_running, node.state.runs.values())
     for row in await ends_of_live_runs(node, running):
         if row.run_id in node.state.runs and since_ms <= row.ended_ms <= now_ms and past["counts"].get(row.outcome):

@@ -20,6 +20,7 @@ from peercron.daemon.overview.job_summaries import RECENT
 from peercron.daemon.overview.next_slots import next_slot_of
 from peercron.formats.api.overview import Condition, FilterQuery, NamespaceCounts, Order
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
+from peercron.views.sight import sight_of
 
 #: Number of jobs that one step examines.
 PART_JOBS: Final = 200
@@ -67,7 +68,7 @@ async def select_jobs(
     words, selection = query.q.lower().split(), Selection()
     rank_of, wanted, only = _ranking(state, query.order, words, now_ms), query.condition, query.namespace
     parts = in_parts(state.jobs if uids is None else uids, _SLOW_ORDERS.get(query.order, PART_JOBS))
-    matches = matcher(words, len(state.jobs))
+    matches = matcher(words, len(sight_of(state).state.jobs))
     places: list[Place] = []
     async for part in iterate_cooperatively(parts):
         for job in filter(None, map(state.jobs.get, part)):

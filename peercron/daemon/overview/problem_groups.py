@@ -19,6 +19,7 @@ from peercron.core.queries.packed_flows import has_flow
 from peercron.core.queries.runs import find_run
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.views.problems.problem import ListedProblem, error_of
+from peercron.views.sight import sight_of
 
 
 class Cause(NamedTuple):
@@ -58,12 +59,12 @@ class Groups:
 
 async def group_problems(state: ClusterState, problems: Iterable[ListedProblem], now_ms: int) -> Groups:
     """Group the problems that all views show."""
-    groups = Groups()
+    groups, whole = Groups(), sight_of(state).state  # a silence of the whole cluster covers the jobs of a team too
     async for problem in iterate_cooperatively(problems):
         if problem.is_shown:
             ends_ms = [
                 silence.until_ms
-                for pattern, silence in state.silences.items()
+                for pattern, silence in whole.silences.items()
                 if silence.until_ms > now_ms and matches(pattern, problem.subject)
             ]
             cause = _cause(state, problem)
@@ -86,4 +87,5 @@ def _cause(state: ClusterState, problem: ListedProblem) -> Cause:
 
 def _is_step(state: ClusterState, run: Run) -> bool:
     """Return whether a run belongs to a flow of several jobs that can be retried."""
-    return bool(run.flow) and (run.flow != run.id or run.job_key in state.followers) and has_flow(state, run.flow)
+    has_steps = bool(run.flow) and (run.flow != run.id or run.job_key in state.followers)
+    return has_steps and has_flow(state, run.flow) and sight_of(state).flow(run.flow)

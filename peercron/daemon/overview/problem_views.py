@@ -16,7 +16,6 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.problem_kinds import RANKS
 from peercron.core.model.runs import RunState
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.history_rows import named_nodes, row_of_run
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.packed_flows import find_flow
@@ -40,6 +39,7 @@ from peercron.node.history.failed_slots import Usual
 from peercron.node.history.queries import count_outcomes
 from peercron.node.port import NodePort
 from peercron.units import counted
+from peercron.views.disconnected_attempts import visible_disconnected
 from peercron.views.error_lines import FAILURES
 from peercron.views.json_rows import instant
 from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
@@ -200,7 +200,7 @@ async def _group_view(
 def _held_jobs(state: ClusterState, problem: ListedProblem) -> list[ListedProblem]:
     """Return the problem of a node with disconnected attempts once for each job that has one of them."""
     ids = [node_id for node_id in state.live_attempts if name_of(state, node_id) == problem.subject]
-    runs = {run.job_key: run.parent or run.id for node_id in ids for run, _ in disconnected_on(state, node_id)}
+    runs = {run.job_key: run.parent or run.id for node_id in ids for run, _ in visible_disconnected(state, node_id)}
     return [problem._replace(subject=key, run_id=runs[key]) for key in sorted(runs)]
 
 

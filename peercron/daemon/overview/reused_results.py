@@ -26,9 +26,13 @@ class _Kept:
     value: Any = None
     valid_until_s: float = float("-inf")
 
+    @property
+    def worth(self) -> tuple[bool, float]:
+        return self.computing.locked(), self.valid_until_s
+
 
 class ReusedResults:
-    """The last RESULTS_MAX results, by key."""
+    """At most RESULTS_MAX results, by key."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -39,7 +43,9 @@ class ReusedResults:
         kept = self._kept.setdefault(key, _Kept())
         self._kept.move_to_end(key)
         if len(self._kept) > RESULTS_MAX:
-            self._kept.popitem(last=False)
+            # The cheap results of many teams must not push out one that is expensive, or still being computed.
+            others = (each for each in self._kept if each != key)
+            del self._kept[min(others, key=lambda each: self._kept[each].worth)]
         async with kept.computing:
             began_s = self._clock.monotonic()
             if began_s < kept.valid_until_s:

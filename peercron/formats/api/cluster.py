@@ -32,9 +32,9 @@ class Status(TypedDict):
     notes: problems of the cluster or of the answering node, in sentences for people
     note_codes: a stable name for each of the notes, in the same order
     workers: counts by group; only in GET /v1/status and /v1/overview; missing if the cluster has no workers
-    scopes: what the sender of the request may do in the whole cluster; only in GET /v1/status
+    scopes: what the sender of the request may do in the whole cluster; only in GET /v1/status and /v1/overview
     namespace_scopes: namespace -> its further scopes there; missing: it has none
-    caller: the sender of the request, such as "token ops"; empty: it needed no token; only in GET /v1/status
+    caller: the sender of the request, such as "token ops"; empty: it needed no token; only with `scopes`
     """
 
     cluster: str
@@ -141,7 +141,7 @@ class ClusterPauseBody(JsonObject):
 
 
 STATUS: Final = Endpoint[NoQuery, Status](
-    "getStatus", "GET", "/v1/status", Scope.READ, Access.CLUSTER, reads=Reads.ONCE, missing_errors=(503,)
+    "getStatus", "GET", "/v1/status", Scope.READ, Access.LIST, reads=Reads.ONCE, missing_errors=(503,)
 )
 PAUSE: Final = Endpoint[ClusterPauseBody, Status](
     "pauseCluster", "POST", "/v1/cluster:pause", Scope.ADMIN, Access.CLUSTER

@@ -58,7 +58,7 @@ FOLLOW: Final = Endpoint[EventQuery, NotJson](
     "GET",
     "/v1/events",
     Scope.READ,
-    Access.CLUSTER,
+    Access.LIST,
     reads=Reads.ONCE,
     responses={200: Content(kinds={SSE: EventSent}, embedded=EMBEDDED)},
     headers=("Last-Event-ID",),

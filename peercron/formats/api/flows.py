@@ -192,7 +192,7 @@ _FLOW: Final = "/v1/flows/{id:[^:]+}"
 _ID: Final = {"id": text("id of a flow; its slash may be sent as / or as %2F", minLength=1)}
 
 LIST: Final = Endpoint[FlowsQuery, FlowList](
-    "listFlows", "GET", "/v1/flows", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+    "listFlows", "GET", "/v1/flows", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, FlowView](
     "getFlow", "GET", _FLOW, Scope.READ, Access.ID, reads=Reads.BLOCKING, path_parameters=_ID

@@ -52,7 +52,7 @@ class OneJobQuery(Query):
 
 
 LIST: Final = Endpoint[OneJobQuery, HealthList](
-    "listHealth", "GET", "/v1/health", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING, extra_errors=(404,)
+    "listHealth", "GET", "/v1/health", Scope.READ, Access.LIST, reads=Reads.BLOCKING, extra_errors=(404,)
 )
 #: This route is declared here to keep its OpenAPI tag from release 0.2.0: generated clients group methods by tag.
 LIST_SLICES: Final = Endpoint[OneJobQuery, Slices](

@@ -484,7 +484,7 @@ class ReportQuery(Query):
 
 
 LIST: Final = Endpoint[HistoryQuery, History](
-    "listHistory", "GET", "/v1/history", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "listHistory", "GET", "/v1/history", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 COPY: Final = Endpoint[CopyQuery, HistoryCopy](
     "copyHistory", "GET", "/v1/history/rows", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
@@ -493,7 +493,7 @@ COPY_AUDIT: Final = Endpoint[AuditCopyQuery, AuditCopy](
     "copyAuditLog", "GET", "/v1/history/audit", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
 SEARCH_LOGS: Final = Endpoint[SearchQuery, FoundLines](
-    "searchLogs", "GET", "/v1/logs", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "searchLogs", "GET", "/v1/logs", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 WEEKS: Final = Endpoint[WeeksQuery, JobHistory](
     "getJobHistory",
@@ -517,5 +517,5 @@ EXPLAIN_SLOT: Final = Endpoint[SlotQuery, SlotExplanation](
     "explainSlot", "GET", f"{JOB}/slot", Scope.READ, Access.PATH, reads=Reads.ONCE, path_parameters={"name": OF_JOB}
 )
 REPORT: Final = Endpoint[ReportQuery, Report](
-    "getReport", "GET", "/v1/report", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "getReport", "GET", "/v1/report", Scope.READ, Access.LIST, reads=Reads.ONCE
 )

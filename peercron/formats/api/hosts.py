@@ -118,7 +118,7 @@ class RunHosts(TypedDict):
 
 
 OVERVIEW: Final = Endpoint[HostsQuery, HostsOverview](
-    "getHostsOverview", "GET", "/v1/overview/hosts", Scope.READ, Access.CLUSTER, **polled(HostsOverview)
+    "getHostsOverview", "GET", "/v1/overview/hosts", Scope.READ, Access.LIST, **polled(HostsOverview)
 )
 OF_RUN: Final = Endpoint[NoQuery, RunHosts](
     "getRunHosts", "GET", "/v1/runs/{id:[^:]+}/hosts", Scope.READ, Access.ID, **polled(RunHosts)

@@ -486,9 +486,7 @@ _REVISION: Final = ("If-Match", "If-None-Match")
 _WITH_ETAG: Final = Content(JobView, headers=("ETag",))
 _CREATED: Final = Content(JobView, headers=("ETag", "Location"))
 
-LIST: Final = Endpoint[JobsQuery, JobList](
-    "listJobs", "GET", "/v1/jobs", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
-)
+LIST: Final = Endpoint[JobsQuery, JobList]("listJobs", "GET", "/v1/jobs", Scope.READ, Access.LIST, reads=Reads.BLOCKING)
 CREATE: Final = Endpoint[NoQuery, JobView](
     "createJob",
     "POST",

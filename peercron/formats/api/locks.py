@@ -194,7 +194,7 @@ def _default_ttl(schema: dict[str, Any]) -> None:
 REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {"AcquireBody": _default_ttl}
 _LOCK = "/v1/locks/{namespace}/{name:[^/:]+}"
 LIST: Final = Endpoint[LocksQuery, LockList](
-    "listLocks", "GET", "/v1/locks", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+    "listLocks", "GET", "/v1/locks", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, LockView]("getLock", "GET", _LOCK, Scope.READ, Access.PATH, reads=Reads.BLOCKING)
 ACQUIRE: Final = Endpoint[AcquireBody, Granted](

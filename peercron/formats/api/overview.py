@@ -413,19 +413,19 @@ def polled(response: type) -> dict[str, Any]:
 
 
 OVERVIEW: Final = Endpoint[OverviewQuery, Overview](
-    "getOverview", "GET", "/v1/overview", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "getOverview", "GET", "/v1/overview", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 JOB_SUMMARIES: Final = Endpoint[SummariesQuery, JobSummaries](
-    "listJobSummaries", "GET", "/v1/overview/jobs", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "listJobSummaries", "GET", "/v1/overview/jobs", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 JOBS_BY_NAMESPACE: Final = Endpoint[NamespacesQuery, JobsByNamespace](
-    "listJobsByNamespace", "GET", "/v1/overview/namespaces", Scope.READ, Access.CLUSTER, **polled(JobsByNamespace)
+    "listJobsByNamespace", "GET", "/v1/overview/namespaces", Scope.READ, Access.LIST, **polled(JobsByNamespace)
 )
 NAVIGATION: Final = Endpoint[NoQuery, Navigation](
-    "getNavigation", "GET", "/v1/overview/navigation", Scope.READ, Access.CLUSTER, **polled(Navigation)
+    "getNavigation", "GET", "/v1/overview/navigation", Scope.READ, Access.LIST, **polled(Navigation)
 )
 UPCOMING_SLOTS: Final = Endpoint[UpcomingQuery, UpcomingSlots](
-    "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "listUpcomingSlots", "GET", "/v1/overview/slots", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 
 

@@ -242,8 +242,8 @@ class ActivityQuery(Query):
 
 
 LIST: Final = Endpoint[ProblemsQuery, Problems](
-    "listProblems", "GET", "/v1/problems", Scope.READ, Access.CLUSTER, **polled(Problems)
+    "listProblems", "GET", "/v1/problems", Scope.READ, Access.LIST, **polled(Problems)
 )
 ACTIVITY: Final = Endpoint[ActivityQuery, Activity](
-    "getActivity", "GET", "/v1/overview/activity", Scope.READ, Access.CLUSTER, **polled(Activity)
+    "getActivity", "GET", "/v1/overview/activity", Scope.READ, Access.LIST, **polled(Activity)
 )

@@ -443,7 +443,7 @@ _QUEUE = "/v1/queues/{namespace}/{name:[^/:]+}"
 _ITEM = f"{_QUEUE}/items/{{id:[0-9]{{1,16}}}}"
 _ID: Final = {"id": text("id of an item")}
 LIST: Final = Endpoint[QueuesQuery, QueueList](
-    "listQueues", "GET", "/v1/queues", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+    "listQueues", "GET", "/v1/queues", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, QueueView]("getQueue", "GET", _QUEUE, Scope.READ, Access.PATH, reads=Reads.BLOCKING)
 PUT: Final = Endpoint[QueueBody, QueueView](

@@ -512,9 +512,7 @@ _RUN: Final = "/v1/runs/{id:[^:]+}"
 #: Old runs are looked up in the node's history. This is the HTTP status if the history cannot be read.
 _UNREADABLE: Final = (409,)
 
-LIST: Final = Endpoint[RunsQuery, RunList](
-    "listRuns", "GET", "/v1/runs", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
-)
+LIST: Final = Endpoint[RunsQuery, RunList]("listRuns", "GET", "/v1/runs", Scope.READ, Access.LIST, reads=Reads.BLOCKING)
 GET: Final = Endpoint[NoQuery, RunView](
     "getRun", "GET", _RUN, Scope.READ, Access.ID, reads=Reads.BLOCKING, extra_errors=_UNREADABLE
 )

@@ -179,7 +179,7 @@ _VALUE: Final = Content(kinds={JSON: ANYTHING, _BYTES: ANYTHING}, headers=("ETag
 _WRITTEN: Final = Content(Written, headers=("ETag",))
 _KEYS: Final = Content(kinds={JSON: KeyList, NDJSON: TEXT, SSE: ChangeSent}, embedded=EMBEDDED, description=_LISTED)
 LIST_NAMESPACES: Final = Endpoint[NoQuery, NamespaceList](
-    "listNamespaces", "GET", "/v1/state", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
+    "listNamespaces", "GET", "/v1/state", Scope.READ, Access.LIST, reads=Reads.ONCE
 )
 LIST: Final = Endpoint[KeysQuery, KeyList](
     "listKeys",

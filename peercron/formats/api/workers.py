@@ -211,10 +211,10 @@ class OfflineRemoved(TypedDict):
 _WORKER: Final = {"name": text("name or id of a worker", minLength=1)}
 _PATH: Final = "/v1/workers/{name:[^/:]+}"
 LIST: Final = Endpoint[WorkersQuery, WorkerList](
-    "listWorkers", "GET", "/v1/workers", Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING
+    "listWorkers", "GET", "/v1/workers", Scope.READ, Access.LIST, reads=Reads.BLOCKING
 )
 GET: Final = Endpoint[NoQuery, WorkerView](
-    "getWorker", "GET", _PATH, Scope.READ, Access.CLUSTER, reads=Reads.BLOCKING, path_parameters=_WORKER
+    "getWorker", "GET", _PATH, Scope.READ, Access.LIST, reads=Reads.BLOCKING, path_parameters=_WORKER
 )
 REMOVE: Final = Endpoint[NoQuery, WorkerRemoved](
     "removeWorker", "DELETE", _PATH, Scope.ADMIN, Access.CLUSTER, path_parameters=_WORKER

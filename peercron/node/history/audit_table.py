@@ -72,6 +72,8 @@ class AuditFilter:
     since_ms: int = 0
     #: Empty: all.
     names: Collection[str] = ()
+    #: Leaves out the entries of all other namespaces, except moves. Entries without a namespace stay. None: all stay.
+    namespaces: Collection[str] | None = None
 
 
 class AuditPage(NamedTuple):
@@ -193,6 +195,9 @@ def _condition(selection: AuditFilter) -> tuple[str, list[Any]]:
         moved = f"what = '{MOVE}' AND instr('{MOVED_TO}' || name || '{MOVED_TO}', ?)"
         parts.append("(" + " OR ".join([f"name = ? OR ({moved})"] * len(selection.names)) + ")")
         values += [text for name in map(utf8, selection.names) for text in (name, MOVED_TO + name + MOVED_TO)]
+    if selection.namespaces is not None:
+        parts.append(f"(what = '{MOVE}' OR namespace IN (''{', ?' * len(selection.namespaces)}))")
+        values += selection.namespaces
     return " AND ".join(parts), values
 
 

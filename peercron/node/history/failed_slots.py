@@ -11,6 +11,7 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
 from peercron.node.history.queries import find_run
 from peercron.node.history.schema import OUTCOMES, UNSERVED
+from peercron.node.history.visible_rows import runs_around
 
 _FAILED: Final = (RunState.FAILED, RunState.TIMED_OUT, RunState.LOST)
 _MISSED: Final = (OUTCOMES.index(RunState.MISSED), UNSERVED)
@@ -61,9 +62,10 @@ def open_troubles(connection: sqlite3.Connection, since_ms: int, until_ms: int, 
     Only slots that ended in this period count, and only if no retry has succeeded or has made the step needless.
     The summary with the newest slot comes first.
     """
+    source = runs_around(connection, since_ms, until_ms, "outcome <> 0")
     found = connection.execute(
         f"SELECT job, {_IS_MISSED} AS missed, COUNT(DISTINCT slot_ms), MIN(slot_ms), MAX(slot_ms), MAX({_IS_DUE})"  # noqa: S608
-        f" FROM runs AS bad WHERE {_UNDONE} GROUP BY job, missed ORDER BY MAX(slot_ms) DESC LIMIT ?",
+        f" FROM {source} AS bad WHERE {_UNDONE} GROUP BY job, missed ORDER BY MAX(slot_ms) DESC LIMIT ?",
         (since_ms, until_ms, str(NOT_NEEDED), limit),
     ).fetchall()
     troubles = []

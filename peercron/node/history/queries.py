@@ -15,6 +15,7 @@ from peercron.core.terminal_text import last_shown_line
 from peercron.node.history.history_file import OWN_FLOW, DroppedRuns, Gap
 from peercron.node.history.ranges import Range
 from peercron.node.history.schema import MAY_BE_REPEATED, OUTCOMES, UNSERVED
+from peercron.node.history.visible_rows import runs_around
 
 _COLUMNS: Final = (
     "jobs.uid, jobs.key, runs.slot_ms, runs.name, manual, runs.outcome, reason, attempts, nodes, started_ms,"
@@ -79,7 +80,7 @@ def runs_with_output(connection: sqlite3.Connection, period: Range, uids: Collec
     """Yield the runs of these jobs that ended in a period and are not known to be silent, the newest first."""
     ids = ", ".join(str(id_) for id_, uid in connection.execute("SELECT id, uid FROM jobs") if uid in uids)
     for values in connection.execute(
-        f"SELECT {_COLUMNS} FROM runs INDEXED BY runs_by_end CROSS JOIN jobs ON jobs.id = job"  # noqa: S608
+        f"SELECT {_COLUMNS} FROM main.runs INDEXED BY runs_by_end CROSS JOIN jobs ON jobs.id = job"  # noqa: S608
         f" WHERE ended_ms BETWEEN ? AND ? AND job IN ({ids}) AND attempts > 0 AND outputs IS NOT 0"
         " ORDER BY ended_ms DESC",
         period,
@@ -90,9 +91,10 @@ def runs_with_output(connection: sqlite3.Connection, period: Range, uids: Collec
 def _page(connection: sqlite3.Connection, condition: str, values: Sequence[Any], order: str, limit: int) -> Page:
     # The subquery finds the page's rows from an index alone (unless the window filters by node), and only these rows
     # are then read in full. Without the subquery, SQLite would also read rows that are not on the page.
+    source = runs_around(connection, *values[:2])
     found = connection.execute(
         f"SELECT {', '.join(f'found.{column}' for column in Place._fields)}, {_COLUMNS}"  # noqa: S608
-        f" FROM (SELECT {_PLACE} FROM runs WHERE {condition} ORDER BY {order} LIMIT ?) AS found"
+        f" FROM (SELECT {_PLACE} FROM {source} WHERE {condition} ORDER BY {order} LIMIT ?) AS found"
         f" CROSS JOIN runs USING (job, slot_ms, name) CROSS JOIN jobs ON jobs.id = job",
         (*values, limit + 1),
     ).fetchall()
@@ -237,9 +239,12 @@ def run_at(connection: sqlite3.Connection, job: int, slot_ms: int) -> HistoryRow
 def count_outcomes(connection: sqlite3.Connection, since_ms: int, until_ms: int) -> dict[str, int]:
     """Count the rows that ended in this period, by outcome. Slots that the cluster could not run count as missed."""
     window = (since_ms, until_ms)
-    (total,) = connection.execute("SELECT COUNT(*) FROM runs WHERE ended_ms BETWEEN ? AND ?", window).fetchone()
+    ended = "WHERE ended_ms BETWEEN ? AND ?"
+    every, bad = runs_around(connection, *window), runs_around(connection, *window, "outcome <> 0")
+    (total,) = connection.execute(f"SELECT COUNT(*) FROM {every} {ended}", window).fetchone()  # noqa: S608
     troubles = connection.execute(
-        "SELECT outcome, COUNT(*) FROM runs WHERE ended_ms BETWEEN ? AND ? AND outcome <> 0 GROUP BY outcome", window
+        f"SELECT outcome, COUNT(*) FROM {bad} {ended} AND outcome <> 0 GROUP BY outcome",  # noqa: S608
+        window,
     ).fetchall()
     found = Counter[str]()
     for outcome, count in troubles:
@@ -257,7 +262,7 @@ def count_repeats(connection: sqlite3.Connection, since_ms: int, until_ms: int) 
     """Count for each job the runs that ended in this period and began more than once, and those that may have."""
     found = connection.execute(
         "SELECT key, is_repeated, COUNT(*), uid, name, MAX(slot_ms)"  # noqa: S608
-        " FROM runs INDEXED BY repeats_by_end CROSS JOIN jobs ON jobs.id = job"
+        " FROM main.runs INDEXED BY repeats_by_end CROSS JOIN jobs ON jobs.id = job"
         f" WHERE ended_ms BETWEEN ? AND ? AND {MAY_BE_REPEATED} GROUP BY key, is_repeated",
         (since_ms, until_ms),
     )

@@ -53,6 +53,9 @@ CREATE TABLE gaps (
 
 #: Selects the runs that began more than once, or may have. Older releases leave `is_repeated` NULL: unknown.
 MAY_BE_REPEATED: Final = "attempts > 1 AND is_repeated IS NOT 0"
+#: Most runs end within this time after their slot, so the primary key finds them. An index has the few others.
+PROMPT_MS: Final = 3_600_000
+IS_PROMPT: Final = f"ended_ms - slot_ms BETWEEN 0 AND {PROMPT_MS}"
 _LATE_COLUMNS: Final = {"revision_number": "INTEGER NOT NULL DEFAULT 0", "is_repeated": "INTEGER", "outputs": "INTEGER"}
 
 
@@ -64,6 +67,7 @@ def add_late_columns(connection: sqlite3.Connection) -> None:
         if not connection.execute("SELECT 1 FROM pragma_table_info('runs') WHERE name = ?", (name,)).fetchone():
             connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {declaration}")
     connection.execute(f"CREATE INDEX IF NOT EXISTS repeats_by_end ON runs (ended_ms) WHERE {MAY_BE_REPEATED}")
+    connection.execute(f"CREATE INDEX IF NOT EXISTS belated_by_job ON runs (job, ended_ms) WHERE NOT ({IS_PROMPT})")
 
 
 def connect_for_writing(path: Path, *, durable: bool) -> sqlite3.Connection:

@@ -15,13 +15,14 @@ from peercron.core.queries.unfinished_flows import Cause, cause_of
 from peercron.node.history.history_file import OWN_FLOW
 from peercron.node.history.queries import run_at
 from peercron.node.history.schema import OUTCOMES
+from peercron.node.history.visible_rows import runs_around
 
 _SKIPPED: Final = OUTCOMES.index(RunState.SKIPPED)
 _CANCELLED: Final = OUTCOMES.index(RunState.CANCELLED)
 #: Matches the rows that say something about a slot. A skipped request does not, nor does a run without its later steps.
 _COUNTS: Final = f"{{0}}.flow <> '{ALONE}' AND NOT ({{0}}.manual AND {{0}}.outcome = {_SKIPPED})"
 _ROWS: Final = (
-    "SELECT job, key, uid, slot_ms, name, outcome, reason, flow FROM runs AS bad JOIN jobs ON jobs.id = job"  # noqa: S608
+    "SELECT job, key, uid, slot_ms, name, outcome, reason, flow FROM {} AS bad JOIN jobs ON jobs.id = job"  # noqa: S608
     f" WHERE ended_ms BETWEEN ? AND ? AND outcome <> 0 AND {_COUNTS.format('bad')}"
     " AND (flow <> '' OR key IN (SELECT value FROM json_each(?)))"
     " AND NOT EXISTS (SELECT 1 FROM runs AS other WHERE other.job = bad.job AND other.slot_ms = bad.slot_ms"
@@ -70,7 +71,8 @@ def unfinished_slots(
         return connection.execute(tried, (job, slot_ms, _SKIPPED, _CANCELLED)).fetchone() is not None
 
     groups, failed = dict[tuple[int, Cause], tuple[int, int, bool]](), set[str]()
-    rows = connection.execute(_ROWS, (since_ms, until_ms, json.dumps(keys)))
+    source = runs_around(connection, since_ms, until_ms, "outcome <> 0")
+    rows = connection.execute(_ROWS.format(source), (since_ms, until_ms, json.dumps(keys)))
     for job, key, uid, slot_ms, name, outcome, reason, flow in rows:
         by_hand = is_by_hand(f"{uid}/{name}" if flow == OWN_FLOW else flow, slot_ms)
         if outcome not in (_SKIPPED, _CANCELLED):

@@ -44,6 +44,7 @@ from peercron.views.problems.run_repairs import (
     scheduled_slots,
 )
 from peercron.views.problems.stuck_calls import OF_CALLS, repair_of_calls
+from peercron.views.problems.team_repairs import within_sight
 
 #: The period of the list in all views that let the user choose none.
 PERIOD_MS: Final = 24 * 3_600_000
@@ -61,7 +62,8 @@ def advice_for(state: ClusterState, problem: ListedProblem, since_ms: int) -> Ad
     if problem.covered_by is not None:
         return advice_for(state, problem.covered_by, since_ms)
     repair, open_slots = _advice(state, problem, since_ms)
-    return Advice(repair and with_note(state, repair), open_slots)
+    job_key = problem.subject if problem.is_of_job else ""
+    return Advice(repair and within_sight(state, with_note(state, repair), job_key), open_slots)
 
 
 def _advice(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advice:
@@ -193,7 +195,9 @@ def repair_of_ended_run(state: ClusterState, run_id: str) -> SuggestedRepair | N
         return None
     slots = recent_slots(state, job, entry.slot_ms)
     wanted = [slot for slot in slots.open if slot.slot_ms == entry.slot_ms]
-    return with_note(state, repair_of_open_slots(state, job, slots, wanted)) if wanted else None
+    if not wanted:
+        return None
+    return within_sight(state, with_note(state, repair_of_open_slots(state, job, slots, wanted)), job.key)
 
 
 def repair_of_kept_flow(state: ClusterState, known: KnownFlow) -> SuggestedRepair:

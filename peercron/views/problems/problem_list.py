@@ -11,7 +11,6 @@ from peercron.core.model.alerts import COUNTED, OF_QUEUES, OpenAlert, ProblemKin
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.runs import Run
-from peercron.core.queries.disconnected_attempts import disconnected_on
 from peercron.core.queries.joins import has_schedule
 from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.member_names_and_sessions import node_of
@@ -22,7 +21,7 @@ from peercron.core.reasons import words
 from peercron.core.struct_rows import as_struct
 from peercron.units import counted, span
 from peercron.views.capacity_shortages import due_ms
-from peercron.views.disconnected_attempts import member_disconnection
+from peercron.views.disconnected_attempts import member_disconnection, visible_disconnected
 from peercron.views.job_nodes import lacks_node
 from peercron.views.long_runs import started_ms
 from peercron.views.name_lists import first_names
@@ -284,7 +283,7 @@ def _lost_members(state: ClusterState) -> Iterator[ListedProblem]:
 
 
 def _disconnected(state: ClusterState, node_id: str) -> ListedProblem | None:
-    held = disconnected_on(state, node_id)
+    held = visible_disconnected(state, node_id)
     if not held:
         return None
     node, run = node_of(state, node_id), held[0][0]

@@ -34,6 +34,7 @@ from peercron.views.problems.repairs import (
     RetryRun,
     SuggestedRepair,
 )
+from peercron.views.sight import sight_of
 
 
 def with_note(state: ClusterState, repair: SuggestedRepair) -> SuggestedRepair:
@@ -54,7 +55,8 @@ def with_note(state: ClusterState, repair: SuggestedRepair) -> SuggestedRepair:
         return replace(repair, note=f"first resume {short_name(repair.job)}")
     else:
         return repair
-    reached = list(_jobs_that_run(state, started, slots, steps))
+    sees = sight_of(state).key
+    reached = [(job, is_done) for job, is_done in _jobs_that_run(state, started, slots, steps) if sees(job.key)]
     # A pause does not stop the job that a retry names.
     later = [job for job, _ in reached if job.key != repair.job]
     is_admitted = state.level in rules.REPAIRS

@@ -202,6 +202,17 @@ class Look(_Noted):
         return _command("doctor")
 
 
+@dataclass(frozen=True, slots=True)
+class AskAdministrator(_Noted):
+    """The reader sees only some namespaces, and can neither repair the cluster nor ask its doctor."""
+
+    kind: ClassVar[RepairKind] = "look"
+
+    @property
+    def command(self) -> str:
+        return _command("status")
+
+
 SuggestedRepair = (
     RetryRun
     | RetryFailedParts
@@ -215,6 +226,7 @@ SuggestedRepair = (
     | Rewind
     | ReplaceMember
     | Look
+    | AskAdministrator
 )
 
 

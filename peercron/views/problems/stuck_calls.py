@@ -21,6 +21,7 @@ from peercron.core.reasons import words
 from peercron.units import counted
 from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.repairs import Look, MoveCalls, SuggestedRepair
+from peercron.views.sight import sight_of
 
 #: A call without a job is a problem after this time. At the first start of an application, it may precede its job.
 ORPHANED_MS_MIN: Final = 60_000
@@ -36,7 +37,7 @@ def stuck_calls(state: ClusterState, now_ms: int) -> Iterator[ListedProblem | No
 
 def repair_of_calls(state: ClusterState, kind: str, key: str) -> SuggestedRepair | None:
     """Return the repair of one of these problems of a queue. None: the problem has ended."""
-    consumer, name = consumer_of(state, key), quote(short_name(key))
+    consumer, name = consumer_of(sight_of(state).state, key), quote(short_name(key))
     if kind == ProblemKind.CRASHING_CALLS:
         if (call := _most_lost(state, key)) is None:
             return None
@@ -59,7 +60,9 @@ def _first_call(state: ClusterState, key: str) -> Item | None:
 
 def _orphaned(state: ClusterState, key: str, now_ms: int) -> ListedProblem | None:
     call, kind = _first_call(state, key), ProblemKind.ORPHANED_CALLS
-    if call is None or now_ms - call.put_ms < ORPHANED_MS_MIN or consumer_of(state, key) is not None:
+    if call is None or now_ms - call.put_ms < ORPHANED_MS_MIN:
+        return None
+    if consumer_of(sight_of(state).state, key) is not None:
         return None
     count, function = len(state.items[key]), f" of {call.callee}" if call.callee else ""
     reason = (

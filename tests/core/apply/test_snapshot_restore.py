@@ -712,7 +712,9 @@ def test_a_restore_drops_what_was_computed_from_the_replaced_data() -> None:
     done(state, PutKey("default", "k", b"v"))
     state.job_order, state.flow_graph, state.client_waiters = ["mine"], FlowGraph(), {7: {8: "default/m"}}
     state.occupied, state.key_orders = {"mine": 1}, {"default": KeyOrder(["k"], state.index)}
+    state.namespace_jobs = {"default": ["mine"]}
     new = restored(ClusterState(), state, force=True)
+    assert new.namespace_jobs != {"default": ["mine"]}
     assert (new.job_order, new.flow_graph, new.client_waiters, new.occupied, new.key_orders) == (
         None,
         None,

@@ -100,9 +100,9 @@ def test_when_space_is_short_the_entries_for_started_runs_go_first(tmp_path: Pat
     starts = [each.index for each in read_all(file) if each.what == "run_job"]
     assert (len(read_all(file)) - len(starts), starts[-1], size_of(file) <= 300_000) == (1_000, 9_999, True)
     assert file.read(deleted) == Deleted(starts_through_ms=pytest.approx(entry(starts[0]).at_ms, abs=2 * MINUTE))
-    file.retention = replace(file.retention, bytes_max=120_000)
+    file.retention = replace(file.retention, bytes_max=128_000)
     file.trim(MONDAY)
-    assert ({each.what for each in read_all(file)}, size_of(file) <= 120_000) == ({"put_job"}, True)
+    assert ({each.what for each in read_all(file)}, size_of(file) <= 128_000) == ({"put_job"}, True)
     assert file.read(deleted).through == read_all(file)[0].index - 10
 
 

@@ -27,7 +27,7 @@ def _problem_of(row: ChannelView) -> str:
 
 COLUMNS: tuple[Column[ChannelView], ...] = (
     Column("KIND", lambda row: row["kind"], priority=2),
-    Column("TO", lambda row: row["target"] or row["file"], priority=1, min_width=24),
+    Column("TO", lambda row: row["target"] or row["file"] or "(hidden)", priority=1, min_width=24),
     Column("WAITING", lambda row: str(row["waiting"]), priority=1),
     Column("LAST SENT", lambda row: format_instant(row["sent_at"], options_of()), priority=3),
     Column("PROBLEM", _problem_of, below=True),

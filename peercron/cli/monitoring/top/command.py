@@ -188,7 +188,7 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
     from rich.console import Console
     from rich.live import Live
 
-    from peercron.cli.monitoring.top.job_list import View
+    from peercron.cli.monitoring.top.job_list import View, acting_namespaces
     from peercron.cli.monitoring.top.screen import draw_view
 
     poller, console, view = _Poller(source, every_s), Console(highlight=False), View()
@@ -207,6 +207,7 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
                 if keys or poller.updated.is_set():
                     poller.updated.clear()
                     view.jobs.rows = poller.jobs
+                    view.jobs.acts_in = acting_namespaces(poller.latest[1]["status"]) if poller.latest else None
                     screen = draw_view(poller.latest, view, poller.error, *console.size, problems=poller.problems)
                     live.update(screen, refresh=True)
         finally:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -15,6 +15,7 @@ from peercron.units import parse_instant_ms
 if TYPE_CHECKING:
     from rich.text import Text
 
+    from peercron.formats.api.cluster import Status
     from peercron.formats.api.overview import JobSummary
 
 #: Outcome of a slot -> its symbol in the list.
@@ -23,6 +24,8 @@ BAD: Final = frozenset({"failed", "timed_out", "lost", "missed"})
 #: The hints in the last line. A narrow terminal loses the last ones, but keeps those of `LAST_HINTS`.
 HINTS: Final = ("↑↓ select", "enter explain", "l log", "r run", "p pause", "/ search", "tab overview")
 LAST_HINTS: Final = ("? keys", "q quit")
+#: The keys that need scope run.
+ACTING_KEYS: Final = ("r", "p")
 #: The screen that `?` shows.
 HELP: Final = (
     ("↑ ↓", "select a job, or scroll a text"),
@@ -90,6 +93,14 @@ class JobList:
     #: The job that starts if the user presses `r` again.
     asked: str = ""
     note: str = ""
+    #: The namespaces in which the user has scope run. None: all.
+    acts_in: Collection[str] | None = None
+
+    def offers(self, label: str) -> bool:
+        """Return whether the user may press a key for the selected job. `label` begins with the key."""
+        if self.acts_in is None or label.partition(" ")[0] not in ACTING_KEYS:
+            return True
+        return bool(found := self.found) and found[self.place()]["key"].partition("/")[0] in self.acts_in
 
     @property
     def found(self) -> list[JobSummary]:
@@ -139,6 +150,9 @@ class JobList:
     def _act(self, key: str, row: JobSummary, asked: str) -> Action | None:
         job = row["key"]
         self.selected = job
+        if not self.offers(key):
+            self.note = f"the key {key} needs scope run@{job.partition('/')[0]}; ask an administrator of the cluster"
+            return None
         if key == "r" and asked != job:
             self.asked, self.note = job, f"press r again to run {short_name(job)} now"
             return None
@@ -173,6 +187,13 @@ class View:
         elif self.shows_jobs:
             return self.jobs.press(key, page)
         return None
+
+
+def acting_namespaces(status: Status) -> frozenset[str] | None:
+    """Return the namespaces in which the user has scope run. None: all, or an older node does not say."""
+    if "run" in status.get("scopes", ["run"]):
+        return None
+    return frozenset(name for name, scopes in status.get("namespace_scopes", {}).items() if "run" in scopes)
 
 
 def is_failing(row: JobSummary) -> bool:

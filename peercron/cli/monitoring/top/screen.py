@@ -52,7 +52,8 @@ def draw_view(
 ) -> RenderableType:
     """Draw the live screen. The arguments are as for `draw_to_fit`."""
     if view.shows_keys:
-        keys = [_line(line) for key, what in HELP for line in wrap(f"{key:<9}  {what}", width, 11)]
+        offered = [(key, what) for key, what in HELP if view.jobs.offers(key)]
+        keys = [_line(line) for key, what in offered for line in wrap(f"{key:<9}  {what}", width, 11)]
         return Group(_line("keys", "bold"), Text(), *keys, Text(), _line("press any key to go back", "dim"))
     if view.shows_jobs:
         return draw_jobs(latest, view.jobs, error, width, height, problems)
@@ -121,12 +122,13 @@ def draw_jobs(
         repair = repair if len(repair) < room else []
         body = Group(_job_table(jobs, parse_instant_ms(overview["at"]), room - len(repair), width), *repair)
     search = f"search: {jobs.search}{'▏' if jobs.is_typing else ''}" if jobs.is_typing or jobs.search else ""
-    hints = "↑↓ scroll  q back" if jobs.text else search or _hints(width)
+    hints = "↑↓ scroll  q back" if jobs.text else search or _hints(jobs, width)
     return Group(*head, Text(), body, _line(jobs.note or hints, style="dim" if not jobs.note else "bold"))
 
 
-def _hints(width: int) -> str:
-    lines = ("  ".join((*HINTS[:count], *LAST_HINTS)) for count in range(len(HINTS), 0, -1))
+def _hints(jobs: JobList, width: int) -> str:
+    hints = list(filter(jobs.offers, HINTS))
+    lines = ("  ".join((*hints[:count], *LAST_HINTS)) for count in range(len(hints), 0, -1))
     return next((line for line in lines if width_of(line) <= width), "  ".join(LAST_HINTS))
 
 

@@ -35,6 +35,8 @@ class Sought:
     state: ClusterState
     #: Uid -> key of the jobs that only the history knows.
     former_keys: Mapping[str, str]
+    #: The namespaces that the sender may read. None: all.
+    namespaces: frozenset[str] | None
 
     def job_of(self, run_id: str) -> str:
         """Return the key of a job, given its uid or the id of one of its runs. Empty: it is unknown."""
@@ -44,6 +46,8 @@ class Sought:
 
     def selects(self, run_id: str) -> bool:
         key = self.job_of(run_id)
+        if self.namespaces is not None and key.partition("/")[0] not in self.namespaces:
+            return False
         return fnmatchcase(key, self.jobs) or fnmatchcase(key.partition("/")[2], self.jobs)
 
 

@@ -22,6 +22,7 @@ from peercron.daemon.http.polled_results import polled_response, reused
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list
 from peercron.daemon.http.routes.cluster.members import find_member
+from peercron.daemon.http.visible_node import fresh_visible_state, visible_node
 from peercron.daemon.overview.hosts import hosts_overview
 from peercron.errors import Refused, RunNotFound
 from peercron.formats.api import hosts
@@ -32,6 +33,7 @@ from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.views.hosts import run_hosts
 from peercron.views.name_lists import first_names
 from peercron.views.name_pagination import page_of_names
+from peercron.views.sight import sight_of
 from peercron.views.workers import state_of, worker_summary, worker_view
 
 
@@ -41,7 +43,7 @@ async def list_workers(request: web.Request, query: api.WorkersQuery) -> api.Wor
 
     If more than `limit` match, the response has `next`. Give it as `after` to get the next page.
     """
-    state = node_of(request).state
+    state = visible_node(request).state
     found = await filter_cooperatively(lambda worker: _is_chosen(state, worker, query), state.workers.values())
     names, more = page_of_names((worker.info.name for worker in found), query.after or "", query.limit)
     summary = worker_summary(state, query.group)
@@ -80,7 +82,7 @@ def _views(state: ClusterState, names: list[str]) -> Iterator[api.WorkerView]:
 @serves_response(hosts.OVERVIEW)
 async def get_hosts_overview(request: web.Request, query: hosts.HostsQuery) -> web.Response:
     """Read the groups of workers with their last runs, and list the rolling runs."""
-    state, listed = await fresh_state(request), query.workers.split(",")
+    state, listed = await fresh_visible_state(request), query.workers.split(",")
     return polled_response(request, await reused(request, lambda: hosts_overview(state, listed, now_ms(request))))
 
 
@@ -98,7 +100,7 @@ async def get_run_hosts(request: web.Request, _: NoQuery) -> web.Response:
 @serves(api.GET)
 async def get_worker(request: web.Request, _: NoQuery) -> api.WorkerView:
     """Read a worker."""
-    state = node_of(request).state
+    state = visible_node(request).state
     return worker_view(state, _require_worker(state, request.match_info["name"]))
 
 
@@ -166,8 +168,9 @@ async def confirm_down(request: web.Request, _: NoQuery) -> ConfirmedDown:
 def _require_worker(state: ClusterState, word: str) -> Worker:
     """Return the worker with this id or name. Raises Refused if there is none."""
     # The id comes first, because a worker can choose a name that is the id of another one.
-    if (worker := state.workers.get(word) or worker_named(state, word)) is not None:
-        return worker
+    for worker in filter(None, (state.workers.get(word), worker_named(state, word))):
+        if sight_of(state).group(worker.group):
+            return worker
     if find_member(state, word) is not None:
         raise Refused("not_found", f"{word} is a member, not a worker; use `peercron member` or /v1/members")
     raise Refused("not_found", f"worker {word} does not exist; `peercron worker list` shows the workers")

@@ -22,6 +22,7 @@ from peercron.daemon.http.request_parameters import (
 )
 from peercron.daemon.http.response import blocking_response, encoded_list, revision_etag
 from peercron.daemon.http.shared_state_watch import is_watch, next_changes, watch
+from peercron.daemon.http.visible_node import fresh_visible_state
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import shared_state as api
 from peercron.formats.api.endpoint import NoQuery
@@ -35,7 +36,7 @@ from peercron.views.sorted_key_names import names_after, sort_keys
 @serves(api.LIST_NAMESPACES)
 async def list_namespaces(request: web.Request, _: NoQuery) -> api.NamespaceList:
     """List the namespaces that have keys, in order of name, and how many keys each one has."""
-    state = await fresh_state(request)
+    state = await fresh_visible_state(request)
     return {"namespaces": [{"namespace": name, "keys": len(keys)} for name, keys in sorted(state.keys.items()) if keys]}
 
 

@@ -25,9 +25,10 @@ from peercron.core.schedule.job_slots import EXCLUDED_DAYS_MAX, SlotRange, slots
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import CLOCK, node_of
-from peercron.daemon.http.request_parameters import fresh_state, with_namespace
+from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list
 from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
+from peercron.daemon.http.visible_node import readable_key, visible_node
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import backfills as backfills_api
 from peercron.formats.api import jobs as api
@@ -158,8 +159,8 @@ def _slots(request: web.Request, job: Job, body: api.BackfillBody) -> SlotRange:
 @serves(backfills_api.LIST)
 async def list_backfills(request: web.Request, query: backfills_api.BackfillsQuery) -> backfills_api.BackfillList:
     """List the live backfills, and then the last ones that have ended."""
-    state = node_of(request).state
-    uid = None if query.job is None else find_job(state, with_namespace(query.job)).uid
+    state = visible_node(request).state
+    uid = None if query.job is None else find_job(state, readable_key(request, query.job)).uid
     rows = [row for row in reversed(state.backfills.values()) if uid in (None, row.job_uid)]
     rows.sort(key=lambda row: (bool(row.ended_ms), -row.created_ms))
     views = (backfill_view(state, state.backfills[row.id]) for row in rows[: query.limit] if row.id in state.backfills)

@@ -30,6 +30,7 @@ from peercron.daemon.http.request_parameters import (
     with_namespace,
 )
 from peercron.daemon.http.response import encoded_list
+from peercron.daemon.http.visible_node import readable_key, visible_node
 from peercron.daemon.overview.flow_comparison import compare, view_of
 from peercron.errors import Refused
 from peercron.formats.api import flows as api
@@ -39,6 +40,7 @@ from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.merged_successes import prepare_retry, successes_of_slot
 from peercron.system.config.fields import nearest
 from peercron.views.flows import flow_view_in_parts, steps_in_order
+from peercron.views.sight import sight_of
 
 _PLACE = re.compile(r"([0-9]{1,15})~(.{1,99})")
 
@@ -50,8 +52,8 @@ async def list_flows(request: web.Request, query: api.FlowsQuery) -> api.FlowLis
     ?state= selects one or more states, separated by commas. ?since= leaves out flows that ended before that instant. If
     there are more flows than `limit`, the response has `next`. Give it as `after` to get the next page.
     """
-    state, limit, after = node_of(request).state, query.limit, _read_place(query.after)
-    states, job = _read_states(query.state), "" if query.job is None else with_namespace(query.job)
+    state, limit, after = visible_node(request).state, query.limit, _read_place(query.after)
+    states, job = _read_states(query.state), "" if query.job is None else readable_key(request, query.job)
     uids = _uids_of(state, job) if job else list(state.live_flows.keys() | state.ended_flows.keys())
     of_each_job = slice(1 if query.newest else None)
     places = merge(*await list_cooperatively(places_of_flows(state, uid)[of_each_job] for uid in uids), reverse=True)
@@ -107,8 +109,9 @@ def _choose(
     state: ClusterState, places: Iterable[FlowPlace], job: str, since_ms: int, states: frozenset[str], limit: int
 ) -> Iterator[tuple[FlowPlace, api.FlowView] | None]:
     """Yield up to `limit` flows that match. Yield None for other flows, so that the caller can let other tasks run."""
+    sight = sight_of(state)
     for place in places:
-        known = find_flow(state, place.flow_id)
+        known = find_flow(state, place.flow_id) if sight.flow(place.flow_id) else None
         row = None
         for row in flow_view_in_parts(state, known) if known is not None and _is_wanted(known, job, since_ms) else ():
             if row is None:

@@ -9,14 +9,15 @@ from aiohttp import web
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.polled_results import polled_response, reused, slow_run_ids
-from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import long_list_response
+from peercron.daemon.http.visible_node import check_readable, fresh_visible_state
 from peercron.daemon.overview.conditions import unwell_jobs
 from peercron.daemon.overview.job_selection import select_jobs
 from peercron.daemon.overview.job_summaries import summary_of
 from peercron.daemon.overview.jobs_by_namespace import jobs_by_namespace
 from peercron.formats.api import overview as api
 from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.views.sight import sight_of
 
 
 @serves_response(api.JOB_SUMMARIES)
@@ -26,11 +27,13 @@ async def job_summaries(request: web.Request, query: api.SummariesQuery) -> web.
     ?names=default/a,ops/b returns only these jobs, so that a client can refresh a part of its list. Unknown names are
     left out. ?q=, ?namespace= and ?condition= search all jobs. ?order=, ?offset= and ?limit= choose a page.
     """
-    state, now_ms = await fresh_state(request), request.app[CLOCK].wall_ms()
+    state, now_ms = await fresh_visible_state(request), request.app[CLOCK].wall_ms()
+    check_readable(request, query.namespace)
     unwell = await unwell_jobs(state, await slow_run_ids(request))
     uids = None
     if query.names is not None:
-        uids = [state.job_uids[name] for name in query.names.split(",") if name in state.job_uids]
+        names = filter(sight_of(state).key, query.names.split(","))
+        uids = [state.job_uids[name] for name in names if name in state.job_uids]
     selection = await select_jobs(state, query, unwell, now_ms, uids)
     chosen = await list_cooperatively(islice(selection.in_order(), query.offset + query.limit))
     jobs = (state.jobs.get(uid) for uid in islice(chosen, query.offset, None))
@@ -46,5 +49,6 @@ async def list_by_namespace(request: web.Request, query: api.NamespacesQuery) ->
     If there are many jobs in several namespaces, only the jobs that need attention have a summary: those that are
     failing, overdue, running, waiting, paused or skipped. ?open= asks for more.
     """
-    state, slow, now_ms = await fresh_state(request), await slow_run_ids(request), request.app[CLOCK].wall_ms()
+    state, slow, now_ms = await fresh_visible_state(request), await slow_run_ids(request), request.app[CLOCK].wall_ms()
+    check_readable(request, query.namespace)
     return polled_response(request, await reused(request, lambda: jobs_by_namespace(state, query, slow, now_ms)))

@@ -44,6 +44,7 @@ from peercron.daemon.http.request_parameters import (
 from peercron.daemon.http.response import encoded_list, revision_etag
 from peercron.daemon.http.routes.jobs.runs import started_run
 from peercron.daemon.http.routes.monitoring.status import end_of_pause
+from peercron.daemon.http.visible_node import check_readable, fresh_visible_state, visible_node
 from peercron.daemon.overview.job_preview import notes_on_edit, preview
 from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.next_slots import next_slot_of
@@ -100,7 +101,8 @@ async def list_jobs(request: web.Request, query: api.JobsQuery) -> api.JobList:
     If there are more jobs than `limit`, the response has `next`. Give it as `after` to get the next page. Creating or
     deleting jobs between two requests does not make the pages repeat or skip other jobs.
     """
-    state, after, limit, offset = node_of(request).state, query.after, query.limit, query.offset
+    state, after, limit, offset = visible_node(request).state, query.after, query.limit, query.offset
+    check_readable(request, query.namespace)
     filters = query.namespace, query.owner, query.tag
     if after is not None and not is_uid(after):
         raise BadRequest("query.after", f"{after!r:.80}: must be the `next` of the previous page")
@@ -154,7 +156,7 @@ def job_view(state: ClusterState, job: Job) -> api.JobView:
 @serves(api.EXPLAIN)
 async def explain_job(request: web.Request, _: NoQuery) -> api.Explanation:
     """Explain why a job runs or does not run, and which nodes may run it."""
-    state = await fresh_state(request)
+    state = await fresh_visible_state(request)
     ahead_ms = node_of(request).status().get("time_ahead_ms", 0)
     return explain(state, find_job(state, job_key(request)), request.app[CLOCK].wall_ms(), ahead_ms)
 
@@ -283,7 +285,7 @@ async def _put_job(
 
 async def _saved_job(request: web.Request, key: str, *, new: bool, status: int, located: bool) -> Reply[api.JobView]:
     """Return the response to a change of a definition. `located`: it has the header Location."""
-    state = node_of(request).state
+    state = visible_node(request).state
     job = find_job(state, key)
     view, about = job_view(state, job), preview(state, job.definition, request.app[CLOCK].wall_ms(), job.uid, new=new)
     if "in_words" in about:
@@ -315,7 +317,7 @@ async def run_job(request: web.Request, body: api.RunBody) -> StartedRun:
     such as Peercron-Param-Day.
     """
     done = await commit(request, RunJob(job_key(request), read_params(body.params)))
-    return started_run(node_of(request).state, str(done.value))
+    return started_run(visible_node(request).state, str(done.value))
 
 
 @serves(api.PAUSE)
@@ -398,7 +400,7 @@ def _local_time(slot_ms: int, zone: str) -> str:
 @serves(api.LIST_RUNS)
 async def job_runs(request: web.Request, query: api.RunsOfJobQuery) -> RunList:
     """List the live runs of a job (newest first), then its ended runs (last ended first)."""
-    node = node_of(request)
+    node = visible_node(request)
     job = find_job(node.state, job_key(request))
     runs = await merged_runs(node, job.key, job.uid)
     now_ms = request.app[CLOCK].wall_ms()

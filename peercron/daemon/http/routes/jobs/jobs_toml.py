@@ -55,7 +55,7 @@ from peercron.daemon.http.request_parameters import (
 from peercron.daemon.http.response import encoded_list, json_response
 from peercron.daemon.http.rights import require, rights_of
 from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job
-from peercron.daemon.http.visible_node import check_readable, fresh_visible_state, readable_key
+from peercron.daemon.http.visible_node import check_readable, fresh_visible_state, readable_key, visible_node
 from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_details
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
 from peercron.daemon.overview.job_users import notes_on_user
@@ -74,6 +74,7 @@ from peercron.formats.jobspec.statuses import render_status
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 from peercron.units import counted
 from peercron.views.sight import sight_of
+from peercron.views.visible_state import visible_state
 
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
 FILE_BYTES_MAX = 32 * 1024 * 1024
@@ -131,7 +132,9 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     now_ms, uid = request.app[CLOCK].wall_ms(), job.uid if job is not None else ""
     change = _difference(job, spec, now_ms) if job is not None else api.Change(job=spec.key, action="create")
     previewed: api.Preview = change
-    previewed.update(preview(state, spec.definition, now_ms, uid, new=job is None, runs=DRAFT_RUNS_SHOWN))
+    previewed.update(
+        preview(visible_node(request).state, spec.definition, now_ms, uid, new=job is None, runs=DRAFT_RUNS_SHOWN)
+    )
     detailed: api.Draft = change
     detailed.update(await draft_details(state, spec, job, now_ms, query.timezone))
     _note_waiting_runs(state, job, spec, change)
@@ -240,7 +243,7 @@ async def _for_cluster(
     now_ms = request.app[CLOCK].wall_ms()
     specs = (status_for_level(state, _with_own_task(state, spec), spec.key, now_ms) for spec in document.specs)
     document = replace(document, specs=tuple(await list_cooperatively(specs)))
-    document = await _with_reverted_moves(state, document)
+    document = await _with_reverted_moves(visible_node(request).state, document)
     needed = needed_resources(request, state, document.resources)
     command = apply_command(replace(document, resources=needed), query.prune, take_over=query.take_over)
     return document, command if is_file and state.level in rules.FILE_OWNERS else without_owners(command)
@@ -253,7 +256,9 @@ async def _with_reverted_moves(state: ClusterState, document: JobsDocument) -> J
         kept.update(keys := (spec.key, *spec.moved_from))
         if not any(key in state.job_uids for key in keys):
             new[spec.key] = spec.definition
-    async for uid in iterate_cooperatively(list(state.revisions) if new else []):
+    async for uid in iterate_cooperatively(
+        list(state.revisions if sight_of(state).is_whole else state.jobs) if new else []
+    ):
         job = state.jobs.get(uid)
         if job is not None and job.key not in kept and (key := reverted_name(state, job, new)):
             moves[key] = job.key
@@ -322,7 +327,7 @@ async def _changes(
     planned = {key: spec.definition for key, spec in specs.items()}
     former_keys = {new: old for old, new in due_moves(state, own_moves(state, command, planned), specs).items()}
     changes = await list_cooperatively(_differences(state, specs, former_keys, owned, now_ms, is_file=command.is_file))
-    renames = await _notes_on_renames(state, document, changes, command.prune_owner is not None)
+    renames = await _notes_on_renames(visible_node(request).state, document, changes, command.prune_owner is not None)
     changed = [change for change in changes if change["action"] in ("create", "update")]
     resources = PlannedResources(document.resources)
     async for change in iterate_cooperatively(changed[:PREVIEWS_MAX]):
@@ -331,9 +336,8 @@ async def _changes(
             uid = deleted.job.uid
         previewed: api.Preview = change
         new = not uid and _may_run_late(specs[change["job"]])
-        previewed.update(
-            preview(resources.added_to(state), planned[change["job"]], now_ms, uid, new=new, planned=planned)
-        )
+        seen = visible_state(resources.added_to(state), rights_of(request))
+        previewed.update(preview(seen, planned[change["job"]], now_ms, uid, new=new, planned=planned))
     node = node_of(request).status()
     async for change in iterate_cooperatively(changed):
         if notes := list(notes_on_user(planned[change["job"]], node)):

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from heapq import merge
 from typing import cast
 
 import msgspec
@@ -34,9 +35,9 @@ from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import (
     fresh_state,
-    with_namespace,
 )
 from peercron.daemon.http.response import encoded_list
+from peercron.daemon.http.visible_node import fresh_visible_state, readable_key, visible_node
 from peercron.errors import ConfigError, Problem, Refused, RunNotFound
 from peercron.formats.api import runs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
@@ -52,6 +53,7 @@ from peercron.views.problems.advice import repair_of_ended_run
 from peercron.views.problems.repairs import repair_view
 from peercron.views.problems.run_repairs import allows_backfill
 from peercron.views.shard_summaries import shard_rows
+from peercron.views.sight import sight_of
 
 #: A run, preceded by its pagination cursor. The list of one job's runs has no pages, so its cursors are None.
 Listed = tuple[run_queries.Place | None, Run | HistoryRow]
@@ -66,12 +68,14 @@ async def list_runs(request: web.Request, query: api.RunsQuery) -> api.RunList:
     If there are more runs than `limit`, the response has `next`. Give it as `after` to get the next page. With ?job=,
     the list is not paginated, because few runs are kept for each job.
     """
-    node, limit, after = node_of(request), query.limit, _read_place(query.after)
+    node, limit, after = visible_node(request), query.limit, _read_place(query.after)
     if after is not None and query.job is not None:
         raise BadRequest("query.after", "cannot be combined with `job`; use a larger `limit`")
     runs: Iterator[Listed] = run_queries.placed_runs(node.state, after)
     if query.job is not None:
-        runs = await _runs_of(node, with_namespace(query.job))
+        runs = await _runs_of(node, readable_key(request, query.job))
+    elif not sight_of(node.state).is_whole:
+        runs = await _runs_of_all_jobs(node.state, after)
     found = [row for row in await list_cooperatively(_choose(runs, query.state, limit + 1)) if row is not None]
     listed = await _corrected(node, [run for _, run in found[:limit]], query.state)
     current = (_current(node.state, run) for run in listed)
@@ -114,6 +118,14 @@ async def _runs_of(node: NodePort, key: str) -> Iterator[Listed]:
     return ((None, run) for runs in lists for run in runs)
 
 
+async def _runs_of_all_jobs(state: ClusterState, after: run_queries.Place | None) -> Iterator[Listed]:
+    """Return the runs that each job keeps. The cluster's list of recent runs may be full of foreign ones."""
+    uids = [*state.jobs, *state.deleted_jobs]
+    lists = await list_cooperatively(run_queries.places_of_job(state, uid, after) for uid in uids)
+    places = merge(*filter(None, lists), key=run_queries.age_rank, reverse=True)
+    return ((place, run) for place in places if (run := run_queries.find_run(state, place.run_id)) is not None)
+
+
 def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterator[Listed | None]:
     """Yield up to `limit` runs whose state is `run_state`. If `run_state` is None, every run matches.
 
@@ -130,7 +142,7 @@ def _choose(runs: Iterator[Listed], run_state: str | None, limit: int) -> Iterat
 @serves(api.GET)
 async def get_run(request: web.Request, _: NoQuery) -> api.RunView:
     """Read a run. For an old run, or a slot that got no run, the response has only what is still known about it."""
-    node, run_id = node_of(request), request.match_info["id"]
+    node, run_id = visible_node(request), request.match_info["id"]
     known = json_rows.find_run_view(node.state, run_id, now_ms(request))
     if known is None:
         if (old := await find_old_run(node, run_id)) is None:
@@ -151,7 +163,7 @@ async def list_shards(request: web.Request, query: api.ShardsQuery) -> api.Shard
     """
     if query.after is not None and not _SHARD_NUMBER.fullmatch(query.after):
         raise BadRequest("query.after", f"{query.after!r:.80}: must be the `next` of the previous page")
-    state, run_id = await fresh_state(request), request.match_info["id"]
+    state, run_id = await fresh_visible_state(request), request.match_info["id"]
     run = run_queries.find_run(state, run_id)
     if run is None:
         if run_queries.find_entry(state, run_id) is not None:
@@ -239,7 +251,7 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
     if job is not None and run["finished_at"] and not (repair := retry_of(state, run_id)).is_forced:
         await prepare_retry(node_of(request), job, run["slot"], repair.origin)
     done = await commit(request, RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed))
-    return _changed_run(state, str(done.value))
+    return _changed_run(visible_node(request).state, str(done.value))
 
 
 @serves(api.REPORT_DEFAULTS)

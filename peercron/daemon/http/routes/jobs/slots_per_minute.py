@@ -12,7 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.schedule.job_slots import Slot, slots_of
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import CLOCK
-from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.visible_node import fresh_visible_state
 from peercron.formats.api import overview as api
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
 from peercron.views.json_rows import instant
@@ -32,7 +32,7 @@ async def upcoming_slots(request: web.Request, query: api.UpcomingQuery) -> api.
     `until` is the end of the period that the response covers. A period with very many slots is cut short. If the first
     minute alone has too many, only its first slots are counted.
     """
-    state, now_ms = await fresh_state(request), request.app[CLOCK].wall_ms()
+    state, now_ms = await fresh_visible_state(request), request.app[CLOCK].wall_ms()
     until_ms = now_ms + query.hours * 60 * MINUTE_MS
     jobs = [] if state.paused else list(state.jobs.values())
     first: list[tuple[Slot, str]] = []

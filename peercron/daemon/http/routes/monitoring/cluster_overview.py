@@ -17,13 +17,14 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms, start_ms
-from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.polled_results import current_problems, polled_response, reused, slow_run_ids
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.routes.coordination.locks import lock_view
 from peercron.daemon.http.routes.coordination.queues import queue_view
 from peercron.daemon.http.routes.monitoring.events import event_view
-from peercron.daemon.http.routes.monitoring.status import status_with_workers
+from peercron.daemon.http.routes.monitoring.status import status_for
+from peercron.daemon.http.visible_node import fresh_visible_state, visible_node
 from peercron.daemon.overview.activity import activity_since, fitting_step_ms
 from peercron.daemon.overview.navigation import navigation_of
 from peercron.daemon.overview.next_slots import soonest_slots
@@ -34,6 +35,8 @@ from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
 from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.views import json_rows as views
+from peercron.views.sight import sight_of
+from peercron.views.visible_events import last_events
 from peercron.views.waiting_runs import present_reason, wait_of
 
 #: Finding the next slots means a search through all jobs, so its result is reused for this time.
@@ -69,19 +72,20 @@ async def overview(request: web.Request, query: api.OverviewQuery) -> api.Overvi
     `limit` is the number of rows in each table: the longest queues, the locks with the most waiters, and so on.
     """
     limit = query.limit
-    state = await fresh_state(request)
-    slots = await request.app[NEXT_SLOTS].soonest(state, request.app[CLOCK])
+    state = await fresh_visible_state(request)
+    searcher = request.app[NEXT_SLOTS] if sight_of(state).is_whole else NextSlots()
+    slots = await searcher.soonest(state, request.app[CLOCK])
     queued = await filter_cooperatively(lambda run: run.state is RunState.QUEUED, state.runs.values())
     return {
         "at": views.instant(request.app[CLOCK].wall_ms()),
-        "status": status_with_workers(node_of(request)),
+        "status": status_for(request),
         "counts": _counts(state, len(queued)),
         "runs": _live_attempts(state, limit),
         "queued": _queued_views(state, queued, limit, now_ms(request)),
         "coming": [{"job": key, "at": views.instant(at_ms)} for at_ms, key in slots[:limit]],
         "queues": [queue_view(state, state.queues[key]) for key in _longest_queues(state, limit)],
         "locks": [{**lock_view(state, key), "line": []} for key in _busiest_locks(state, limit)],
-        "events": [event_view(event) for event in state.event_log.last(limit)] if state.event_log else [],
+        "events": [event_view(event) for event in last_events(state, limit)],
     }
 
 
@@ -92,7 +96,7 @@ async def navigation(request: web.Request, _: NoQuery) -> web.Response:
 
     async def compute() -> api.Navigation:
         found = await current_problems(request)
-        return await navigation_of(node_of(request), found, await slow_run_ids(request), now_ms(request))
+        return await navigation_of(visible_node(request), found, await slow_run_ids(request), now_ms(request))
 
     return polled_response(request, await reused(request, compute))
 
@@ -108,7 +112,7 @@ async def list_problems(request: web.Request, query: problems_api.ProblemsQuery)
 
     async def compute() -> problems_api.Problems:
         found = await current_problems(request, start_ms(request, query.since))
-        return await problems_view(node_of(request), found, now_ms(request), query)
+        return await problems_view(visible_node(request), found, now_ms(request), query)
 
     return polled_response(request, await reused(request, compute))
 
@@ -122,7 +126,7 @@ async def activity(request: web.Request, query: problems_api.ActivityQuery) -> w
     step_ms = millis(query.step, fitting_step_ms(until_ms - since_ms))
     if (until_ms - since_ms) >= step_ms * problems_api.STEPS_MAX:
         raise BadRequest("query.step", f"must divide the period into at most {problems_api.STEPS_MAX} steps")
-    found = await reused(request, lambda: activity_since(node_of(request), since_ms, until_ms, step_ms))
+    found = await reused(request, lambda: activity_since(visible_node(request), since_ms, until_ms, step_ms))
     return polled_response(request, found)
 
 
@@ -141,7 +145,8 @@ def _counts(state: ClusterState, queued: int) -> api.Counts:
 
 def _live_attempts(state: ClusterState, limit: int) -> list[api.LiveAttempt]:
     """Return the live attempts, the oldest first, because an attempt that hangs is one of the oldest."""
-    live = [(token, run_id) for runs in state.live_attempts.values() for run_id, token in runs.items()]
+    sees = sight_of(state).run
+    live = [(token, run_id) for runs in state.live_attempts.values() for run_id, token in runs.items() if sees(run_id)]
     return [_attempt_view(state, run_id) for _, run_id in heapq.nsmallest(limit, live)]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import cast
 
@@ -13,11 +14,13 @@ from peercron.core.cluster_state import Resource
 from peercron.core.model.event_log import AUDIT, END_OF_COMMAND, AuditLog, Event, EventLog, Position, is_about
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
+from peercron.core.row_copies import replace
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import start_ms
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import DEFAULT_NAMESPACE, fresh_state
+from peercron.daemon.http.rights import rights_of, visible_namespaces
 from peercron.daemon.http.streaming import stream
 from peercron.errors import Compacted, Refused
 from peercron.formats.api import events as api
@@ -26,6 +29,8 @@ from peercron.formats.api.streams import LEADER, SSE, EventView, StreamPlace
 from peercron.node.audit_queries import Hole, OldEntries, find_holes, read_entries
 from peercron.node.history.audit_table import AuditFilter, position_before
 from peercron.views import json_rows
+from peercron.views.sight import Sight
+from peercron.views.visible_events import visible_event
 
 #: Maximum number of events in a batch, so that a client that is far behind does not block the event loop.
 BATCH_MAX = 500
@@ -106,7 +111,7 @@ class _EventSource:
     async def take(self) -> bytes:
         encoded = self._leader_change()
         while self._left != 0 and (batch := await self._next_batch()) is not None:
-            selected = [event for event in batch if self._is_selected(event)][: self._left]
+            selected = self._selected(batch)[: self._left]
             if self._left is not None:
                 self._left -= len(selected)
                 self._position = self._position if self._left else selected[-1].position
@@ -145,7 +150,7 @@ class _EventSource:
                 through = min(through, hole.after)
         page = OldEntries([], None)
         if self._has_file:
-            page = await read_entries(self._node, self._position, through, self._filter)
+            page = await read_entries(self._node, self._position, through, self._file_filter())
         self._position = page.rest[0] if page.rest else through
         return page.events
 
@@ -159,18 +164,28 @@ class _EventSource:
     async def _before_last(self, count: int) -> Position | None:
         """Return the position before the last `count` selected events. None: there are fewer."""
         floor = self.event_log.floor
-        kept = [event for event in self.event_log.after(floor) or () if self._is_selected(event)]
+        kept = self._selected(self.event_log.after(floor) or ())
         if count <= len(kept):
             return kept[-count - 1].position if count < len(kept) else floor
         count -= len(kept)
         rest = ((0, END_OF_COMMAND), floor) if AUDIT in self._kinds and floor[0] else None
         with suppress(Refused):  # the first item of the stream then says that the file cannot be read
             while rest is not None:
-                older, rest = await read_entries(self._node, *rest, self._filter, newest_first=True)
+                older, rest = await read_entries(self._node, *rest, self._file_filter(), newest_first=True)
+                older = self._selected(older)
                 if count <= len(older):
                     return position_before(older[count - 1].position)
                 count -= len(older)
         return None
+
+    def _file_filter(self) -> AuditFilter:
+        return replace(self._filter, namespaces=visible_namespaces(self._request))
+
+    def _selected(self, events: Iterable[Event]) -> list[Event]:
+        """Return the wanted events as the client sees them. Its rights may have changed since the last batch."""
+        sight = Sight(self._node.state, rights_of(self._request))
+        visible = events if sight.is_whole else filter(None, (visible_event(sight, event) for event in events))
+        return list(filter(self._is_selected, visible))
 
     def _is_selected(self, event: Event) -> bool:
         names = self._filter.names

@@ -21,10 +21,12 @@ from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import with_namespace
 from peercron.daemon.http.response import encoded_list
 from peercron.daemon.http.routes.jobs.jobs import find_job
+from peercron.daemon.http.visible_node import readable_key, visible_node
 from peercron.formats.api import health_checks as api
 from peercron.formats.api.slice_mode import Slices
 from peercron.views import json_rows
 from peercron.views.explain import WORKERS_LISTED
+from peercron.views.sight import sight_of
 
 
 @serves(api.LIST)
@@ -33,11 +35,11 @@ async def health(request: web.Request, query: api.OneJobQuery) -> api.HealthList
 
     Without ?job=, a job with `workers` has results of at most 32 workers: first those on which a check does not pass.
     """
-    state = node_of(request).state
+    state = visible_node(request).state
     if query.job is None:
-        jobs = [state.jobs[uid] for uid in state.listening.get(CHECKED, ())]
+        jobs = [state.jobs[uid] for uid in filter(sight_of(state).run, state.listening.get(CHECKED, ()))]
     else:
-        jobs = [find_job(state, with_namespace(query.job))]
+        jobs = [find_job(state, readable_key(request, query.job))]
     most = WORKERS_LISTED if query.job is None else None
     return {"health": await encoded_list(row for job in jobs for row in _check_views(state, job, most))}
 

@@ -23,9 +23,9 @@ from peercron.daemon.http.history_periods import now_ms, start_ms
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import (
     fresh_state,
-    with_namespace,
 )
 from peercron.daemon.http.response import encoded_list, encoded_response
+from peercron.daemon.http.visible_node import fresh_visible_state, readable_key, visible_node
 from peercron.daemon.overview.activity_report import report_since
 from peercron.errors import Refused
 from peercron.formats.api import history as api
@@ -69,8 +69,8 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     Give it as `after` to get the next page.
     """
     states, after, limit, node = states_of(query.state), _read_place(query.after), query.limit, query.node
-    jobs = [] if query.job is None else [with_namespace(query.job)]
-    state, history, now = await fresh_state(request), node_of(request).history, now_ms(request)
+    jobs = [] if query.job is None else [readable_key(request, query.job)]
+    state, history, now = await fresh_visible_state(request), visible_node(request).history, now_ms(request)
     since_ms, until_ms = start_ms(request, query.since), instant_ms(query.until, now)
     wants_live = after is None and until_ms >= now and (not states or states & LIVE_RUN_STATES)
     live = await _live_rows(state, states, jobs, node, limit) if wants_live else []
@@ -86,7 +86,7 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     page, lacking, happened = await history.ask(question)
     # A live run has a row too if another cluster has ended it. It is still live here. But a node without a leader may
     # not have applied the end of its own log again, and then the row is newer than the state.
-    trusts_state = state.generation > 1 and node_of(request).leader() is not None
+    trusts_state = state.generation > 1 and visible_node(request).leader() is not None
     ended = [row for row in page.rows if not (trusts_state and row.run_id in state.runs)]
     ended_ids = {row.run_id for row in ended}
     views = (history_view(row, now) for row in (*[row for row in live if row.run_id not in ended_ids], *ended))
@@ -199,7 +199,7 @@ async def report(request: web.Request, query: api.ReportQuery) -> api.Report:
     the troubles needs attention.
     """
     await fresh_state(request)
-    return await report_since(node_of(request), start_ms(request, query.since), now_ms(request))
+    return await report_since(visible_node(request), start_ms(request, query.since), now_ms(request))
 
 
 async def _live_rows(

@@ -22,6 +22,7 @@ from peercron.daemon.http.outputs.search.files import Coverage, Sought, live_att
 from peercron.daemon.http.outputs.search.remainder import Remainder
 from peercron.daemon.http.outputs.stored import FORWARDED
 from peercron.daemon.http.request_parameters import fresh_state
+from peercron.daemon.http.rights import visible_namespaces
 from peercron.formats.api import history as api
 from peercron.node.history_queries import former_job_keys
 from peercron.node.port import NodePort
@@ -55,7 +56,8 @@ async def search_logs(request: web.Request, query: api.SearchQuery) -> api.Found
     limit, since_ms = query.limit, start_ms(request, query.since)
     began_s = request.app[CLOCK].monotonic()
     node, state = node_of(request), await fresh_state(request)
-    sought = Sought(query.text, since_ms, query.job, limit + 1, state, await former_job_keys(node))
+    former_keys = await former_job_keys(node)
+    sought = Sought(query.text, since_ms, query.job, limit + 1, state, former_keys, visible_namespaces(request))
     remainder = None if FORWARDED in request.headers else Remainder(request, sought)
     others = [] if remainder is None else _others(node, state)
     asked = [asyncio.ensure_future(_ask(request, node, member, NODE_S)) for member in others]

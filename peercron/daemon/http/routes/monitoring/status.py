@@ -12,13 +12,13 @@ from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.interfaces import CERTIFICATES, node_of
 from peercron.daemon.http.rights import rights_of
+from peercron.daemon.http.visible_node import visible_node
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import cluster as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.field_types import DurationOrSeconds, millis
 from peercron.formats.wire.snapshot import DIGEST_BYTES, content, freeze
 from peercron.node.cooperative_iteration import iterate_cooperatively
-from peercron.node.port import NodePort
 from peercron.units import parse_instant_ms
 from peercron.views.workers import worker_summary
 
@@ -26,17 +26,16 @@ from peercron.views.workers import worker_summary
 @serves(api.STATUS)
 async def status(request: web.Request, _: NoQuery) -> api.Status:
     """Read the status of the cluster as this node sees it. Works without a leader."""
-    rights = rights_of(request)
-    found = status_with_workers(node_of(request)) | {"scopes": sorted(rights.everywhere), "caller": caller_of(request)}
+    return status_for(request)
+
+
+def status_for(request: web.Request) -> api.Status:
+    """Return the status with the sender's rights and its workers. The node's own periodic checks do not need them."""
+    node, rights = visible_node(request), rights_of(request)
+    found = node.status() | {"scopes": sorted(rights.everywhere), "caller": caller_of(request)}
     for scope, namespace in sorted(rights.confined):
         found.setdefault("namespace_scopes", {}).setdefault(namespace, []).append(scope)
-    return found
-
-
-def status_with_workers(node: NodePort) -> api.Status:
-    """Return the node's status with the counts of the workers. The node's own periodic checks do not need them."""
-    found = node.status()
-    if node.state.workers:
+    if len(node.state.workers) > 0:
         found["workers"] = worker_summary(node.state)
     return found
 
