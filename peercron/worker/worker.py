@@ -22,6 +22,7 @@ from peercron.execution.supervisor import application_of
 from peercron.formats.wire import worker_messages as wire
 from peercron.system.background_tasks import Tasks, failures_to
 from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.host.machine import own_account
 from peercron.version import __version__
 from peercron.worker import output_files
 from peercron.worker.health_checks import WorkerHealth
@@ -275,6 +276,7 @@ class Worker:
             place=self._data_dir.place(),
             # After a reboot, an ephemeral worker has another id. So the cluster must not count on its return.
             machine="" if settings.ephemeral else self._data_dir.machine(),
+            account=own_account(),
             lost_after_max_ms=settings.lost_after_max_ms,
         )
 

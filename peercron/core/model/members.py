@@ -123,6 +123,8 @@ class MemberInfo:
     lease_ms: int = since(6, default=0)
     #: Grows with each change of `lease_ms` within a session.
     lease_revision: int = since(6, default=0)
+    #: The user id of a worker's process, "@", and a digest that names its host. Empty: unknown, or a member.
+    account: str = since(6, default="")
 
 
 @dataclass(frozen=True, slots=True)

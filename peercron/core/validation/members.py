@@ -28,7 +28,7 @@ def flaw_of_info(info: MemberInfo, session: int) -> str:
         return coded("level_not_positive", info.level)
     if max(map(len, (info.address, info.http, info.dc, info.version, info.incarnation))) > ADDRESS_LENGTH_MAX:
         return coded("member_info_length", ADDRESS_LENGTH_MAX)
-    if max(len(info.place), len(info.machine)) > ADDRESS_LENGTH_MAX:
+    if max(len(info.place), len(info.machine), len(info.account)) > ADDRESS_LENGTH_MAX:
         return coded("member_host_length", ADDRESS_LENGTH_MAX)
     if len(info.tags) > TAGS_MAX or any(len(key) + len(value) > NAME_LENGTH_MAX for key, value in info.tags):
         return coded("tags_limit", TAGS_MAX, NAME_LENGTH_MAX)

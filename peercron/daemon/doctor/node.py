@@ -21,12 +21,14 @@ from peercron.daemon.doctor.long_turns import long_turn_findings
 from peercron.node.port import NodePort
 from peercron.system.config.settings import OPEN_HTTP
 from peercron.system.host.job_users import install_command, is_named
+from peercron.system.host.machine import own_account
 from peercron.system.host.systems import is_linux
 from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.system.telemetry.recent_warnings import PROBLEMS
 from peercron.units import counted
 from peercron.views.doctor.finding import Finding, critical, note, warning
+from peercron.views.doctor.namespaces import of_workers_beside_member
 
 #: A node with less free disk space than this reports a warning.
 FREE_BYTES_MIN: Final = 1 << 30
@@ -67,6 +69,7 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
         yield critical("planner_overdue", where, what, advice)
     yield from _settings(where, node)
     yield from _users_of_jobs(where, node)
+    yield from of_workers_beside_member(node.state, where, own_account())
     yield from _mail(where, node)
     yield from long_turn_findings(where, PROBLEMS.all(), now_ms)
     yield from logged_findings(where, PROBLEMS.all(), now_ms)

@@ -162,10 +162,10 @@ def session_for(
 
 
 def _resumed(state: ClusterState, known: Worker, info: MemberInfo) -> Worker | OpenWorkerSession:
-    """Return the row of an open session, or the command that adds the setting which an older level could not store."""
+    """Return the row of an open session, or the command that adds the fields which an older level could not store."""
     if known.info.lost_after_max_ms is not None or info.lost_after_max_ms is None:
         return known
-    completed = replace(known.info, lost_after_max_ms=info.lost_after_max_ms)
+    completed = replace(known.info, lost_after_max_ms=info.lost_after_max_ms, account=info.account)
     command = OpenWorkerSession(completed, known.session, key_digest=known.key_digest, lease_ms=known.lease_ms)
     return command if refusal_to_open(state, command) is None else known
 

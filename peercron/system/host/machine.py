@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import os
 from pathlib import Path
 
 #: `addr_assign_type` of a MAC address that the hardware or the hypervisor has given to the device.
@@ -22,6 +24,16 @@ def machine_identity(root: Path = Path("/")) -> str:
 def boot_id() -> str:
     """Return the random id that the kernel has made at this boot, or "" if it is unknown."""
     return _read(Path("/proc/sys/kernel/random/boot_id"))
+
+
+def own_account() -> str:
+    """Return this process's user id, "@", and a digest of the boot and the host name. Returns "" if that is unknown.
+
+    The host name tells containers apart, which share the boot.
+    """
+    if not (boot := boot_id()):
+        return ""
+    return f"{os.geteuid()}@{hashlib.blake2b(os.fsencode(boot + os.uname().nodename), digest_size=8).hexdigest()}"
 
 
 def _read(path: Path) -> str:

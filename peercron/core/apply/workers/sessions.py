@@ -78,10 +78,13 @@ def refusal_to_open(state: ClusterState, command: OpenWorkerSession) -> Refused 
 
 
 def _is_repeated(command: OpenWorkerSession, known: Worker | None) -> bool:
-    """Return whether the session is open already. If it is from an older feature level, it lacks one setting."""
+    """Return whether the session is open already. If it is from an older feature level, it lacks two fields."""
     if known is None or not known.open or known.session != command.session:
         return False
-    return replace(known.info, lost_after_max_ms=command.info.lost_after_max_ms) == command.info
+    return (
+        replace(known.info, lost_after_max_ms=command.info.lost_after_max_ms, account=command.info.account)
+        == command.info
+    )
 
 
 def end_session(state: ClusterState, worker: Worker) -> None:

@@ -1,0 +1,57 @@
+"""Findings on the namespaces of teams: where the workers do not keep the teams apart."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Job
+from peercron.core.model.task_kinds import ApplicationTask
+from peercron.views.doctor.finding import Finding, note, warning
+from peercron.views.name_lists import first_names
+
+
+def teams_by_group(state: ClusterState) -> dict[str, list[str]]:
+    """Return group of workers -> the namespaces whose teams may run jobs there, in order of name."""
+    found: dict[str, list[str]] = {}
+    for name in sorted(state.namespaces):
+        for group in state.namespaces[name].workers:
+            found.setdefault(group, []).append(name)
+    return found
+
+
+def of_shared_groups(teams: dict[str, list[str]]) -> Iterator[Finding]:
+    """Yield a finding for each group of several teams. `teams` is from `teams_by_group`."""
+    for group, names in sorted(teams.items()):
+        if len(names) > 1:
+            what = f"the namespaces {first_names(names)} share it, so their jobs can read each other's secrets and data"
+            advice = f"unless they trust each other, give each its own: peercron namespace set {names[-1]} --workers …"
+            yield warning("group_shared", f"group {group}", what, advice)
+
+
+def of_hosts_of_job(state: ClusterState, job: Job, teams: dict[str, list[str]]) -> Iterator[Finding]:
+    """Yield a finding if a job runs on the workers of another team, or outside those of its own."""
+    definition, where = job.definition, f"job {job.key}"
+    row = state.namespaces.get(definition.namespace)
+    outside = [group for group in definition.workers if row is None or group not in row.workers]
+    if group := next((group for group in outside if group in teams), ""):
+        what = f"it runs on group {group}, where the team of {teams[group][0]} can read its secrets and use its token"
+        yield warning("job_on_other_team", where, what, "unless that team is trusted, give the job other `workers`")
+    elif row is not None and (outside or not definition.workers) and not isinstance(definition.task, ApplicationTask):
+        hosts = f"group {outside[0]}" if outside else "the members"
+        what = f"it runs on {hosts}, outside its namespace's workers; its team can still start it, and choose its input"
+        yield note("job_outside_team", where, what, "unless that is intended, give it the `workers` of its namespace")
+
+
+def of_workers_beside_member(state: ClusterState, where: str, account: str) -> Iterator[Finding]:
+    """Yield a finding if workers of teams can read the files of a member that has this `MemberInfo.account`."""
+    teams, alike = teams_by_group(state), (account, f"0@{account.partition('@')[2]}")
+    workers = state.workers.values() if teams and account else ()
+    if names := sorted(
+        each.info.name for each in workers if each.open and each.group in teams and each.info.account in alike
+    ):
+        what = (
+            f"the jobs of a team can read the cluster's secret: worker {first_names(names)} runs on this host, "
+            "as root or as the node's user"
+        )
+        yield warning("worker_beside_member", where, what, "run the workers of teams on other hosts, or as other users")
