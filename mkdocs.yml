@@ -71,6 +71,7 @@ nav:
       - docker.md
       - kubernetes.md
       - access.md
+      - teams.md
       - proxies.md
       - members.md
       - workers.md
@@ -100,6 +101,7 @@ nav:
           - reference/mode-rules.md
           - reference/coordination-rules.md
           - reference/alert-rules.md
+          - reference/team-rules.md
           - reference/application-rules.md
           - reference/cluster-rules.md
       - reference/commands.md
