@@ -198,9 +198,9 @@ def _needs_of_names(definition: Definition) -> Iterator[Need]:
     """Yield a need for each name with a namespace. A follower gets results, fails the flow and prevents deletion."""
     trigger, own = definition.trigger, definition.namespace
 
-    def need(key: str, scope: Scope, name: str, mark: str = "/") -> Need:
-        namespace, _, rest = name.partition(mark)
-        instead = f"write {own}{mark}{rest}" if namespace == "default" else ""
+    def need(key: str, scope: Scope, name: str) -> Need:
+        namespace, _, rest = name.partition("/")
+        instead = f"write {own}/{rest}" if namespace == "default" else ""
         return Need(f"{name} in `{key}`", scope, namespace, instead)
 
     for upstream in definition.after:
@@ -212,7 +212,7 @@ def _needs_of_names(definition: Definition) -> Iterator[Need]:
     if isinstance(trigger, EventTrigger | QueueTrigger):
         yield need("on", Scope.READ, f"{trigger.namespace}/{trigger.name}")
     for namespace, key in keys_of_condition(trigger.condition) if isinstance(trigger, ConditionTrigger) else ():
-        yield need("when", Scope.READ, f"{namespace}:{key}", ":")
+        yield need("when", Scope.READ, f"{namespace}/{key}")
     for calendar in (*definition.include, *definition.exclude):
         if namespace := namespace_of_resource(calendar):
             yield Need(f"calendar {calendar}", Scope.READ, namespace)

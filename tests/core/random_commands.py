@@ -48,6 +48,7 @@ from peercron.core.commands.message_queues import (
     RescheduleItem,
     TakeItem,
 )
+from peercron.core.commands.namespaces import DeleteNamespace, SetNamespace
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.commands.runs import (
     AttemptFinished,
@@ -514,7 +515,13 @@ def _access(dice: Random, state: ClusterState) -> Command:
     if dice.random() < 0.4:
         return RevokeToken(name, dice.random() < 0.5)
     scopes = tuple(dice.sample(tuple(scope for scope in Scope if scope is not Scope.WORKER), dice.randrange(4)))
-    return CreateToken(name, dice.randbytes(dice.choice((32, 32, 32, 31))), scopes, dice.choice((0, 5_000, -1)))
+    command = CreateToken(name, dice.randbytes(dice.choice((32, 32, 32, 31))), scopes, dice.choice((0, 5_000, -1)))
+    of_teams = (
+        SetNamespace("other", workers=(name,), allow=(("devs", scopes),) if scopes else None),
+        DeleteNamespace("other"),
+        CreateToken(name, command.digest, (), confined=tuple((scope, "other") for scope in scopes)),
+    )
+    return (*of_teams, *[command] * 3)[command.digest[0] % 6] if state.level >= 6 else command
 
 
 def _key(dice: Random, state: ClusterState) -> Command:

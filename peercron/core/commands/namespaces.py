@@ -6,9 +6,9 @@ from peercron.core.commands.declaration import NAME, Command, command
 from peercron.core.model.namespaces import GroupScopes
 
 
-@command("set_namespace", since=6, bounds={"name": NAME})
+@command("set_namespace", since=6)
 class SetNamespace(Command):
-    """Create or change the row of a namespace. A field that is None keeps its value."""
+    """Create or change the row of a namespace. A field that is None keeps its value. Its route limits the sizes."""
 
     name: str
     workers: tuple[str, ...] | None = None

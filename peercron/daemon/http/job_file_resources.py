@@ -24,6 +24,7 @@ from peercron.core.row_copies import replace
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.rights import lacks, require, rights_of
 from peercron.daemon.http.routes.jobs.calendars import notes_on_calendar
+from peercron.daemon.http.visible_node import visible_node
 from peercron.errors import Refused
 from peercron.formats.api.jobs_toml import ResourceChange
 from peercron.formats.jobspec.parse import JobsDocument
@@ -107,7 +108,11 @@ async def resource_changes(
             previews += 1
             edit, now_ms = SetCalendar(resource.name, resource.rules), request.app[CLOCK].wall_ms()
             is_examined = previews <= CALENDAR_PREVIEWS_MAX
-            notes += await notes_on_calendar(state, edit, now_ms) if is_examined else ["its slots were not examined"]
+            notes += (
+                await notes_on_calendar(visible_node(request).state, edit, now_ms)
+                if is_examined
+                else ["its slots were not examined"]
+            )
         if change["action"] != "unchanged" and (scope := _lacking_scope(rights_of(request), resource)):
             notes.append(f"only a token with scope {scope} can apply this")
         if (owner := owner_of(state, resource)) and resource_key(type(resource), resource.name) in new_owners:

@@ -26,6 +26,7 @@ from peercron.core.commands.leases import OpenClient
 from peercron.core.commands.locks import AcquireLock
 from peercron.core.commands.members import Invite
 from peercron.core.commands.message_queues import CancelItem, PutItem, PutQueue, ReceiveItems, RescheduleItem
+from peercron.core.commands.namespaces import DeleteNamespace
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Checkpoint, ReportDefaults, RunJob
 from peercron.core.commands.secrets import DeleteSecret, ReencryptSecret, SetSecret
@@ -60,6 +61,7 @@ SAMPLES: tuple[Any, ...] = (
     EmitEvent("default", "e"),
     SetCalendar("holidays", ("12-25",)),
     SetPool("db", 3),
+    DeleteNamespace("shop"),
     SetSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17))),
     ReencryptSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17)), bytes(12)),
     DeleteSecret("shop", "dsn"),
@@ -77,11 +79,11 @@ SAMPLES: tuple[Any, ...] = (
     ExpireApplicationJob("none"),
 )
 #: Commands whose texts are limited elsewhere: by the limit for the length of URLs, or by the validation of job
-#: definitions.
+#: definitions and namespaces.
 ELSEWHERE = {
     "AdoptJobs", "ApplyJobs", "Backfill", "CancelFlow", "CancelRun", "DeleteCalendar", "DeleteChannel",
     "DeleteJob", "DeleteKey", "DeletePool",
-    "CancelBackfill", "DeclareJob", "MoveCalls", "MoveJob",
+    "CancelBackfill", "DeclareJob", "MoveCalls", "MoveJob", "SetNamespace",
     "DeleteQueue", "FailBack", "ForsakeLock", "PurgeQueue", "PutJob", "ReleaseLock", "ReplayItems",
     "ResumeJob", "RetryFlow", "RevokeToken", "RollBackJob", "StageJobs", "Uninvite",
 }  # fmt: skip

@@ -339,6 +339,7 @@ async def use_workers(walk: Walk, count: int) -> None:
 async def administer(walk: Walk) -> None:
     for kind, body in (
         ("pools", {"size": 1}),
+        ("namespaces", {"workers": ["web"]}),
         ("calendars", {"days": ["2027-01-01"]}),
         ("channels", {"kind": "command", "target": "true"}),
     ):
@@ -346,6 +347,9 @@ async def administer(walk: Walk) -> None:
         await walk.ask(f"GET /v1/{kind}")
         await walk.ask("POST /v1/channels/one:test" if kind == "channels" else f"GET /v1/{kind}/one")
         await walk.ask(f"DELETE /v1/{kind}/one")
+    await walk.ask("PUT /v1/secrets/default/dsn", {"value": "x" * 65_536})
+    await walk.ask("GET /v1/secrets")
+    await walk.ask("DELETE /v1/secrets/default/dsn")
     await walk.ask("PUT /v1/alerts/cluster", {"channels": []})
     await walk.ask("POST /v1/alerts:silence", {"pattern": "*", "duration": "1h"})
     await walk.ask("POST /v1/members", {"address": "127.0.0.1:1", "name": "invited"})
@@ -367,6 +371,7 @@ async def administer(walk: Walk) -> None:
     token = "pcr_" + "a" * 40
     made = {"name": "one", "scopes": ["admin"], "digest": sha256(token.encode()).hexdigest()}
     await walk.ask("POST /v1/tokens", made, Authorization=f"Bearer {token}")
+    await walk.ask("POST /v1/tokens:personal", User="ada")
     await walk.ask("DELETE /v1/tokens/one?open=1", Authorization=f"Bearer {token}")
     backups = walk.site.app[BACKGROUND].backups
     await until(lambda: list_backups(backups.folder), timeout_s=600)  # the node saves it during the walk
@@ -407,7 +412,9 @@ async def site(start_site, tmp_path) -> Site:
     """A member with an identity, so that it saves backups."""
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "identity.json").write_text('{"incarnation": "walk"}')
-    return await start_site(data_dir=str(tmp_path / "data"))
+    (tmp_path / "secret").write_text("s" * 32)
+    sign_in = {"trusted_proxies": "127.0.0.1", "proxy_user_header": "User", "proxy_scopes": "*=read"}
+    return await start_site(data_dir=str(tmp_path / "data"), secret_file=str(tmp_path / "secret"), **sign_in)
 
 
 @pytest.fixture

@@ -11,8 +11,10 @@ import pytest
 from peercron.core.limits import POOLS_MAX, REASON_LENGTH_MAX
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.job_statuses import JobStatus, Pause
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.task_kinds import Reference, SecretSource
+from peercron.core.model.tokens import Scope
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.commands import apply_command, parts_of
 from peercron.formats.jobspec.file_sets import open_file_set
@@ -112,3 +114,14 @@ def test_the_parts_of_a_file_have_all_its_resources_and_statuses() -> None:
     assert max(len(part.resources) for part in parts) == 2
     assert tuple(each for part in parts for each in part.resources) == command.resources
     assert tuple(each for part in parts for each in part.statuses) == command.statuses
+
+
+def test_a_namespace_is_read_as_it_is_rendered() -> None:
+    row = Namespace("shop", ("web",), channels=("chat",), allow=(("/org/Shop Devs", (Scope.JOBS, Scope.DATA)),))
+    assert read_document(tomllib.loads(to_toml({"namespaces": [render_resource(row)]}))).resources == (row,)
+
+
+@pytest.mark.parametrize("allow", [{"devs": "jobs"}, {"devs": ["admin"]}, {"devs": []}, {"a,b": ["read"]}, ["devs"]])
+def test_a_wrong_allow_is_named(allow: Any) -> None:
+    with pytest.raises(ConfigError, match=r"namespaces\[0\]\.allow"):
+        read_document({"namespaces": [{"name": "shop", "allow": allow}]})

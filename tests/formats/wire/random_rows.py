@@ -76,6 +76,7 @@ from peercron.core.commands.message_queues import (
     RescheduleItem,
     TakeItem,
 )
+from peercron.core.commands.namespaces import DeleteNamespace, SetNamespace
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import (
@@ -126,6 +127,7 @@ from peercron.core.model.job_statuses import JobStatus, Pause
 from peercron.core.model.joins import Pairing
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.members import MemberInfo, Role
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.params import DeclaredParam
 from peercron.core.model.rates import Rate
 from peercron.core.model.repairs import Success
@@ -461,4 +463,8 @@ COMMANDS: tuple[commands.Command, ...] = (
     SetSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17))),
     ReencryptSecret("shop", "dsn", Ciphertext(bytes(8), bytes(12), bytes(17)), bytes(12)),
     DeleteSecret("shop", "dsn"),
+    SetNamespace("shop", workers=("web",), allow=(("devs", (Scope.JOBS, Scope.DATA)),)),
+    DeleteNamespace("shop"),
+    CreateToken("shop-ci", bytes(range(32)), (), confined=((Scope.JOBS, "shop"),)),
+    ApplyJobs((), "git", resources=(Namespace("shop", ("web",)),), prune_namespaces=("shop",)),
 )

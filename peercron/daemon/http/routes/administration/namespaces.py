@@ -15,6 +15,7 @@ from peercron.core.validation.namespaces import flaw_of_namespace
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import node_of
+from peercron.daemon.http.newer_keys import refuse_newer_keys
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import visible_namespaces
 from peercron.errors import Refused
@@ -56,6 +57,7 @@ async def put_namespace(request: web.Request, body: api.NamespaceBody) -> api.Na
     )
     if flaw := flaw_of_namespace(changed_namespace(node_of(request).state, command)):  # keeps long lists out of the log
         raise Refused("invalid", words(flaw))
+    refuse_newer_keys(await fresh_state(request), command)
     await commit(request, command)
     return _view(changed_namespace(node_of(request).state, command))
 

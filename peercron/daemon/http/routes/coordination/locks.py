@@ -27,6 +27,7 @@ from peercron.daemon.http.request_parameters import (
     with_namespace,
 )
 from peercron.daemon.http.response import WAIT_MS_MAX
+from peercron.daemon.http.route_access import is_of_team
 from peercron.daemon.http.subrequests import InnerRequest
 from peercron.daemon.http.visible_node import check_readable, visible_node
 from peercron.errors import Refused
@@ -62,7 +63,7 @@ async def list_locks(request: web.Request, query: api.LocksQuery) -> api.LockLis
 @serves(api.GET)
 async def get_lock(request: web.Request, _: NoQuery) -> api.LockView:
     """Read a lock: its holders, and its waiters in the order of their requests. A lock that was never used is free."""
-    return lock_view(node_of(request).state, path_key(request))
+    return lock_view((visible_node if is_of_team(request) else node_of)(request).state, path_key(request))
 
 
 def lock_view(state: ClusterState, key: str) -> api.LockView:

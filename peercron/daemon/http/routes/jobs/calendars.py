@@ -19,6 +19,7 @@ from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.preconditions import expected_existence
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.rights import rights_of
+from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX
 from peercron.errors import Refused
 from peercron.formats.api import pools_and_calendars as api
@@ -65,7 +66,11 @@ async def put_calendar(request: web.Request, body: api.CalendarBody) -> api.Save
     refused = refusal_of_calendar(state, command)
     if body.dry_run and refused is not None:
         raise Refused(refused.code.value, words(refused.detail), state.index)
-    notes = await notes_on_calendar(state, command, request.app[CLOCK].wall_ms()) if refused is None else []
+    notes = (
+        await notes_on_calendar(visible_node(request).state, command, request.app[CLOCK].wall_ms())
+        if refused is None
+        else []
+    )
     if not body.dry_run:
         await commit(request, command)
     view: api.SavedCalendar = {"name": name, "days": list(command.rules)}

@@ -14,9 +14,8 @@ from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
-from peercron.daemon.http.interfaces import node_of
-from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.routes.jobs.jobs import job_key
+from peercron.daemon.http.visible_node import fresh_visible_state, visible_node
 from peercron.errors import JobNotFound
 from peercron.formats.api import history as api
 from peercron.node.history.queries import Window, following_slot, incidents, is_known, slots_of_job
@@ -43,7 +42,7 @@ async def explain_past_slot(request: web.Request, query: api.SlotQuery) -> api.S
     ?at= selects the slot by an instant, a time of day like 02:00, or a duration like 8h (8 hours ago). A time of day
     means its last occurrence in the time zone of the job's schedule.
     """
-    state, history, key = await fresh_state(request), node_of(request).history, job_key(request)
+    state, history, key = await fresh_visible_state(request), visible_node(request).history, job_key(request)
     job = state.jobs[state.job_uids[key]] if key in state.job_uids else None
     at_ms = _read_at(request, query.at, local_zone(job))
     until_ms, now = at_ms + MINUTE_MS - 1, now_ms(request)

@@ -23,7 +23,7 @@ from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.queries.jobs_by_topic import event_topic
 from peercron.core.queries.namespaces import namespace_of_uid
-from peercron.core.queries.runs import find_run, skip_reason
+from peercron.core.queries.runs import skip_reason
 from peercron.core.queries.secrets import ciphertext_of
 from peercron.core.reasons import first_code, words
 from peercron.daemon.http.auth import authorize, caller_of
@@ -159,7 +159,7 @@ async def emit_event(request: web.Request, body: RunBody) -> api.Emitted:
     async for uid in iterate_cooperatively(tuple(state.listening.get(event_topic(namespace, name), ()))):
         reason = skip_reason(state, run_id_of_event(uid, done.index))
         if is_of_team(request) and not rights_of(request).has(Scope.READ, namespace_of_uid(state, uid)):
-            emitted["jobs"] -= reason is None and find_run(state, run_id_of_event(uid, done.index)) is not None
+            emitted["jobs"] = max(0, emitted["jobs"] - 1)
         elif reason is not None and uid in state.jobs:
             emitted.setdefault("skipped", []).append({"job": state.jobs[uid].key, "reason": words(reason)})
     return emitted

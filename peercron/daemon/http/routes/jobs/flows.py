@@ -131,14 +131,14 @@ def _is_wanted(known: KnownFlow, job: str, since_ms: int) -> bool:
 @serves(api.GET)
 async def get_flow(request: web.Request, _: NoQuery) -> api.FlowView:
     """Read a flow with its steps. Each step comes after the steps that it waits for."""
-    state = node_of(request).state
+    state = visible_node(request).state
     return await view_of(state, _find(state, request.match_info["id"]))
 
 
 @serves(api.COMPARE)
 async def compare_flow(request: web.Request, _: NoQuery) -> api.FlowComparison:
     """Compare a flow with the others of its job: when each step usually runs, slow steps, and repeated errors."""
-    return await compare(node_of(request), _find(await fresh_state(request), request.match_info["id"]))
+    return await compare(visible_node(request), _find(await fresh_state(request), request.match_info["id"]))
 
 
 def _find(state: ClusterState, flow_id: str) -> KnownFlow:
@@ -200,6 +200,6 @@ async def _response_after(request: web.Request, flow_id: str) -> Reply[api.Chang
 
     A flow whose job was deleted is dropped from the state as soon as the flow ends.
     """
-    state = node_of(request).state
+    state = visible_node(request).state
     known = find_flow(state, flow_id)
     return Reply(api.FlowId(id=flow_id) if known is None else await view_of(state, known), status=202)

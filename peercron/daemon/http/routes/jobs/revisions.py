@@ -23,6 +23,7 @@ from peercron.daemon.http.preconditions import expected_revision
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.response import encoded_list, revision_etag
 from peercron.daemon.http.routes.jobs.jobs import find_job, job_key
+from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.job_preview import preview
 from peercron.errors import Refused
 from peercron.formats.api import revisions as api
@@ -134,7 +135,7 @@ def _finished_rollback(request: web.Request, command: RollBackJob, index: int, *
 
 def _notes(request: web.Request, job: Job, definition: Definition) -> list[str]:
     now_ms = request.app[CLOCK].wall_ms()
-    return preview(node_of(request).state, definition, now_ms, job.uid, new=False).get("notes", [])
+    return preview(visible_node(request).state, definition, now_ms, job.uid, new=False).get("notes", [])
 
 
 def _kept_revision(state: ClusterState, job: Job, number: int) -> Revision:

@@ -9,9 +9,8 @@ from aiohttp import web
 
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.history_periods import now_ms, start_ms
-from peercron.daemon.http.interfaces import node_of
-from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.routes.jobs.jobs import job_key
+from peercron.daemon.http.visible_node import fresh_visible_state, visible_node
 from peercron.errors import JobNotFound
 from peercron.formats.api import history as api
 from peercron.node.history.durations import Durations, Step, durations_of_job
@@ -33,7 +32,7 @@ async def job_history(request: web.Request, query: api.WeeksQuery) -> api.JobHis
     Weeks begin on Monday, 00:00 UTC, and the newest comes first. `change` compares the median duration of the newest
     week with that of the oldest one.
     """
-    state, history, key = await fresh_state(request), node_of(request).history, job_key(request)
+    state, history, key = await fresh_visible_state(request), visible_node(request).history, job_key(request)
     now = now_ms(request)
     since_ms = monday_before(max(0, now - query.days * DAY_MS))
 
@@ -82,7 +81,7 @@ def _change(weeks: list[Week]) -> float | None:
 @serves(api.DURATIONS)
 async def job_durations(request: web.Request, query: api.ReportQuery) -> api.JobDurations:
     """Show how long the runs of a job took since an instant: the usual durations, and one run for each step of time."""
-    state, history, key = await fresh_state(request), node_of(request).history, job_key(request)
+    state, history, key = await fresh_visible_state(request), visible_node(request).history, job_key(request)
     now = now_ms(request)
     since_ms = min(now, start_ms(request, query.since))
     least_ms = (now - since_ms) // STEPS_MAX

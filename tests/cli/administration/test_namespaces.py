@@ -1,0 +1,24 @@
+"""peercron namespace, and tokens with scopes in one."""
+
+import pytest
+
+
+def test_each_option_replaces_only_its_own_list(shell):
+    shell.ok("namespace", "set", "shop", "--workers", "web,etl", "--pool", "db", "--allow", "cn=devs=jobs+data")
+    row = shell.json("namespace", "set", "shop", "--pool", "", "--channel", "chat")
+    assert list(row.values()) == ["shop", ["web", "etl"], [], ["chat"], {"cn=devs": ["jobs", "data"]}]
+    assert "cn=devs=jobs+data" in shell.ok("namespace", "list")
+    assert [shell("namespace", "rm", "shop").exit_code for _ in range(2)] == [0, 3]
+
+
+@pytest.mark.parametrize("option", ["--allow=devs", "--allow=devs=admin", "--allow==read", "--workers=a b"])
+def test_a_wrong_option_changes_nothing(shell, option):
+    assert shell("namespace", "set", "shop", option).exit_code == 2
+    assert not shell.node.state.namespaces
+
+
+def test_a_token_shows_its_scopes_in_namespaces(shell):
+    admin = {"PEERCRON_TOKEN": shell.ok("token", "create", "ops", "--scope", "admin").strip()}
+    shell.ok("token", "create", "on-call", "--scope", "run@shop", "--scope", "read", **admin)
+    assert "read,run@shop" in shell.ok("token", "list", **admin)
+    assert shell("token", "create", "boss", "--scope", "admin@shop", **admin).exit_code == 2

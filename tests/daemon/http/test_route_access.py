@@ -1,0 +1,167 @@
+"""Confined callers where namespaces meet, and the rights of runs. `tests/teams` has the teams that share nothing."""
+
+from types import SimpleNamespace
+from urllib.parse import quote
+
+import pytest
+
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.namespaces import SetNamespace
+from peercron.core.commands.tokens import CreateToken
+from peercron.core.model.tokens import parse_scopes
+from peercron.core.row_copies import replace
+from peercron.daemon.http.auth import NAMESPACES_HEADER
+from peercron.formats.api.credentials import digest_of, fresh_token, root_credential, run_credential
+from tests.daemon.http.conftest import NOW_MS
+
+JOB = {"shell": "true", "workers": ["web"]}
+LOAD = "/v1/jobs/shop%2Fload"
+
+
+def with_credential(site, credential):
+    async def ask(route, body=None, **headers):
+        headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        return await site.ask(*route.split(), body, headers={"Authorization": f"Bearer {credential}", **headers})
+
+    return ask
+
+
+async def caller(site, *texts):
+    token, (scopes, confined) = fresh_token(), parse_scopes(texts)
+    await site.node.do(CreateToken(f"t{len(site.node.state.tokens)}", digest_of(token), scopes, confined=confined))
+    return with_credential(site, token)
+
+
+@pytest.fixture
+async def by(site):
+    await site.node.do(SetNamespace("shop", workers=("web",), pools=("db",), channels=("chat",)))
+    return SimpleNamespace(admin=await caller(site, "admin"), shop=await caller(site, "jobs@shop", "data@shop"))
+
+
+async def run_on_member(site, by, key, table):
+    path = f"/v1/jobs/{quote(key, safe='')}"
+    await by.admin(f"PUT {path}", table)
+    run = (await by.admin(f"POST {path}:run")).json
+    signed = run_credential(
+        site.node.credential_key, site.node.settings.cluster, run["id"], run["attempts"][0]["token"]
+    )
+    return with_credential(site, signed)
+
+
+async def test_the_token_of_an_http_job_saves_no_snapshot_and_keeps_its_other_rights(site, by):
+    service = await run_on_member(site, by, "call", {"http": {"url": "http://127.0.0.1:1/"}})
+    command = await run_on_member(site, by, "backup", {"shell": "true"})
+    assert [(await service(f"{method} /v1/snapshot")).status for method in ("GET", "HEAD")] == [403, 403]
+    assert (await service("GET /v1/jobs")).status == (await service("PUT /v1/state/other/k", "1")).status == 200
+    assert (await command("GET /v1/snapshot")).status == 200
+
+
+async def test_a_teams_run_on_a_member_has_only_its_namespace(site, by):
+    run = await run_on_member(site, by, "shop/load", {"shell": "true"})
+    routes = ("PUT /v1/state/shop/k", "PUT /v1/state/bi/k", "GET /v1/jobs", "GET /v1/snapshot")
+    assert [(await run(route)).status for route in routes] == [200, 403, 403, 403]
+
+
+async def test_a_retry_counts_once_although_its_namespace_has_become_a_team(site, by):
+    run = await run_on_member(site, by, "bi/load", {"shell": "true"})
+    first = await run("POST /v1/state/bi/n:incr", {}, Idempotency_Key="k")
+    await site.node.do(SetNamespace("bi"))
+    assert (await run("POST /v1/state/bi/n:incr", {}, Idempotency_Key="k")).json == first.json
+
+
+@pytest.mark.parametrize(
+    ("scope", "allowed"),
+    [("run", ["shop/*", "bi/x"]), ("run@shop", ["shop/*"]), ("jobs", ["shop/*", "bi/x", "*", "n1"])],
+)
+async def test_run_silences_the_alerts_of_jobs_but_not_of_nodes(site, by, scope, allowed):
+    ask = await caller(site, scope)
+    for pattern in ("shop/*", "bi/x", "*", "n1"):
+        await ask("POST /v1/alerts:silence", {"pattern": pattern, "duration": "1h"})
+    assert list(site.node.state.silences) == allowed
+
+
+async def test_a_flow_needs_the_scope_in_all_its_namespaces(site, by):
+    await by.shop(f"PUT {LOAD}", JOB)
+    await by.admin("PUT /v1/jobs/bi%2Freport", {"shell": "true", "after": ["shop/load"]})
+    flow = quote((await by.shop(f"POST {LOAD}:run")).json["id"], safe="")
+    on_call, both = await caller(site, "run@shop", "read"), await caller(site, "run@shop", "run@bi")
+    answers = [await ask(f"POST /v1/flows/{flow}:cancel") for ask in (by.shop, on_call, both)]
+    assert [each.status for each in answers] == [404, 403, 202]
+    assert "needs scope run@bi" in answers[1].text
+
+
+async def test_no_rollback_brings_a_job_back_to_the_members_and_its_retry_is_not_refused(site, by):
+    await by.admin(f"PUT {LOAD}", {"shell": "true"})
+    await by.shop(f"PUT {LOAD}", JOB)
+    assert [(await by.shop(f"POST {LOAD}:rollback", {"dry_run": dry})).status for dry in (True, False)] == [403, 403]
+    await by.admin(f"PUT {LOAD}", {"shell": "false"})
+    tries = [await by.shop(f"POST {LOAD}:rollback", {}, Idempotency_Key="k") for _ in range(2)]
+    assert [each.json["revision_number"] for each in tries] == [4, 4]
+
+
+@pytest.mark.parametrize(("action", "body"), [("rollback", {}), ("move", {"namespace": "shop", "name": "x"})])
+async def test_a_definition_that_changes_after_its_check_is_not_used(site, by, monkeypatch, action, body):
+    await by.shop(f"PUT {LOAD}", JOB)
+    await by.shop(f"PUT {LOAD}", JOB | {"shell": "date"})
+    (job,), propose = site.node.state.jobs.values(), site.node.propose
+
+    async def after_an_edit(*arguments, **more):
+        await site.node.do(PutJob(replace(job.definition, workers=())))
+        return await propose(*arguments, **more)
+
+    monkeypatch.setattr(site.node, "propose", after_an_edit)
+    assert (await by.shop(f"POST {LOAD}:{action}", body)).json["code"] == "conflict"
+
+
+async def test_a_session_of_two_namespaces_serves_no_caller_with_only_one(site, by):
+    both = await caller(site, "data@shop", "data@web")
+    client = (await both("POST /v1/clients", {"ttl": "30s"})).json["client"]
+    assert (await by.shop(f"DELETE /v1/clients/{client}")).json["code"] == "stale_token"
+    assert [(await both(f"DELETE /v1/clients/{client}", Idempotency_Key="k")).status for _ in range(2)] == [200, 200]
+
+
+async def test_an_event_does_not_tell_of_foreign_listeners(by):
+    await by.admin("PUT /v1/jobs/bi%2Freport", {"shell": "true", "on": {"event": "shop/sold"}})
+    for _ in range(2):  # the second event is skipped
+        assert (await by.shop("POST /v1/events/shop%2Fsold", {})).json == {"event": "shop/sold", "jobs": 0}
+
+
+async def test_a_shared_pool_lists_only_the_runs_of_the_caller(by):
+    await by.admin("PUT /v1/pools/db", {"size": 0})
+    ids = []
+    for path in ("/v1/jobs/bi%2Fload", LOAD):
+        await by.admin(f"PUT {path}", {"shell": "true", "pool": "db"})
+        ids.append((await by.admin(f"POST {path}:run")).json["id"])
+    assert (await by.shop("GET /v1/pools/db")).json["waiting"] == ids[1:]
+    assert (await by.shop("PUT /v1/pools/db", {"size": 9})).status == 403
+
+
+async def test_only_an_administrator_changes_a_namespace_by_a_file(site, by):
+    file = {"namespaces": [{"name": "shop", "workers": ["web", "etl"], "allow": {"devs": ["jobs"]}}]}
+    for ask in (by.shop, await caller(site, "jobs")):
+        assert "needs scope admin" in (await ask("POST /v1/apply", file)).text
+    assert (await by.admin("POST /v1/apply", file)).json["resource_changes"][0]["action"] == "update"
+    assert (await by.shop("POST /v1/apply", file)).json["resource_changes"][0]["action"] == "unchanged"
+    exported = (await by.admin("GET /v1/export?format=toml")).text
+    await by.admin("DELETE /v1/namespaces/shop")
+    await by.admin("POST /v1/apply", exported, Content_Type="application/toml")
+    assert (await by.admin("GET /v1/export")).json["namespaces"] == file["namespaces"]
+
+
+async def test_a_team_applies_an_administrators_export_without_seeing_a_channels_target(by):
+    await by.admin("PUT /v1/channels/chat", {"kind": "mail", "target": "hidden@example.org"})
+    await by.shop(f"PUT {LOAD}", JOB | {"notify": {"to": ["chat"]}})
+    assert (await by.shop("POST /v1/apply", (await by.admin("GET /v1/export?namespace=shop")).json)).status == 200
+    plan = await by.shop("POST /v1/plan", {"channels": [{"name": "chat", "kind": "mail", "target": "a@example.org"}]})
+    assert (plan.status, "hidden" in plan.text) == (403, False)
+
+
+async def test_a_forwarded_credential_holds_only_with_its_namespaces(start_site, tmp_path):
+    (secret := tmp_path / "secret").write_text("s" * 32)
+    secret.chmod(0o600)
+    site = await start_site(secret_file=str(secret))
+    await caller(site, "admin")
+    ask = with_credential(site, root_credential(site.node.credential_key, "peercron\0'shop'", NOW_MS))
+    own, more = {NAMESPACES_HEADER: "shop"}, {NAMESPACES_HEADER: "shop,bi"}
+    assert [(await ask(f"GET {LOAD}", **headers)).status for headers in (own, more, {})] == [404, 401, 401]
+    assert (await ask("GET /v1/jobs/bi%2Fload", **own)).status == (await ask(f"POST {LOAD}:run", **own)).status == 403
