@@ -4,8 +4,10 @@ import copy
 
 import pytest
 
+from peercron.core.apply.ledger import run_id_of_event
 from peercron.core.apply.restored_tokens import namespaces_after_restore
 from peercron.core.command_result import Refusal
+from peercron.core.commands.external_triggers import EmitEvent
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, DeleteJob, PutJob, StageJobs
 from peercron.core.commands.locks import AcquireLock
 from peercron.core.commands.namespaces import DeleteNamespace, SetNamespace
@@ -15,11 +17,14 @@ from peercron.core.limits import CONFINED_SCOPES_MAX, NAMESPACE_ENTRIES_MAX, NAM
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.locks import Claim
 from peercron.core.model.namespaces import Namespace
+from peercron.core.model.params import DeclaredParam
 from peercron.core.model.tokens import Scope
-from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.triggers import EventTrigger, ManualTrigger
 from peercron.core.queries.locks import waits_in_lock_queue
 from peercron.core.queries.namespaces import namespace_of_uid, namespaces_of_flow
 from peercron.core.queries.pool_queues import priority_with_item
+from peercron.core.queries.runs import find_entry
+from peercron.core.reasons import words
 from tests.core.builders import cluster, definition, done, refused
 
 
@@ -106,6 +111,15 @@ def test_a_flow_has_the_namespaces_of_steps_that_are_still_to_come(state):
 def test_the_items_of_a_team_pass_nobody_in_a_shared_pool(state, namespace, pool, priority):
     job = definition(namespace=namespace, queue=f"{namespace}/q", pool=pool, priority=-1)
     assert priority_with_item(state, job, 9) == priority
+
+
+def test_a_team_that_listens_to_a_foreign_event_cannot_refuse_it(state):
+    trigger = EventTrigger("bi", "done")
+    done(state, PutJob(definition(namespace="shop", trigger=trigger, declared_params=(DeclaredParam("day"),))))
+    done(state, PutJob(definition(namespace="bi", trigger=trigger)))
+    index = done(state, EmitEvent("bi", "done", (("rows", "7"),))).index
+    assert [run.job_key for run in state.runs.values()] == ["bi/job"]
+    assert "rows" in words(find_entry(state, run_id_of_event(state.job_uids["shop/job"], index)).reason)
 
 
 def acquire(key, owner):

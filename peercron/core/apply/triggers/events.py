@@ -73,14 +73,26 @@ def emit_event(state: ClusterState, command: EmitEvent) -> Verdict:
     if not is_valid_name(command.namespace) or not is_valid_name(command.name):
         return refuse(state.index, Refusal.INVALID, "invalid_event_name", NAME_LENGTH_MAX)
     listeners = tuple(state.listening.get(event_topic(command.namespace, command.name), ()))
+    foreign = {uid for uid in listeners if _is_of_other_team(state, state.jobs[uid], command.namespace)}
     for uid in listeners:
-        problem = flaw_in_command(state, state.jobs[uid], command.params)
-        if problem:
+        if uid not in foreign and (problem := flaw_in_command(state, state.jobs[uid], command.params)):
             return refuse(state.index, Refusal.INVALID, "problem_of_job", problem, state.jobs[uid].key)
+    cause = coded("cause_event", command.namespace, command.name)
     for uid in listeners:
-        run_on_event(state, state.jobs[uid], coded("cause_event", command.namespace, command.name), command.params)
+        if uid in foreign and (problem := flaw_in_command(state, state.jobs[uid], command.params)):
+            run_id = ledger.run_id_of_event(uid, state.index)
+            ledger.record_slot(state, uid, run_id, state.now_ms, RunState.SKIPPED, coded("and", problem, cause))
+            state.touch(uid)
+        else:
+            run_on_event(state, state.jobs[uid], cause, command.params)
     state.record_event("event", "emitted", f"{command.namespace}/{command.name}", reached=len(listeners))
     return Done(state.index, len(listeners))
+
+
+def _is_of_other_team(state: ClusterState, job: Job, namespace: str) -> bool:
+    """Return whether the job's params must not refuse an event of this namespace. Listening needs only `read`."""
+    own = job.definition.namespace
+    return own != namespace and (own in state.namespaces or namespace in state.namespaces)
 
 
 def _run_jobs_on_arrival(state: ClusterState, queue: Queue, _: Item) -> None:
