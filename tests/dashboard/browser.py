@@ -47,6 +47,8 @@ class Page:
     socket: aiohttp.ClientWebSocketResponse
     wrong: list[str] = field(default_factory=list)
     asked: list[str] = field(default_factory=list)
+    #: The addresses of the requests that got status 403.
+    refused: list[str] = field(default_factory=list)
     _count: int = 0
     _answers: dict[int, asyncio.Future[Any]] = field(default_factory=dict)
     #: True: use the keyboard instead of the mouse.
@@ -77,6 +79,8 @@ class Page:
                 self.wrong.append(params["entry"]["text"])
             case "Network.requestWillBeSent":
                 self.asked.append(params["request"]["url"])
+            case "Network.responseReceived" if params["response"]["status"] == 403:
+                self.refused.append(params["response"]["url"])
             case "Page.javascriptDialogOpening":
                 self.wrong.append(f"a dialog: {params['message']}")
             case "Page.frameNavigated":
@@ -121,6 +125,12 @@ class Page:
         """Reload, and wait until the new page has replaced the old one, which fails a script that is running."""
         self._navigated.clear()
         await self.tell("Page.reload")
+        await asyncio.wait_for(self._navigated.wait(), START_S)
+
+    async def submit(self, label: str) -> None:
+        """Press the button of a form, and wait until the next page has replaced this one."""
+        self._navigated.clear()
+        await self.click("button", label)
         await asyncio.wait_for(self._navigated.wait(), START_S)
 
     async def look(self, script: str) -> Any:

@@ -1,5 +1,6 @@
 """Checks of a whole page: text that is cut or overlaps, and barriers for people with disabilities."""
 
+import os
 from pathlib import Path
 
 from tests.dashboard import javascript
@@ -23,3 +24,12 @@ async def barriers(page: Page) -> list[str]:
     if not await page.look("'axe' in window"):
         await page.look((javascript.installed() / "axe-core/axe.min.js").read_text(encoding="utf-8") + "; true")
     return await page.look(AXE)
+
+
+async def inspect(page: Page, name: str) -> None:
+    """Check the layout on a phone and on a desk. If the variable PICTURES names a folder, save a picture of each."""
+    for width, height in ((360, 740), (1280, 800)):
+        await page.resize(width, height)
+        if folder := os.environ.get("PICTURES"):
+            (Path(folder) / f"{name}-{width}.png").write_bytes(await page.picture(width, height))
+        assert await layout_faults(page) == [], name

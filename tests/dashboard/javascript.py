@@ -33,19 +33,19 @@ def _run(*command: str | Path, cwd: Path = DASHBOARD) -> str:
     return f"{done.stdout}{done.stderr}exit code {done.returncode}" if done.returncode else ""
 
 
-def installed() -> Path:
-    """Install the tools unless they are there, and return their folder node_modules."""
-    TOOLS.mkdir(parents=True, exist_ok=True)
-    wanted, stamp = (DASHBOARD / "package-lock.json").read_bytes(), TOOLS / "installed"
-    with (TOOLS / "lock").open("w") as lock:
+def installed(source: Path = DASHBOARD, target: Path = TOOLS) -> Path:
+    """Install the packages that `source` names unless they are there, and return their folder node_modules."""
+    target.mkdir(parents=True, exist_ok=True)
+    wanted, stamp = (source / "package-lock.json").read_bytes(), target / "installed"
+    with (target / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not stamp.exists() or stamp.read_bytes() != wanted:
             for name in ("package.json", "package-lock.json"):
-                shutil.copy(DASHBOARD / name, TOOLS)
-            failure = _run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", cwd=TOOLS)
-            assert not failure, f"npm cannot install the tools for the dashboard:\n{failure}"
+                shutil.copy(source / name, target)
+            failure = _run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", cwd=target)
+            assert not failure, f"npm cannot install the packages of {source}:\n{failure}"
             stamp.write_bytes(wanted)
-    return TOOLS / "node_modules"
+    return target / "node_modules"
 
 
 def lint(*flags: str) -> str:

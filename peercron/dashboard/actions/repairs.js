@@ -2,6 +2,7 @@
 
 import { href } from "../lib/address.js";
 import { part, write } from "../lib/api.js";
+import { has, may } from "../lib/rights.js";
 import { counted, numberText, short } from "../lib/text.js";
 import { moment } from "../lib/time.js";
 import { button } from "../parts/buttons.js";
@@ -100,6 +101,9 @@ const KINDS = {
 const kindOf = (repair) =>
   repair && repair.kind !== "look" && repair.kind !== "replace_member" ? KINDS[repair.kind] : undefined;
 
+/** @param {Api.RepairView} repair @returns {import("../lib/rights.js").Need} */
+const needOf = (repair) => ({ scope: kindOf(repair)?.scope ?? "run", on: repair.queue ?? repair.job });
+
 /**
  * Draw the button of a repair. One that only shows something has none; see `pageOfRepair`.
  * @param {Api.RepairView | null | undefined} repair
@@ -108,13 +112,20 @@ const kindOf = (repair) =>
 export function repairButton(repair, { of, ...look } = {}) {
   const kind = kindOf(repair);
   if (!repair || !kind) return null;
-  const { label, scope } = kind;
+  const { label } = kind;
   const props = {
     title: repair.command + (repair.note ? ` (${repair.note})` : ""),
     "aria-label": of && `${label} ${short(of)}`,
   };
   const icon = look.class?.includes("small") ? undefined : repair.kind === "confirm_down" ? "warn" : "retry";
-  return button({ label, scope, icon, props, onclick: () => kind.ask(/** @type {Repair} */ (repair)), ...look });
+  return button({
+    label,
+    ...needOf(repair),
+    icon,
+    props,
+    onclick: () => kind.ask(/** @type {Repair} */ (repair)),
+    ...look,
+  });
 }
 
 /** Return the address of the page that shows what a repair concerns. @param {Api.RepairView} repair */
@@ -124,13 +135,13 @@ export function pageOfRepair({ kind, run, flow, job, queue, node, node_kind, gro
   if (group) return href("cluster", "", { tab: "hosts", group, state: faulty ? "faulty" : "lost" });
   if (node && kind !== "replace_member")
     return href("cluster", "", node_kind === "worker" ? { tab: "hosts", q: node } : {});
-  return href("cluster", "", { tab: "findings" });
+  return href("cluster", "", has("read") ? { tab: "findings" } : {});
 }
 
 /** Return the repairs of these jobs that the user may start together, each once. @param {Api.AffectedJob[]} jobs */
 function sendable(jobs) {
   const byCommand = new Map(jobs.map(({ repair }) => [repair?.command, /** @type {Repair} */ (repair)]));
-  return [...byCommand.values()].filter((repair) => kindOf(repair)?.send);
+  return [...byCommand.values()].filter((repair) => kindOf(repair)?.send && may(needOf(repair)));
 }
 
 /**
@@ -144,7 +155,7 @@ export function repairAllButton({ jobs, job_count, repair }, allJobs) {
   const count = job_count === 2 ? "both" : `all ${numberText(job_count)}`;
   const label = known.length === jobs.length ? `Repair ${count}…` : "Repair…";
   const onclick = async () => repairAll(sendable((await allJobs()) ?? []));
-  return button({ label, scope: kindOf(known[0])?.scope ?? "run", icon: "retry", onclick });
+  return button({ label, ...needOf(known[0]), icon: "retry", onclick });
 }
 
 /** @param {Repair} repair */

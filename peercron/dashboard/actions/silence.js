@@ -8,7 +8,7 @@ import { act, undoLink } from "../parts/toasts.js";
 import { durationOf, endAndNoteFields, endOf, flagsOf } from "./end_and_note.js";
 import { forEach, jobsText } from "./several.js";
 
-/** Ask for an end and a note, and silence the subjects. Needs the scope "jobs". @param {string[]} subjects */
+/** Ask for an end and a note, and silence the subjects. @param {string[]} subjects */
 export function silence(subjects) {
   /** @type {string | null} */
   let until = null;
@@ -34,7 +34,7 @@ export function silence(subjects) {
   });
 }
 
-/** Needs the scope "jobs". @param {string[]} patterns */
+/** @param {string[]} patterns */
 export function endSilence(patterns) {
   return act(async () => {
     await forEach(patterns, (pattern) => write("/v1/alerts:silence", { pattern, duration: "0s" }))(null);

@@ -17,7 +17,7 @@ import { drainAction, memberActions } from "./host_actions.js";
 /** From this share on, a disk is drawn as a warning. */
 const DISK_FULL_SHARE = 0.9;
 
-/** @param {Api.MemberList | import("../lib/api.js").Problem} list has what the status lacks: since when each is up */
+/** @param {Pick<Api.MemberList, "members"> | import("../lib/api.js").Problem} list has what the status lacks: since when each is up */
 export function membersCard(list) {
   return card(
     { title: "Members", note: quorumText() },

@@ -3,6 +3,7 @@
 import { cancelRun, runAgain } from "../actions/runs.js";
 import { href, hrefWith } from "../lib/address.js";
 import { h, svg } from "../lib/dom.js";
+import { somewhere } from "../lib/rights.js";
 import { capitalized, counted, numberText } from "../lib/text.js";
 import { now, toMs } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
@@ -43,7 +44,7 @@ export function rollingRunCard(hosts, rolling, progress) {
 
 function noRollingRun() {
   const text = "A job in mode parallel with a window or a failure budget goes over its hosts, a few at a time.";
-  const step = linkButton("New job", href("new"), { scope: "jobs", icon: "plus" });
+  const step = linkButton("New job", href("new"), { ...somewhere("jobs"), icon: "plus" });
   return card({ title: "Rolling run" }, empty({ icon: "runs", title: "None in the last 24 hours", text }, step));
 }
 
@@ -157,7 +158,7 @@ function troubles(run) {
 
 /** @param {Api.RunHosts} run */
 function buttons(run) {
-  const look = { class: "end", scope: /** @type {const} */ ("run") };
+  const look = { class: "end", scope: /** @type {const} */ ("run"), on: run.job };
   const label = run.cancel_requested ? "Stopping" : "Stop…";
   const isComplete = namesWith(run, "succeeded").length === run.total;
   // A run within its budget has succeeded, but its failed hosts can be repeated all the same.

@@ -4,6 +4,7 @@ import { href, param } from "../lib/address.js";
 import { orProblem, Problem, part, query, read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { has } from "../lib/rights.js";
 import { capitalized, numberText } from "../lib/text.js";
 import { health } from "../parts/alarms.js";
 import { head, page, tabs } from "../parts/layout.js";
@@ -23,7 +24,7 @@ import { rollingRunCard } from "./rolling_run.js";
  * @property {Api.HostsOverview} hosts
  * @property {Api.RunOnHosts | undefined} rolling the rolling run that is shown
  * @property {Api.RunHosts | Problem | undefined} progress its hosts
- * @property {Api.MemberList | Problem} members
+ * @property {Pick<Api.MemberList, "members"> | Problem} members
  */
 
 /** The successes of a run on many hosts are no events, so a rolling run is polled. */
@@ -46,7 +47,10 @@ export function overviewTab() {
     },
     changedBy: ({ kind, name }) => HOST_EVENTS.includes(kind) || name === rolling?.job,
     async load(signal) {
-      const [first, members] = await Promise.all([readHosts(signal), orProblem(read("/v1/members", signal))]);
+      const [first, members] = await Promise.all([
+        readHosts(signal),
+        has("read") ? orProblem(read("/v1/members", signal)) : { members: [] },
+      ]);
       const shown = first.rolling_runs.find(({ id }) => id === param("run")) ?? first.rolling_runs.at(0);
       const [listedBefore, open] = [listed, openGroups(first, shown).join(",")];
       [rolling, listed] = [shown, open];
@@ -82,17 +86,28 @@ export const eventsView = () => viewWithTabs("events");
  * @returns {import("../lib/live.js").View}
  */
 function viewWithTabs(firstTab) {
-  /** @type {Record<string, Tab>} */
-  const all = { "": overviewTab(), hosts: hostsTab, findings: findingsTab, events: eventsTab, details: detailsTab };
-  const current = () => all[Object.hasOwn(all, param("tab")) ? param("tab") || firstTab : firstTab];
+  const overview = overviewTab();
+  /** @returns {Record<string, Tab>} */
+  const all = () => ({
+    "": overview,
+    hosts: hostsTab,
+    ...(has("read") && { findings: findingsTab }),
+    events: eventsTab,
+    details: detailsTab,
+  });
+  const current = () => all()[Object.hasOwn(all(), param("tab")) ? param("tab") || firstTab : firstTab];
   return {
     title: "Cluster",
     get every() {
       return current().every;
     },
     changedBy: (event) => Boolean(current().changedBy?.(event)),
-    load: (signal) => current().load(signal),
-    draw: (data) => [header(current()), tabLinks(all, current()), current().draw(data)],
+    async load(signal) {
+      await live.knowRights(signal);
+      const tab = current();
+      return { tab, data: await tab.load(signal) };
+    },
+    draw: ({ tab, data }) => [header(tab), tabLinks(all(), tab), tab.draw(data)],
   };
 }
 

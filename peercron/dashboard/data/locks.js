@@ -66,7 +66,13 @@ function held(lock, holder) {
     "div",
     { class: "row" },
     text,
-    button({ label: "Release…", scope: "data", class: "small quiet", onclick: () => release(lock, holder) }),
+    button({
+      label: "Release…",
+      scope: "data",
+      on: lock.namespace,
+      class: "small quiet",
+      onclick: () => release(lock, holder),
+    }),
   );
 }
 

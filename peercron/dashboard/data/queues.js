@@ -141,11 +141,12 @@ function queueActions(queue, items) {
       button({
         label: "Replay dead letters…",
         scope: "data",
+        on: origins,
         icon: "retry",
         onclick: () => replayDeadLetters(origins),
       }),
-    button({ label: "Purge…", scope: "data", disabled: !queue.items, onclick: () => purge(queue) }),
-    button({ label: "Put an item…", scope: "data", icon: "plus", onclick: () => put(key) }),
+    button({ label: "Purge…", scope: "data", on: key, disabled: !queue.items, onclick: () => purge(queue) }),
+    button({ label: "Put an item…", scope: "data", on: key, icon: "plus", onclick: () => put(key) }),
   ];
 }
 

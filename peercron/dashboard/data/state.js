@@ -4,6 +4,7 @@ import { href, param } from "../lib/address.js";
 import { exactJson, ifMatch, Problem, part, read, readText, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { has, ownNamespaces } from "../lib/rights.js";
 import { numberText, quoted, sizeText } from "../lib/text.js";
 import { inNotation } from "../lib/time.js";
 import { button } from "../parts/buttons.js";
@@ -22,7 +23,7 @@ const argumentOf = (namespace, key) =>
   quoted(namespace === "default" && !key.includes(":") ? key : `${namespace}:${key}`);
 /** @param {string} namespace */
 const newKeyButton = (namespace) =>
-  button({ label: "New key…", scope: "data", icon: "plus", onclick: () => edit(namespace) });
+  button({ label: "New key…", scope: "data", on: namespace, icon: "plus", onclick: () => edit(namespace) });
 
 /** @param {string} namespace empty: the list of namespaces */
 export const stateView = (namespace) => (namespace ? keysView(namespace) : namespacesView());
@@ -43,7 +44,9 @@ function namespacesView() {
       return sharedData(
         "state",
         "state list",
-        rows.length ? list : empty({ icon: "data", title: "No key is stored" }, newKeyButton("default")),
+        rows.length
+          ? list
+          : empty({ icon: "data", title: "No key is stored" }, newKeyButton(ownNamespaces("data")[0] ?? "default")),
       );
     },
   };
@@ -65,7 +68,13 @@ function keysView(namespace) {
     [
       "Actions",
       (entry) =>
-        button({ label: "Delete…", scope: "data", class: "small quiet", onclick: () => erase(namespace, entry) }),
+        button({
+          label: "Delete…",
+          scope: "data",
+          on: namespace,
+          class: "small quiet",
+          onclick: () => erase(namespace, entry),
+        }),
       "buttons",
     ],
   ];
@@ -109,7 +118,7 @@ async function open(namespace, key) {
     return toast(failureText(error), "bad");
   }
   if (entry?.key !== key) return toast(`${key} no longer exists`, "warn");
-  if (entry.base64 === undefined && live.may("data") && live.canWrite) return edit(namespace, entry);
+  if (entry.base64 === undefined && has("data", namespace) && live.canWrite) return edit(namespace, entry);
   const remark =
     entry.base64 !== undefined && h("p", { class: "muted" }, "The value is not JSON. It is shown as base64.");
   inform(key, remark, h("pre", { class: "value" }, entry.base64 ?? JSON.stringify(entry.value, null, 2)));

@@ -2,6 +2,7 @@
 
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { has, ownNamespaces } from "../lib/rights.js";
 import { readersZone } from "../lib/time.js";
 import { button } from "../parts/buttons.js";
 import { field, input, select, textarea, withValue } from "../parts/fields.js";
@@ -11,7 +12,8 @@ import { Controls } from "./controls.js";
 
 /**
  * @typedef {import("../lib/dom.js").Child} Child
- * @typedef {{channels: string[], calendars: string[], pools: string[]}} Names what exists in the cluster
+ * @typedef {{channels: string[], calendars: string[], pools: string[], workers: Map<string, string[]>}} Names
+ *   What exists in the cluster. `workers` has the groups of each namespace.
  * @typedef {[key: string, label: string, fresh?: unknown, dependent?: string[]]} Kind
  *   One of several keys that exclude each other, its first value, and the keys that go with it.
  */
@@ -40,6 +42,7 @@ const TASKS = [
 /** @type {[string, string][]} */
 const SOURCES = [
   ["text", "A text"],
+  ["secret", "A stored secret"],
   ["file", "A file"],
   ["env", "The node's variable"],
   ["credential", "A credential"],
@@ -75,7 +78,10 @@ export function form(draft, names) {
     { class: "pane", key: "form", "aria-label": "Definition", onsubmit: (event) => event.preventDefault() },
     group(
       "Job",
-      controls.text("Namespace", "namespace", { placeholder: "default", suggestions: knownNamespaces() }),
+      controls.text("Namespace", "namespace", {
+        placeholder: "default",
+        suggestions: has("jobs") ? knownNamespaces() : ownNamespaces("jobs"),
+      }),
       controls.text("Name", "name", { required: true }),
       controls.words("Tags", "tags"),
       controls.text("Description", "description", { width: "full", lines: true }),
@@ -84,7 +90,7 @@ export function form(draft, names) {
     group(
       "What",
       task(controls),
-      runsOn(controls),
+      runsOn(controls, names),
       draft.rows.env.map((_, index) => variable(draft, index)),
     ),
     group("If it fails", failures(controls)),
@@ -202,18 +208,19 @@ function task(controls) {
   }
 }
 
-/** @param {Controls} controls */
-function runsOn(controls) {
+/** A team can choose only the workers of its namespace. @param {Controls} controls @param {Names} names */
+function runsOn(controls, names) {
   const [mode, workers] = [controls.value("mode") ?? "single", controls.value("workers") ?? []];
-  const groups = new Set([...(live.status?.workers?.groups ?? []).map(({ name }) => name), workers.join()]);
-  if (controls.value("for_each")) return partsRunOn(controls, [...groups].filter(Boolean));
+  const own = names.workers.get(controls.value("namespace") ?? "default") ?? [];
+  const others = has("jobs") ? ["", ...(live.status?.workers?.groups ?? []).map(({ name }) => name)] : [];
+  // The empty name stands for the members.
+  const groups = new Set([...others, ...own, workers.join()]);
+  if (controls.value("for_each")) return partsRunOn(controls, [...groups]);
   /** @type {[string, string][]} */
-  const choices = [
-    ["single ", "Any one member"],
-    ["parallel ", "Every member"],
-  ];
-  for (const name of [...groups].filter(Boolean))
-    choices.push([`single ${name}`, `One worker of ${name}`], [`parallel ${name}`, `Every worker of ${name}`]);
+  const choices = [...groups].flatMap((name) => [
+    [`single ${name}`, name ? `One worker of ${name}` : "Any one member"],
+    [`parallel ${name}`, name ? `Every worker of ${name}` : "Every member"],
+  ]);
   const value = `${mode} ${workers.join()}`;
   if (!choices.some(([known]) => known === value)) choices.push([value, `In mode ${mode}`]);
   const oninput = withValue((chosen) => {
@@ -229,7 +236,7 @@ function runsOn(controls) {
 /** `for_each` sets the mode, so only the hosts can be chosen. @param {Controls} controls @param {string[]} groups */
 function partsRunOn(controls, groups) {
   /** @type {[string, string][]} */
-  const choices = ["", ...groups].map((name) => [name, name ? `Any worker of ${name}` : "Any member"]);
+  const choices = groups.map((name) => [name, name ? `Any worker of ${name}` : "Any member"]);
   const value = (controls.value("workers") ?? []).join();
   const oninput = withValue((chosen) => controls.draft.set({ workers: chosen ? chosen.split(",") : undefined }));
   return controls.labelled("Each part runs on", "workers", (props) => select(choices, { ...props, value, oninput }));
@@ -257,7 +264,7 @@ function variable(draft, index) {
     chosen ? set([name, chosen === "text" ? text : { [chosen]: text }]) : set(),
   );
   const changeText = withValue((typed) => set([name, source === "text" ? typed : { ...value, [source]: typed }]));
-  const label = { text: "Value", file: "Path" }[source] ?? "Name there";
+  const label = { text: "Value", file: "Path", secret: "Name of the secret" }[source] ?? "Name there";
   return h(
     "div",
     { class: "fields field full" },
@@ -266,7 +273,9 @@ function variable(draft, index) {
       input({ class: "mono", name: "variable", value: name, oninput: withValue((typed) => set([typed, value])) }),
       { width: "", error: draft.errorAt(`env.${name}`) },
     ),
-    field("Takes its value from", select(SOURCES, { value: source, oninput: changeSource }), { width: "" }),
+    field("Takes its value from", select(SOURCES, { name: "source", value: source, oninput: changeSource }), {
+      width: "",
+    }),
     field(label, textarea({ class: "mono", name: "value", value: text, oninput: changeText }), { width: "" }),
   );
 }

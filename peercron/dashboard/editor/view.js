@@ -3,6 +3,8 @@
 import { go, href, param } from "../lib/address.js";
 import { orProblem, read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { live } from "../lib/live.js";
+import { has, ownNamespaces, somewhere } from "../lib/rights.js";
 import { counted, splitKey } from "../lib/text.js";
 import { readersZone } from "../lib/time.js";
 import { button, segments } from "../parts/buttons.js";
@@ -40,17 +42,18 @@ export function newView() {
     timezone: readersZone(),
     shell: "echo hello from $PEERCRON_NODE",
   };
-  return editor(
-    "New job",
-    "",
-    async () => new Draft(withValueAt(definition, "namespace", param("namespace") || undefined), null),
-  );
+  return editor("New job", "", async (names) => {
+    const { workers } = await names;
+    const namespace = has("jobs", param("namespace")) ? param("namespace") : ownNamespaces("jobs")[0];
+    const group = workers.get(namespace || "default")?.[0];
+    return new Draft({ ...definition, ...(namespace && { namespace }), ...(group && { workers: [group] }) }, null);
+  });
 }
 
 /**
  * @param {string} title
  * @param {string} key the job that the user came from
- * @param {() => Promise<Draft>} begin
+ * @param {(names: Promise<Editing["names"]>) => Promise<Draft>} begin
  * @returns {import("../lib/live.js").View<Editing>}
  */
 function editor(title, key, begin) {
@@ -62,7 +65,8 @@ function editor(title, key, begin) {
     changedBy: ({ kind, name }) => kind === "job" && name === key,
     async load(signal) {
       if (!editing) {
-        const [draft, names] = await Promise.all([begin(), readNames()]);
+        const reading = readNames();
+        const [draft, names] = await Promise.all([begin(reading), reading]);
         editing ??= { draft, names };
       }
       await Promise.all([editing.draft.check(true), editing.draft.lookForChanges(signal)]);
@@ -103,11 +107,14 @@ function editor(title, key, begin) {
 
 /** Read the names that the form suggests. It works without them, too. */
 async function readNames() {
-  const lists = await Promise.all([read("/v1/channels"), read("/v1/calendars"), read("/v1/pools")].map(orProblem));
+  const reads = [read("/v1/channels"), read("/v1/calendars"), read("/v1/pools"), read("/v1/namespaces")];
+  const [lists] = await Promise.all([Promise.all(reads.map(orProblem)), live.knowRights()]);
   const [channels, calendars, pools] = ["channels", "calendars", "pools"].map((kind, index) =>
     (lists[index][kind] ?? []).map((/** @type {{name: string}} */ { name }) => name),
   );
-  return { channels, calendars, pools };
+  /** @type {{name: string, workers: string[]}[]} */
+  const namespaces = lists[3].namespaces ?? [];
+  return { channels, calendars, pools, workers: new Map(namespaces.map(({ name, workers }) => [name, workers])) };
 }
 
 /** @param {Draft} draft @param {string} notation */
@@ -135,7 +142,12 @@ function tomlPane(draft) {
 function footer(draft, back) {
   const { base, hasChanges, isSaving, planned } = draft;
   const isRefused = Boolean(
-    draft.theirs || planned?.taken || draft.repeatedNames.length || draft.problem?.errors.length,
+    draft.theirs ||
+      planned?.taken ||
+      draft.repeatedNames.length ||
+      draft.problem?.errors.length ||
+      draft.problem?.status === 403 ||
+      (planned && !has("jobs", planned.job)),
   );
   const isRenamed = base && planned && planned.job !== base.job.key;
   const label = !base ? "Create job" : isRenamed ? "Move or copy…" : `Save as revision ${base.job.revision_number + 1}`;
@@ -143,7 +155,7 @@ function footer(draft, back) {
     button({ label: hasChanges ? "Discard…" : "Back", scope: "read", onclick: () => go(back) }),
     button({
       label,
-      scope: "jobs",
+      ...somewhere("jobs"),
       class: "primary",
       disabled: isRefused || Boolean(base && !hasChanges),
       onclick: () => save(draft),

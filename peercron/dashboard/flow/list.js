@@ -7,6 +7,7 @@ import { go, href, hrefWith, param } from "../lib/address.js";
 import { query, read } from "../lib/api.js";
 import { h, svg } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { toRunFlow } from "../lib/rights.js";
 import { capitalized, counted, names, quoted, short } from "../lib/text.js";
 import { duration, now, roughDuration, toMs } from "../lib/time.js";
 import { button, linkButton, segments } from "../parts/buttons.js";
@@ -187,12 +188,12 @@ function actions(flow, hasJob) {
   return [
     flow.state === "failed" &&
       flow.retry.length > 0 &&
-      button({ label: "Retry…", scope: "run", class: "small", props, onclick: () => retryFlow(flow.id) }),
+      button({ label: "Retry…", ...toRunFlow(flow), class: "small", props, onclick: () => retryFlow(flow.id) }),
     menuButton(
       `More for ${short(flow.job)}`,
       [
-        !flow.finished_at && { label: "Cancel…", scope: "run", onclick: () => cancelFlow(flow) },
-        hasJob && { label: "Backfill…", scope: "run", onclick: () => backfill(flow.job) },
+        !flow.finished_at && { label: "Cancel…", ...toRunFlow(flow), onclick: () => cancelFlow(flow) },
+        hasJob && { label: "Backfill…", scope: "run", on: flow.job, onclick: () => backfill(flow.job) },
         hasJob && { label: "Open the first job", scope: "read", onclick: () => go(href("job", flow.job)) },
         { label: "All flows of this chain", scope: "read", onclick: () => go(href("flows", "", { job: flow.job })) },
         copyCommand(`flow show ${quoted(flow.id)}`),

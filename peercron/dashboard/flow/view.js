@@ -7,6 +7,7 @@ import { go, href, hrefWith, param } from "../lib/address.js";
 import { orProblem, Problem, part, query, read } from "../lib/api.js";
 import { h, memo } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { toRunFlow } from "../lib/rights.js";
 import { briefJson, counted, names, quoted, short } from "../lib/text.js";
 import { duration, MINUTE, now, roughDuration, SECOND, toMs } from "../lib/time.js";
 import { Log } from "../log/log.js";
@@ -225,12 +226,12 @@ function header({ flow, comparison, step, job }) {
     title: nameText(flow.job),
     beside: [badge(flow.state, outcomeOf(flow)), muted(about)],
     actions: [
-      job && button({ label: "Backfill…", scope: "run", onclick: () => backfill(flow.job) }),
-      !flow.finished_at && button({ label: "Cancel…", scope: "run", onclick: () => cancelFlow(flow) }),
+      job && button({ label: "Backfill…", scope: "run", on: flow.job, onclick: () => backfill(flow.job) }),
+      !flow.finished_at && button({ label: "Cancel…", ...toRunFlow(flow), onclick: () => cancelFlow(flow) }),
       (flow.finished_at || flow.retry.length > 0) &&
         button({
           label: "Retry from step…",
-          scope: "run",
+          ...toRunFlow(flow),
           icon: "retry",
           class: "primary",
           onclick: () => retryFlow(flow.id, flow.finished_at ? from : ""),

@@ -5,6 +5,7 @@ import { endSilence, silence } from "../actions/silence.js";
 import { href, hrefWith, param } from "../lib/address.js";
 import { read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { toSilence } from "../lib/rights.js";
 import { numberText, short } from "../lib/text.js";
 import { SECOND } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
@@ -79,7 +80,7 @@ function actions({ subject, run, repair }) {
   return [
     run && linkButton("Log", href("run", run), look("Log of")),
     repairButton(repair, { class: "small", of: subject }),
-    button({ label: "Silence…", scope: "jobs", onclick: () => silence([subject]), ...look("Silence…") }),
+    button({ label: "Silence…", ...toSilence([subject]), onclick: () => silence([subject]), ...look("Silence…") }),
   ];
 }
 
@@ -87,7 +88,7 @@ function actions({ subject, run, repair }) {
 function silencesCard(silences) {
   /** @param {Api.SilenceView} row */
   const end = ({ pattern }) =>
-    button({ label: "End", scope: "jobs", class: "small", onclick: () => endSilence([pattern]) });
+    button({ label: "End", ...toSilence([pattern]), class: "small", onclick: () => endSilence([pattern]) });
   return card(
     { title: "Silences", note: silences.length },
     table({

@@ -6,6 +6,7 @@ import { silence } from "../actions/silence.js";
 import { href, hrefWith, param } from "../lib/address.js";
 import { h, memo } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { may, rightsStamp, toSilence } from "../lib/rights.js";
 import { capitalized, counted, numberText, short, splitKey } from "../lib/text.js";
 import { now, roughDuration, toMs } from "../lib/time.js";
 import { button, linkButton } from "../parts/buttons.js";
@@ -104,22 +105,32 @@ function logLink({ key, run, attempts, outcome }, look) {
 /** @param {Group} problem */
 const changeLink = ({ change }) => change && linkButton("See change", href("job", change.job, { tab: "revisions" }));
 
-/** @param {Group} problem @param {() => Promise<string[] | undefined>} subjects */
-function silenceButton({ kind, flow, silenced_until, recovered }, subjects) {
+/**
+ * @param {Group} problem
+ * @param {string[]} known the subjects that the problem lists
+ * @param {() => Promise<string[] | undefined>} [subjects] reads all of them
+ */
+function silenceButton({ kind, flow, silenced_until, recovered }, known, subjects = async () => known) {
   async function onclick() {
     const keys = await subjects();
     // The job that begins a flow has an alert of its own.
     if (keys) await silence([...new Set([...keys, ...(flow ? [flow.job] : [])])]);
   }
   if (silenced_until || recovered || kind === "history" || kind === "time_ahead") return null;
-  return button({ label: "Silence…", scope: "jobs", icon: "mute", class: "square", onclick });
+  return button({
+    label: "Silence…",
+    ...toSilence([...known, ...(flow ? [flow.job] : [])]),
+    icon: "mute",
+    class: "square",
+    onclick,
+  });
 }
 
 /** @param {Group} problem */
 function singleActions(problem) {
   const { kind, subject, jobs, repair } = problem;
   const job = jobs.at(0);
-  const mute = silenceButton(problem, async () => [subject]);
+  const mute = silenceButton(problem, [subject]);
   if (!job?.run || ["flow_late", "no_success", "stalled"].includes(kind)) {
     const target = repair ? pageOfRepair(repair) : pageOf(kind, subject);
     const open = linkButton("Open", target, { props: { "aria-label": `Open ${short(subject)}` } });
@@ -131,24 +142,31 @@ function singleActions(problem) {
     logLink(job),
     repairButton(problem.change?.repair),
     repairButton(repair),
-    isLive && button({ label: "Cancel…", scope: "run", onclick: () => cancelRun(runOf(job)) }),
+    isLive && button({ label: "Cancel…", scope: "run", on: job.key, onclick: () => cancelRun(runOf(job)) }),
     mute,
   ];
 }
 
 /** @param {Group} problem @param {AllJobs} allJobs */
 function groupActions(problem, allJobs) {
-  const keys = async () =>
-    problem.kind === "disconnected" ? [problem.subject] : (await allJobs(problem))?.map(({ key }) => key);
-  return [changeLink(problem), repairAllButton(problem, () => allJobs(problem)), silenceButton(problem, keys)];
+  /** @param {Api.AffectedJob[]} jobs */
+  const own = (jobs) => jobs.map(({ key }) => key).filter((key) => may(toSilence([key])));
+  const mute =
+    problem.kind === "disconnected"
+      ? silenceButton(problem, [problem.subject])
+      : own(problem.jobs).length > 0 &&
+        silenceButton(problem, own(problem.jobs), () => allJobs(problem).then((jobs) => jobs && own(jobs)));
+  return [changeLink(problem), repairAllButton(problem, () => allJobs(problem)), mute];
 }
 
 /** @param {Group} problem */
 function affectedJobs(problem) {
   const isShared = problem.jobs.every(({ repair }) => repair?.command === problem.repair?.command);
   const shared = isShared ? problem.repair?.command : undefined;
-  const around = [shared, live.canWrite, live.status?.scopes, new Date(now()).getDate()];
-  const rows = problem.jobs.map((job) => memo(job.key, JSON.stringify([job, around]), () => affectedJob(job, shared)));
+  const around = [shared, live.canWrite, new Date(now()).getDate()];
+  const rows = problem.jobs.map((job) =>
+    memo(job.key, JSON.stringify([job, around, rightsStamp(job.key)]), () => affectedJob(job, shared)),
+  );
   const left = problem.job_count - rows.length;
   const link = h("a", { class: "link", href: hrefWith({ open: problem.id }) }, "Show all");
   const more = h("p", { class: "small muted" }, `and ${numberText(left)} more `, param("open") !== problem.id && link);

@@ -5,6 +5,7 @@ import { address, href, hrefWith, param } from "../lib/address.js";
 import { orProblem, query, read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { somewhere } from "../lib/rights.js";
 import { counted, numberText } from "../lib/text.js";
 import { DAY, HOUR, MINUTE, now, SECOND } from "../lib/time.js";
 import { health, noteVerdict } from "../parts/alarms.js";
@@ -200,7 +201,7 @@ function noProblems(found) {
     !hasRuns &&
       (knownNamespaces().length
         ? linkButton("Show the jobs", href("jobs"))
-        : linkButton("Create a job", href("new"), { scope: "jobs" })),
+        : linkButton("Create a job", href("new"), somewhere("jobs"))),
   );
 }
 

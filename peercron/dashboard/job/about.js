@@ -45,17 +45,24 @@ function actions({ key, paused, application }, command) {
   const remove = async () => (await deleteJobs([key])) && go(href("jobs"));
   return [
     paused
-      ? button({ label: "Resume", scope: "run", icon: "play", onclick: () => resumeJobs([key]) })
-      : button({ label: "Pause…", scope: "run", icon: "pause", class: "plain", onclick: () => pauseJobs([key]) }),
-    linkButton("Edit", href("edit", key), { scope: "jobs", icon: "edit", class: "plain" }),
+      ? button({ label: "Resume", scope: "run", on: key, icon: "play", onclick: () => resumeJobs([key]) })
+      : button({
+          label: "Pause…",
+          scope: "run",
+          on: key,
+          icon: "pause",
+          class: "plain",
+          onclick: () => pauseJobs([key]),
+        }),
+    linkButton("Edit", href("edit", key), { scope: "jobs", on: key, icon: "edit", class: "plain" }),
     !application &&
-      button({ label: "Run now…", scope: "run", icon: "play", class: "primary", onclick: () => runJob(key) }),
+      button({ label: "Run now…", scope: "run", on: key, icon: "play", class: "primary", onclick: () => runJob(key) }),
     menuButton("Clone, backfill, delete", [
-      !application && { label: "Clone", scope: "jobs", onclick: () => go(href("clone", key)) },
-      !application && { label: "Backfill…", scope: "run", onclick: () => backfill(key) },
-      { label: "Silence…", scope: "jobs", onclick: () => silence([key]) },
+      !application && { label: "Clone", scope: "jobs", on: key, onclick: () => go(href("clone", key)) },
+      !application && { label: "Backfill…", scope: "run", on: key, onclick: () => backfill(key) },
+      { label: "Silence…", scope: "run", on: key, onclick: () => silence([key]) },
       copyCommand(command),
-      { label: "Delete…", scope: "jobs", danger: true, onclick: remove },
+      { label: "Delete…", scope: "jobs", on: key, danger: true, onclick: remove },
     ]),
   ];
 }
@@ -69,12 +76,13 @@ export function notices(job, { summary, alerts }) {
         muted("Silenced until ", time(silenced.until)),
         button({
           label: "End the silence",
-          scope: "jobs",
+          scope: "run",
+          on: job.key,
           class: "small",
           onclick: () => endSilence([silenced.pattern]),
         }),
       ]
-    : button({ label: "Silence…", scope: "jobs", class: "small", onclick: () => silence([job.key]) });
+    : button({ label: "Silence…", scope: "run", on: job.key, class: "small", onclick: () => silence([job.key]) });
   /** @type {(tone: string, title: import("../lib/dom.js").Child, line: string, run: string, repair?: Api.RepairView) => HTMLElement} */
   const trouble = (tone, title, line, run, repair) =>
     h(

@@ -28,7 +28,7 @@ export function backfillsCard(result, onlyLive) {
     );
   /** @param {Api.BackfillView} row */
   const cancel = (row) =>
-    !row.finished_at && button({ label: "Cancel…", scope: "run", onclick: () => cancelBackfill(row) });
+    !row.finished_at && button({ label: "Cancel…", scope: "run", on: row.job, onclick: () => cancelBackfill(row) });
   return card(
     { title: "Backfills" },
     table({

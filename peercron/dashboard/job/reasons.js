@@ -3,6 +3,8 @@
 import { href } from "../lib/address.js";
 import { part, read } from "../lib/api.js";
 import { draw, h } from "../lib/dom.js";
+import { live } from "../lib/live.js";
+import { has } from "../lib/rights.js";
 import { capitalized, counted, short, splitKey } from "../lib/text.js";
 import { fieldValue, now, relative, toMs } from "../lib/time.js";
 import { inform } from "../parts/dialog.js";
@@ -27,9 +29,10 @@ const OUTCOME = /^(the [\w ]+ was )?[\d-]+ [\d:]+: /;
 /** @param {Api.JobView} job @param {AbortSignal} signal @returns {Promise<Reasons>} */
 export async function readReasons(job, signal) {
   const { namespace, name } = splitKey(lockKey(job));
+  if (job.lock) await live.knowRights(signal);
   const [explanation, lock] = await Promise.all([
     read(`/v1/jobs/${part(job.key)}/explain`, signal),
-    job.lock && !job.lock_per && read(`/v1/locks/${part(namespace)}/${part(name)}`, signal),
+    job.lock && !job.lock_per && has("read", namespace) && read(`/v1/locks/${part(namespace)}/${part(name)}`, signal),
   ]);
   return { explanation, lock };
 }

@@ -36,6 +36,7 @@ function item(job, revision, isBrief) {
   const restoring = button({
     label: "Restore…",
     scope: "jobs",
+    on: job.key,
     class: "small",
     props,
     onclick: () => restoreRevision(job, number),

@@ -5,7 +5,7 @@ import { deleteJobs, pauseJobs, resumeJobs, runJob } from "../actions/jobs.js";
 import { silence } from "../actions/silence.js";
 import { go, href } from "../lib/address.js";
 import { h, memo } from "../lib/dom.js";
-import { live } from "../lib/live.js";
+import { rightsStamp } from "../lib/rights.js";
 import { capitalized, names, short, splitKey } from "../lib/text.js";
 import { MINUTE, moment, now, readersZone, roughDuration, SECOND, toMs, zoneName } from "../lib/time.js";
 import { spark } from "../parts/charts.js";
@@ -23,7 +23,7 @@ export function jobRow(job, selection, withNamespace) {
   const isSelected = selection.has(job);
   // Times are named relative to the day, and the duration of a live run grows.
   const clock = Math.floor(now() / (job.running ? SECOND : MINUTE));
-  const stamp = JSON.stringify([job, isSelected, withNamespace, clock, live.status?.scopes]);
+  const stamp = JSON.stringify([job, isSelected, withNamespace, clock, rightsStamp(job.key)]);
   return memo(job.uid, stamp, () => {
     const { key, condition, description, task } = job;
     const box = { type: "checkbox", "aria-label": `Select ${short(key)}`, checked: isSelected };
@@ -111,16 +111,17 @@ function menu({ key, paused, application, schedule, every }) {
   return menuButton(
     `Actions for ${short(key)}`,
     [
-      isOwn && { label: "Run…", scope: "run", onclick: () => runJob(key) },
+      isOwn && { label: "Run…", scope: "run", on: key, onclick: () => runJob(key) },
       paused
-        ? { label: "Resume", scope: "run", onclick: () => resumeJobs([key]) }
-        : { label: "Pause…", scope: "run", onclick: () => pauseJobs([key]) },
-      { label: "Silence…", scope: "jobs", onclick: () => silence([key]) },
-      isOwn && { label: "Edit", scope: "jobs", onclick: () => go(href("edit", key)) },
-      isOwn && { label: "Clone", scope: "jobs", onclick: () => go(href("clone", key)) },
-      isOwn && Boolean(schedule ?? every) && { label: "Backfill…", scope: "run", onclick: () => backfill(key) },
+        ? { label: "Resume", scope: "run", on: key, onclick: () => resumeJobs([key]) }
+        : { label: "Pause…", scope: "run", on: key, onclick: () => pauseJobs([key]) },
+      { label: "Silence…", scope: "run", on: key, onclick: () => silence([key]) },
+      isOwn && { label: "Edit", scope: "jobs", on: key, onclick: () => go(href("edit", key)) },
+      isOwn && { label: "Clone", scope: "jobs", on: key, onclick: () => go(href("clone", key)) },
+      isOwn &&
+        Boolean(schedule ?? every) && { label: "Backfill…", scope: "run", on: key, onclick: () => backfill(key) },
       copyCommand(`job show ${names(key)}`),
-      { label: "Delete…", scope: "jobs", danger: true, onclick: () => deleteJobs([key]) },
+      { label: "Delete…", scope: "jobs", on: key, danger: true, onclick: () => deleteJobs([key]) },
     ],
     { class: "square quiet small" },
   );

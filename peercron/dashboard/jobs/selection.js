@@ -53,6 +53,7 @@ export class Selection {
     const action = (label, scope, work, chosen = jobs) => ({
       label,
       scope,
+      on: chosen.map(({ key }) => key),
       class: "small",
       onclick: async () => (await work(chosen.map(({ key }) => key))) && this.clear(),
     });
@@ -77,7 +78,7 @@ export class Selection {
       runnable.length > 0 && button(action("Run…", "run", runJobs, runnable)),
       unpaused.length > 0 && button(action("Pause…", "run", pauseJobs, unpaused)),
       unpaused.length < jobs.length && button(resume),
-      button(action("Silence…", "jobs", silence)),
+      button(action("Silence…", "run", silence)),
       menuButton("More actions", [{ ...action("Delete…", "jobs", deleteJobs), danger: true }], {
         class: "square small",
       }),

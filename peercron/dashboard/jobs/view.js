@@ -4,6 +4,7 @@ import { href, param } from "../lib/address.js";
 import { query, read, readText } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { somewhere } from "../lib/rights.js";
 import { capitalized, counted, numberText, quoted } from "../lib/text.js";
 import { SECOND } from "../lib/time.js";
 import { button, linkButton, segments } from "../parts/buttons.js";
@@ -130,7 +131,7 @@ function header({ total, matched }) {
     crumbs: namespace ? [["Jobs", href("jobs")], [namespace]] : undefined,
     actions: [
       total > 0 && button({ label: "Export", scope: "read", icon: "save", onclick: save }),
-      linkButton("New job", href("new", "", { namespace }), { scope: "jobs", icon: "plus", class: "primary" }),
+      linkButton("New job", href("new", "", { namespace }), { ...somewhere("jobs"), icon: "plus", class: "primary" }),
     ],
   });
 }
@@ -160,7 +161,7 @@ function nothing({ total }) {
     const text = "Create one here, or apply a file with peercron apply.";
     return empty(
       { icon: "jobs", title: "There are no jobs yet", text },
-      linkButton("Create a job", href("new"), { scope: "jobs" }),
+      linkButton("Create a job", href("new"), somewhere("jobs")),
     );
   }
   const { q, namespace, condition } = choices().filter;

@@ -28,7 +28,7 @@ export class EventStream {
       const error = await this.#receive(signal).catch((error) => error);
       if (signal.aborted) return;
       this.isConnected = false;
-      if (error instanceof Problem && [401, 403].includes(error.status)) return;
+      if (error instanceof Problem && error.status === 401) return;
       if (error instanceof Problem && error.code === "compacted") [this.events, this.#position] = [[], ""];
       this.onBreak();
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));

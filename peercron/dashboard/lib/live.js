@@ -82,9 +82,9 @@ class Live {
     return !this.problem && Boolean(this.status?.leader);
   }
 
-  /** Return whether the access token has a scope. @param {Api.Scope} scope */
-  may(scope) {
-    return scope === "read" || Boolean(this.status?.scopes?.includes(scope));
+  /** Wait until the reader's rights are known. Throws Problem. @param {AbortSignal} [signal] */
+  async knowRights(signal) {
+    this.status ??= await read("/v1/status", signal);
   }
 
   start() {

@@ -1,7 +1,8 @@
-// Buttons. Each declares the scope that its action needs, and is absent if the access token lacks it.
+// Buttons. Each declares the scope that its action needs, and is absent if the reader lacks it there.
 
 import { classes, h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { may } from "../lib/rights.js";
 import { icon } from "./status.js";
 
 /**
@@ -13,6 +14,7 @@ import { icon } from "./status.js";
  * @typedef {object} Action
  * @property {string} label ends in "…" if the action asks first
  * @property {Api.Scope} scope "read" for an action that changes nothing
+ * @property {import("../lib/rights.js").Objects} [on] what it changes; default: the whole cluster
  * @property {(event: MouseEvent) => unknown} onclick
  * @property {boolean} [disabled]
  */
@@ -29,7 +31,7 @@ export const isDisabled = ({ scope, disabled }) => Boolean(disabled) || (scope !
 
 /** @param {Action & Look} action */
 export function button(action) {
-  if (!live.may(action.scope)) return null;
+  if (!may(action)) return null;
   const { props, content } = dressed(action.label, action);
   const behaviour = { type: "button", onclick: action.onclick, disabled: isDisabled(action) };
   return h("button", { ...behaviour, "data-scope": action.scope, ...props }, content);
@@ -39,11 +41,11 @@ export function button(action) {
  * Draw a link that looks like a button.
  * @param {string} label
  * @param {string} target
- * @param {Look & {scope?: Api.Scope}} [look] `scope`: what the page behind the link is for
+ * @param {Look & Partial<import("../lib/rights.js").Need>} [look] `scope`: what the page behind the link is for
  */
 export function linkButton(label, target, look = {}) {
   const { props, content } = dressed(label, look);
-  return live.may(look.scope ?? "read") ? h("a", { href: target, ...props }, content) : null;
+  return may({ scope: "read", ...look }) ? h("a", { href: target, ...props }, content) : null;
 }
 
 /**

@@ -1,7 +1,7 @@
 // The ⋯ menu. It lies outside the view, so that a refresh does not close it.
 
 import { classes, h } from "../lib/dom.js";
-import { live } from "../lib/live.js";
+import { may } from "../lib/rights.js";
 import { button, isDisabled } from "./buttons.js";
 import { copy } from "./transfer.js";
 
@@ -16,7 +16,7 @@ const MARGIN = 4;
  * @param {import("./buttons.js").Look} [look]
  */
 export function menuButton(label, items, look = {}) {
-  const allowed = items.flatMap((item) => (item && live.may(item.scope) ? [item] : []));
+  const allowed = items.flatMap((item) => (item && may(item) ? [item] : []));
   if (!allowed.length) return null;
   /** @param {MouseEvent} event */
   const onclick = (event) => open(/** @type {HTMLElement} */ (event.currentTarget), label, allowed);

@@ -6,6 +6,7 @@ import { go, href } from "../lib/address.js";
 import { orProblem, Problem, query, read } from "../lib/api.js";
 import { draw, h } from "../lib/dom.js";
 import { live } from "../lib/live.js";
+import { may, somewhere } from "../lib/rights.js";
 import { capitalized, short } from "../lib/text.js";
 import { button } from "./buttons.js";
 import { openDialog } from "./dialog.js";
@@ -158,14 +159,14 @@ function pages(text) {
 function commands(text, job) {
   /** @type {(scope: Api.Scope, name: string, label: string, choose: () => unknown) => Entry | false} */
   const command = (scope, name, label, choose) =>
-    live.may(scope) &&
+    may(scope === "jobs" ? somewhere(scope) : { scope, on: job?.key }) &&
     (scope === "read" || live.canWrite) && { group: "Commands", content: [icon(name), h("span", {}, label)], choose };
   return [
     RUN_ID.test(text) && command("read", "runs", `Open run ${text}`, () => go(href("run", text))),
     job && !job.application && command("run", "play", `Run ${short(job.key)}…`, () => runJob(job.key)),
     job?.paused === false && command("run", "pause", `Pause ${short(job.key)}…`, () => pauseJobs([job.key])),
     job?.paused && command("run", "play", `Resume ${short(job.key)}`, () => resumeJobs([job.key])),
-    job && command("jobs", "mute", `Silence ${short(job.key)}…`, () => silence([job.key])),
+    job && command("run", "mute", `Silence ${short(job.key)}…`, () => silence([job.key])),
     "new job".includes(text.toLowerCase()) && command("jobs", "plus", "New job", () => go(href("new"))),
     text && command("read", "log", `Find “${text}” in all logs`, () => go(href("logs", "", { q: text }))),
   ].filter((entry) => typeof entry === "object");

@@ -31,8 +31,11 @@ export function skeleton() {
   return h("div", { class: "body stack", role: "status", "aria-busy": true, "aria-label": "Loading" }, lines);
 }
 
+/** @type {Record<number, string>} */
+const FAILURES = { 403: "You have no access to this", 404: "This does not exist" };
+
 /** @param {Problem} problem */
-export function failure(problem, title = problem.status === 404 ? "This does not exist" : "This could not be loaded") {
+export function failure(problem, title = FAILURES[problem.status] ?? "This could not be loaded") {
   const again = button({ label: "Try again", scope: "read", onclick: () => live.refresh(), icon: "retry" });
   return empty({ icon: "warn", title, text: capitalized(problem.message) }, again);
 }

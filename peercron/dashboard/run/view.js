@@ -7,6 +7,7 @@ import { silence } from "../actions/silence.js";
 import { go, href } from "../lib/address.js";
 import { part, read } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { toRunFlow } from "../lib/rights.js";
 import { capitalized, counted, quoted, short, sizeText } from "../lib/text.js";
 import { now, toMs } from "../lib/time.js";
 import { Log } from "../log/log.js";
@@ -86,7 +87,10 @@ const flowAddress = (run) => href("flow", run.flow, { step: run.job });
 /** @param {RunData} data */
 function silenceButton({ run, job }) {
   const isWanted = job && lookOf(run.state).tone === "bad";
-  return isWanted && button({ label: "Silence…", scope: "jobs", onclick: () => silence([run.job]), icon: "mute" });
+  return (
+    isWanted &&
+    button({ label: "Silence…", scope: "run", on: run.job, onclick: () => silence([run.job]), icon: "mute" })
+  );
 }
 
 /** Return the disconnected attempts of the run and of its listed shards. @param {RunData} data */
@@ -102,6 +106,7 @@ function mainButton({ run, job, flow }) {
     return button({
       label: "Cancel run…",
       scope: "run",
+      on: run.job,
       onclick: () => cancelRun(run),
       disabled: run.cancel_requested,
     });
@@ -110,9 +115,14 @@ function mainButton({ run, job, flow }) {
   if (run.parent) return linkButton(run.element === undefined ? "All shards" : "All parts", href("run", run.parent));
   const look = { icon: "retry", class: lookOf(run.state).tone === "bad" ? "primary" : "" };
   if (flow && !["retry_failed_parts", "replay_queue"].includes(run.repair?.kind ?? ""))
-    return button({ label: "Retry from step…", scope: "run", onclick: () => retryFlow(flow.id, run.job), ...look });
+    return button({
+      label: "Retry from step…",
+      ...toRunFlow(flow),
+      onclick: () => retryFlow(flow.id, run.job),
+      ...look,
+    });
   if (run.repair || run.queue) return repairButton(run.repair, look); // a queue delivers its items again by itself
-  return button({ label: "Run again…", scope: "run", onclick: () => runAgain(run), ...look });
+  return button({ label: "Run again…", scope: "run", on: run.job, onclick: () => runAgain(run), ...look });
 }
 
 /** On a phone, one menu stands for the pane of details and for the buttons of the log. */

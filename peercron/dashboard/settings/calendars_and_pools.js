@@ -2,6 +2,7 @@
 
 import { Problem, part, read, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { ownNamespaces, somewhere, toChangeNamed } from "../lib/rights.js";
 import { numberText } from "../lib/text.js";
 import { ask } from "../parts/dialog.js";
 import { field, input, textarea } from "../parts/fields.js";
@@ -26,8 +27,10 @@ const CALENDAR_COLUMNS = [
   [
     "Actions",
     (calendar) => [
-      smallButton("Edit…", "jobs", () => editCalendar(calendar)),
-      smallButton("Delete…", "jobs", () => deleteNamed("calendar", calendar.name, "Its days cannot be brought back.")),
+      smallButton("Edit…", toChangeNamed(calendar.name), () => editCalendar(calendar)),
+      smallButton("Delete…", toChangeNamed(calendar.name), () =>
+        deleteNamed("calendar", calendar.name, "Its days cannot be brought back."),
+      ),
     ],
     "buttons",
   ],
@@ -42,8 +45,10 @@ const POOL_COLUMNS = [
   [
     "Actions",
     (pool) => [
-      smallButton("Edit…", "jobs", () => editPool(pool)),
-      smallButton("Delete…", "jobs", () => deleteNamed("pool", pool.name, "Its limit no longer exists.")),
+      smallButton("Edit…", toChangeNamed(pool.name), () => editPool(pool)),
+      smallButton("Delete…", toChangeNamed(pool.name), () =>
+        deleteNamed("pool", pool.name, "Its limit no longer exists."),
+      ),
     ],
     "buttons",
   ],
@@ -68,7 +73,10 @@ export function calendarsView() {
       return settings(
         "calendars",
         "calendar list",
-        card({ title: "Calendars", end: smallButton("New calendar…", "jobs", () => editCalendar(), "") }, list),
+        card(
+          { title: "Calendars", end: smallButton("New calendar…", somewhere("jobs"), () => editCalendar(), "") },
+          list,
+        ),
       );
     },
   };
@@ -92,10 +100,16 @@ export function poolsView() {
       return settings(
         "pools",
         "pool list",
-        card({ title: "Pools", end: smallButton("New pool…", "jobs", () => editPool(), "") }, list),
+        card({ title: "Pools", end: smallButton("New pool…", somewhere("jobs"), () => editPool(), "") }, list),
       );
     },
   };
+}
+
+function nameField() {
+  const [own] = ownNamespaces("jobs");
+  const hint = own && "It begins with your namespace and a dot.";
+  return field("Name", input({ name: "name", required: true, value: own && `${own}.` }), { hint });
 }
 
 /** @param {Api.Calendar} [calendar] default: a new one */
@@ -105,7 +119,7 @@ function editCalendar(calendar) {
   return ask({
     title: calendar ? `Edit the calendar ${calendar.name}` : "New calendar",
     content: [
-      !calendar && field("Name", input({ name: "name", required: true })),
+      !calendar && nameField(),
       field("Days", textarea({ class: "mono", name: "days", value: before }), { hint }),
     ],
     verb: "Save",
@@ -131,7 +145,7 @@ function editPool(pool) {
   return ask({
     title: pool ? `Edit the pool ${pool.name}` : "New pool",
     content: [
-      !pool && field("Name", input({ name: "name", required: true })),
+      !pool && nameField(),
       field("Concurrent runs", size, { hint: "With 0, no run of the pool starts." }),
       field("Rate", input({ name: "rate", placeholder: "None", value: pool?.rate }), {
         hint: "Most starts in any period, like 14/s or 100/15m.",

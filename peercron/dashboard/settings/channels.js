@@ -2,6 +2,7 @@
 
 import { Problem, part, read, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { has } from "../lib/rights.js";
 import { counted } from "../lib/text.js";
 import { ask } from "../parts/dialog.js";
 import { field, input, select } from "../parts/fields.js";
@@ -26,7 +27,7 @@ export function channelsView() {
       const none = empty({
         icon: "mute",
         title: "Nobody gets alerts",
-        text: "Create a channel, and name it under Notify in a job.",
+        text: `${has("admin") ? "Create" : "Ask an administrator for"} a channel, and name it under Notify in a job.`,
       });
       const end = smallButton("New channel…", "admin", create, "");
       return settings(

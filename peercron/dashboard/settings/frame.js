@@ -41,11 +41,11 @@ export function settings(current, command, ...content) {
 /**
  * Draw a small button of a row or a card.
  * @param {string} label
- * @param {Api.Scope} scope
+ * @param {Api.Scope | import("../lib/rights.js").Need} need a scope alone is needed in the whole cluster
  * @param {() => unknown} onclick
  */
-export const smallButton = (label, scope, onclick, look = "quiet") =>
-  button({ label, scope, onclick, class: `small ${look}` });
+export const smallButton = (label, need, onclick, look = "quiet") =>
+  button({ label, ...(typeof need === "string" ? { scope: need } : need), onclick, class: `small ${look}` });
 
 /**
  * Ask for the name, and delete a channel, a calendar or a pool.

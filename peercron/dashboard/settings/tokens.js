@@ -1,8 +1,11 @@
 // Access tokens, and who changed what.
 
+import { token } from "../lib/access_token.js";
 import { part, read, write } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { newestEvents } from "../lib/event_stream.js";
+import { live } from "../lib/live.js";
+import { has } from "../lib/rights.js";
 import { capitalized, quoted } from "../lib/text.js";
 import { ask, inform } from "../parts/dialog.js";
 import { checkbox, field, input } from "../parts/fields.js";
@@ -15,7 +18,7 @@ import { settings, smallButton } from "./frame.js";
 
 const SCOPES = {
   read: "read everything",
-  run: "run, cancel and pause jobs",
+  run: "run, cancel, pause and silence jobs",
   data: "use locks, queues and state",
   jobs: "define jobs, which can run any command",
   admin: "everything",
@@ -23,7 +26,7 @@ const SCOPES = {
 
 /** @type {import("../parts/table.js").Column<Api.TokenView>[]} */
 const TOKEN_COLUMNS = [
-  ["Token", ({ name }) => h("b", {}, name)],
+  ["Token", ({ name, user }) => (user ? dotted(h("b", {}, user), muted("personal")) : h("b", {}, name))],
   [
     "Scopes",
     ({ scopes, group, namespace }) =>
@@ -46,14 +49,19 @@ const CHANGE_COLUMNS = [
   ["Object", ({ name }) => name || muted("–")],
 ];
 
-/** @returns {import("../lib/live.js").View<[Api.TokenList, Api.EventView[]]>} */
+/** @returns {import("../lib/live.js").View<[Api.TokenList | false, Api.EventView[]]>} */
 export function tokensView() {
   return {
     title: "Tokens",
     every: 60000,
     changedBy: ({ kind }) => kind === "token" || kind === "audit",
-    load: (signal) => Promise.all([read("/v1/tokens", signal), newestEvents("audit", signal)]),
-    draw([{ tokens }, changes]) {
+    async load(signal) {
+      await live.knowRights(signal);
+      return Promise.all([has("read") && read("/v1/tokens", signal), newestEvents("audit", signal)]);
+    },
+    draw([all, changes]) {
+      const tokens = all ? all.tokens : [];
+      const isOpen = all && !tokens.length;
       // The first token is made on the command line: it locks out everybody who lacks it.
       const text = [
         "Anyone who reaches a node can run commands on all nodes. Create the first token with ",
@@ -69,20 +77,64 @@ export function tokensView() {
       });
       const unknown = {
         title: "No change is on record",
-        text: "Without tokens, the cluster only knows which runs and webhooks made changes.",
+        text: isOpen && "Without tokens, the cluster only knows which runs and webhooks made changes.",
       };
       const end = tokens.length > 0 && smallButton("New token…", "admin", create, "");
       return settings(
         "access",
-        "token list",
-        card(
-          { title: "Access tokens", end },
-          tokens.length ? list : empty({ icon: "warn", title: "No token is required", text }),
-        ),
+        all ? "token list" : "events --kind audit",
+        !isOpen && ownCard(),
+        all &&
+          card(
+            { title: "Access tokens", end },
+            tokens.length ? list : empty({ icon: "warn", title: "No token is required", text }),
+          ),
         card({ title: "Who changed what", note: "the newest first" }, changes.length ? audit : empty(unknown)),
       );
     },
   };
+}
+
+/** Draw who the reader is and what they may do. A person who has signed in at a proxy can get a token here. */
+function ownCard() {
+  const { caller, scopes = [], namespace_scopes = {} } = live.status ?? {};
+  const isSignedIn = caller?.startsWith("user ") && !token.get();
+  const confined = Object.entries(namespace_scopes);
+  if (!isSignedIn && !confined.length) return null;
+  const rows = [...Object.entries(scopes.length ? { "All namespaces": scopes } : {}), ...confined.sort()];
+  const list = table({
+    label: "Your scopes",
+    rows,
+    key: ([name]) => name,
+    columns: [
+      ["Namespace", ([name]) => h("b", {}, name)],
+      ["Scopes", ([, own]) => own.join(", ")],
+    ],
+  });
+  const end = isSignedIn && smallButton("Command-line token…", "read", createOwn, "");
+  return card({ title: "Your access", note: caller, end }, list);
+}
+
+async function createOwn() {
+  let secret = "";
+  const created = await ask({
+    title: "Create a token for the command line?",
+    text: "It has your name and your rights, and lasts 12 hours. If you have one already, that one ends now.",
+    verb: "Create",
+    async submit() {
+      secret = (await write("/v1/tokens:personal")).token;
+      return "Created your token";
+    },
+  });
+  if (!created) return;
+  // A proxy replaces the header with the token, so commands go to the nodes.
+  const addresses = (live.status?.members ?? []).flatMap(({ http, state }) =>
+    http && state !== "removed" ? [http] : [],
+  );
+  showOnce(
+    "Paste this into your shell",
+    `export PEERCRON_ADDR=${quoted(addresses.join())}\nexport PEERCRON_TOKEN=${secret}`,
+  );
 }
 
 /** @param {string} name */
@@ -105,24 +157,35 @@ async function create() {
     field("Valid for", input({ name: "expires", placeholder: "90d; empty: for ever" }), { width: "half" }),
   ];
   const boxes = Object.entries(SCOPES).map(([name, meaning]) =>
-    checkbox([h("b", {}, name), muted(meaning)], { name, checked: name === "read" }),
+    checkbox(h("span", {}, h("b", {}, name), " ", muted(meaning)), { name, checked: name === "read" }),
   );
   let secret = "";
   const created = await ask({
     title: "New access token",
-    content: [h("div", { class: "fields" }, fields), boxes],
+    content: [
+      h("div", { class: "fields" }, fields),
+      boxes,
+      field("Only in the namespaces", input({ name: "namespaces", placeholder: "shop, billing; empty: in all" })),
+    ],
     verb: "Create",
-    async submit({ name, expires, ...chosen }) {
-      secret = (await write("/v1/tokens", { name, scopes: Object.keys(chosen), expires: expires || null })).token;
+    async submit({ name, expires, namespaces, ...chosen }) {
+      const ends = namespaces.match(/[^\s,]+/g)?.map((namespace) => `@${namespace}`) ?? [""];
+      const scopes = Object.keys(chosen).flatMap((scope) => ends.map((end) => scope + end));
+      secret = (await write("/v1/tokens", { name, scopes, expires: expires || null })).token;
       return `Created the token ${name}`;
     },
   });
   if (!created) return;
   if (!secret) return inform("The token cannot be shown", "Its response was lost. Revoke it, and create another one.");
+  showOnce(`Copy the token ${created.name} now`, secret);
+}
+
+/** @param {string} title @param {string} secret */
+function showOnce(title, secret) {
   inform(
-    `Copy the token ${created.name} now`,
+    title,
     h("p", { class: "muted" }, "It is not shown again."),
-    h("code", {}, secret),
+    secret.split("\n").map((line) => h("code", {}, line)),
     smallButton("Copy", "read", () => copy(secret), ""),
   );
 }
