@@ -1,7 +1,8 @@
-"""Real proxies on loopback: nginx and tinyproxy."""
+"""Real proxies on loopback: nginx, tinyproxy, and oauth2-proxy with an identity provider."""
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import socket
@@ -10,10 +11,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.dashboard import javascript
 from tests.e2e.processes import STOP_S, wait_for
 
 NGINX = shutil.which("nginx", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
 TINYPROXY = shutil.which("tinyproxy")
+OAUTH2_PROXY = shutil.which("oauth2-proxy")
 
 
 @contextmanager
@@ -39,6 +42,24 @@ def tinyproxy(folder: Path, port: int, login: str) -> Iterator[Path]:
     config.write_text(f"Port {port}\nListen 127.0.0.1\nBasicAuth {login}\nLogLevel Connect\n")
     with _serving([TINYPROXY, "-d", "-c", str(config)], port, log):
         yield log
+
+
+@contextmanager
+def identity_provider(folder: Path, port: int, client: dict, groups: dict[str, list[str]]) -> Iterator[None]:
+    """Run an OpenID provider with one client. `groups`: the mail address of each person -> their groups."""
+    source, config = Path(__file__).with_name("identity_provider"), folder / "provider.json"
+    (folder / "node_modules").symlink_to(javascript.installed(source, javascript.TOOLS / source.name))
+    config.write_text(json.dumps({"port": port, "client": client, "groups": groups}))
+    with _serving(["node", shutil.copy(source / "provider.mjs", folder), str(config)], port, folder / "provider.log"):
+        yield
+
+
+@contextmanager
+def oauth2_proxy(folder: Path, port: int, script: str) -> Iterator[None]:
+    """Run a shell script whose last line starts oauth2-proxy."""
+    before, _, last = script.strip().rpartition("\n")
+    with _serving(["sh", "-ec", f"cd {folder}\n{before}\nexec env {last}"], port, folder / "oauth2-proxy.log"):
+        yield
 
 
 @contextmanager

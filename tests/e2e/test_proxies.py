@@ -103,6 +103,8 @@ def test_nginx_signs_users_in(tmp_path: Path) -> None:
     (tmp_path / "users").write_text("ada:{PLAIN}one\nguest:{PLAIN}two\n")
     trust = ["--trusted-proxies", "127.0.0.1", "--proxy-user-header", "X-Forwarded-User"]
     trust += ["--proxy-groups-header", "X-Forwarded-Groups", "--proxy-scopes", "ops=admin,*=read"]
+    (tmp_path / "proxy-secret").write_text("the secret of the proxy")
+    trust += ["--proxy-secret-file", str(tmp_path / "proxy-secret")]
     with cluster_in(
         tmp_path, size=2, flags=["--secret-file", str(tmp_path / "secret")], own_flags={0: trust}
     ) as cluster:
@@ -114,6 +116,7 @@ def test_nginx_signs_users_in(tmp_path: Path) -> None:
         body = {"name": "ops", "scopes": ["admin"], "digest": digest_of(token).hex()}
         assert near.request("POST", "/v1/tokens", body, headers={"Authorization": f"Bearer {token}"})[0] == 201
         sign_in = SIGN_IN.replace("/etc/nginx/peercron.passwd", f"{tmp_path}/users")
+        sign_in = sign_in.replace("LOGIN", base64.b64encode(b"nginx:the secret of the proxy").decode())
         location = RECIPE.replace("{", "{" + sign_in, 1)
 
         def ask(login: str, method: str, path: str) -> tuple[int, object]:

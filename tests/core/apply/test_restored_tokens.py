@@ -95,3 +95,10 @@ def test_each_token_that_is_dropped_renamed_or_left_out_is_named():
     before, after = cluster("a", "first mine").tokens, cluster("a", "mine mine-restored=old").tokens
     dropped, renamed, left_out = token_notes(before, {b"old".ljust(32): "mine", b"x": "ci"}, after)
     assert ("token first " in dropped, "mine-restored" in renamed, left_out.endswith(": ci")) == (True, True, True)
+
+
+def test_a_restore_gives_nobody_a_second_personal_token():
+    old, new = cluster("old", "ops"), cluster("new", "first")
+    for state, secret in ((old, b"old"), (new, b"new")):
+        done(state, CreateToken("user-ada", secret.ljust(32), (Scope.READ,), 60_000, user="ada"))
+    assert valid(restored(old, new)) == {"ops": "ops", "user-ada": "new"}

@@ -3,12 +3,14 @@
 from unittest.mock import AsyncMock
 
 import pytest
+from msgspec import msgpack
 
 from peercron.core.limits import PERSONAL_TOKEN_MS
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.tokens import Scope
 from peercron.daemon.http.group_rights import GroupRights
 from peercron.errors import NoLeader
+from peercron.formats.api.frames import PATH, RequestFrame, Requests, Responses
 from tests.daemon.http.test_reverse_proxies import BEARER, SIGN_IN, with_token
 
 ADA = {"X-User": "ada@shop.example", "X-Groups": "all-staff, shop-devs"}
@@ -66,6 +68,15 @@ async def test_an_open_stream_loses_each_namespace_that_is_withdrawn(shop, ada):
         await define("bank%2Fhidden")
         after = await stream.content.read()
     assert (b"hidden" in before + after, b"forbidden" in after) == (False, True)
+
+
+async def test_an_open_websocket_loses_what_is_withdrawn(shop, ada):
+    async with shop.session.ws_connect(shop.url + PATH, headers=ada) as socket:
+        for status in (200, 403):
+            request = RequestFrame(status, "PUT", "/v1/state/shop/k", {}, b"1")
+            await socket.send_bytes(msgpack.encode(Requests([request])))
+            assert msgpack.decode(await socket.receive_bytes(), type=Responses).responses[0].status == status
+            await allow(shop, {})
 
 
 async def test_a_node_that_has_just_started_learns_of_allow_before_it_decides(shop, ada, start_site, monkeypatch):
