@@ -10,6 +10,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.resources import DeclaredCalendar, DeclaredPool, Resource
+from peercron.core.model.secrets import secrets_of_task
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, SecretSource
 from peercron.core.model.tokens import INCLUDED_SCOPES, Scope, allowed, scope_text
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
@@ -250,8 +251,19 @@ def beyond_application(state: ClusterState, definition: Definition, namespace: s
         )
     elif not _may_have_priority(state, definition, namespace):
         yield f"priority: must be at most 0, because pool {definition.pool} is outside the token's namespace"
+    if (row := state.namespaces.get(namespace)) is not None:
+        for channel in [name for name in definition.notify.to if name not in row.channels]:
+            yield f"channel {channel} is not one of namespace {namespace}; {_get_listed(row, '--channel')}"
+        for calendar in (*definition.include, *definition.exclude):
+            if namespace_of_resource(calendar) not in ("", namespace):
+                yield f"calendar {calendar} is outside the token's namespace, {namespace}"
     if not isinstance(definition.task, ClassTask):
         yield "must be a Python job"
+    if secrets_of_task(definition.task):
+        yield (
+            "a worker token cannot name a stored secret, because a stolen worker could then read all of its namespace; "
+            "define this job in a jobs.toml with `class` and `workers`"
+        )
     has_secret = isinstance(trigger, HookTrigger) and trigger.secret is not None
     if (
         isinstance(trigger, ConditionTrigger | ProbeTrigger)

@@ -144,6 +144,8 @@ def test_a_reader_plans_as_an_author_of_what_it_can_read():
         ({"pool": "db"}, 0),
         ({"pool": "db", "priority": 1}, 1),
         ({"pool": "dwh"}, 1),
+        ({"notify": ["chat", "mail"]}, 1),
+        ({"every": "1h", "calendar": {"exclude": ["days", "shop.days", "bi.days"]}}, 1),
         ({"on": {"event": "bi/done"}}, 1),
         ({"class": None, "shell": "true"}, 1),
         ({"ping": "https://example.org/"}, 1),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from itertools import count
 from typing import Final
 
@@ -9,6 +10,7 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX, NAMESPACES_MAX, REMOVED_KEPT, TOKENS_MAX
 from peercron.core.model.namespaces import Namespace
+from peercron.core.model.resources import resource_key
 from peercron.core.model.tokens import FIRST_TOKEN, Token
 from peercron.core.row_copies import replace
 
@@ -46,6 +48,14 @@ def namespaces_after_restore(state: ClusterState, snapshot: ClusterState) -> dic
         return state.namespaces
     added = [(name, row) for name, row in snapshot.namespaces.items() if name not in state.namespaces]
     return state.namespaces | dict(added[: NAMESPACES_MAX - len(state.namespaces)])
+
+
+def owners_after_restore(state: ClusterState, snapshot: ClusterState, kept: Container[str]) -> dict[str, str]:
+    """Return `resource_owners` after the restore. Each namespace in `kept` has the owner that came with its row."""
+    own = {resource_key(Namespace, name) for name in state.namespaces}
+    dropped = own | {resource_key(Namespace, name) for name in snapshot.namespaces if name not in kept}
+    owners = {key: owner for key, owner in snapshot.resource_owners.items() if key not in dropped}
+    return owners | {key: owner for key, owner in state.resource_owners.items() if key in own}
 
 
 def _may_be_own(state: ClusterState, snapshot: ClusterState) -> bool:

@@ -34,7 +34,7 @@ from peercron.core.apply.old_cluster_nodes import (
 from peercron.core.apply.pool_queues import rank_waiting_runs
 from peercron.core.apply.pool_rates import keep_starts
 from peercron.core.apply.raft_configuration import begin_generation, remember_names
-from peercron.core.apply.restored_tokens import namespaces_after_restore, tokens_after_restore
+from peercron.core.apply.restored_tokens import namespaces_after_restore, owners_after_restore, tokens_after_restore
 from peercron.core.apply.runs import advance, cancel
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
@@ -184,6 +184,7 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
     tokens, namespaces = tokens_after_restore(state, restored), namespaces_after_restore(state, restored)
+    restored.resource_owners = owners_after_restore(state, restored, namespaces)
     is_older = restored.level not in rules.REPAIRS and state.level in rules.REPAIRS
     lacks_ranks = restored.level not in rules.POOL_ORDER and state.level in rules.POOL_ORDER
     names = restored.former_names | {member_id: member.info.name for member_id, member in restored.members.items()}

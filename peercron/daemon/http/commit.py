@@ -12,14 +12,13 @@ from peercron.core.commands import Command
 from peercron.core.commands.audit import RecordChange
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.idempotency import Once
-from peercron.core.model.tokens import Scope
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.definition_access import JobEdit, authorize_edit
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import fresh_state
-from peercron.daemon.http.rights import REQUIRED_SCOPE, namespace_in_path, rights_of
+from peercron.daemon.http.rights import REQUIRED_SCOPE, namespace_in_path
 from peercron.daemon.http.route_access import is_of_team, label_of_namespaces
 from peercron.daemon.http.worker_runs import WORKER_RUN
 from peercron.errors import ProposalError
@@ -52,7 +51,7 @@ async def commit(request: web.Request, command: Command) -> Done:
     The cluster then refuses a retry for which it has no result.
     """
     node = node_of(request)
-    if isinstance(command, JobEdit) and not rights_of(request).has(Scope.JOBS) and WORKER_RUN not in request:
+    if isinstance(command, JobEdit) and is_of_team(request):
         state = await fresh_state(request)
         if (earlier := await earlier_result(request)) is not None:  # it may have changed what the command would do now
             return earlier

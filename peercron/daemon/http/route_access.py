@@ -11,13 +11,14 @@ from aiohttp import web
 from peercron.core.access import sees_calendar, sees_pool
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope
+from peercron.core.queries.jobs_of_flow import steps_behind
 from peercron.core.queries.namespaces import namespace_of_resource, namespace_of_uid, namespaces_of_flow
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.rights import REQUIRED_SCOPE, lacks, namespace_in_path, require, rights_of
 from peercron.daemon.http.worker_runs import ENDPOINT, WORKER_RUN
 from peercron.errors import Refused, RunNotFound
-from peercron.formats.api import client_sessions
+from peercron.formats.api import backfills, client_sessions
 from peercron.formats.api.endpoint import Access
 from peercron.formats.api.pools_and_calendars import GET_CALENDAR, GET_POOL
 from peercron.node.history_queries import find_old_run
@@ -76,6 +77,8 @@ def _check_id(request: web.Request, scope: Scope) -> None:
         if kind == "runs":
             raise RunNotFound(id_)
         raise Refused("not_found", words(coded("no_flow", id_) if kind == "flows" else coded("no_backfill", id_)))
+    if request[ENDPOINT] is backfills.CANCEL and (job := state.jobs.get(id_.partition("/")[0])) is not None:
+        namespaces |= {key.partition("/")[0] for key in steps_behind(state, job.key)}  # it cancels whole flows
     for name in sorted(namespaces):
         require(request, scope, name)
 

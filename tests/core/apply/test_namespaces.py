@@ -6,6 +6,7 @@ import pytest
 
 from peercron.core.apply.ledger import run_id_of_event
 from peercron.core.apply.restored_tokens import namespaces_after_restore
+from peercron.core.apply.snapshot_restore import adopt
 from peercron.core.command_result import Refusal
 from peercron.core.commands.external_triggers import EmitEvent
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, DeleteJob, PutJob, StageJobs
@@ -153,3 +154,12 @@ def test_a_restore_brings_rows_only_into_a_new_cluster(state):
     done(other, CreateToken("own", b"x" * 32, (Scope.ADMIN,)))
     done(other, PutJob(definition()))
     assert namespaces_after_restore(other, snapshot) == {}
+
+
+def test_a_row_that_a_restore_keeps_also_keeps_its_owner(state):
+    done(state, ApplyJobs((), resources=(Namespace("old", owner="a"),)))
+    snapshot = copy.deepcopy(state)
+    done(state, DeleteNamespace("old"))
+    done(state, ApplyJobs((), resources=(Namespace("new", owner="b"),)))
+    adopt(state, snapshot)
+    assert (list(state.namespaces), state.resource_owners) == (["shop", "new"], {"namespace new": "b"})

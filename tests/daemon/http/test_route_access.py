@@ -8,7 +8,7 @@ import pytest
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.namespaces import SetNamespace
 from peercron.core.commands.tokens import CreateToken
-from peercron.core.model.tokens import parse_scopes
+from peercron.core.model.tokens import Scope, parse_scopes
 from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import NAMESPACES_HEADER
 from peercron.formats.api.credentials import digest_of, fresh_token, root_credential, run_credential
@@ -88,6 +88,22 @@ async def test_a_flow_needs_the_scope_in_all_its_namespaces(site, by):
     answers = [await ask(f"POST /v1/flows/{flow}:cancel") for ask in (by.shop, on_call, both)]
     assert [each.status for each in answers] == [404, 403, 202]
     assert "needs scope run@bi" in answers[1].text
+
+
+async def test_a_team_cancels_no_foreign_step_through_a_backfill(by):
+    await by.shop(f"PUT {LOAD}", JOB | {"every": "1h"})
+    await by.admin("PUT /v1/jobs/bi%2Freport", {"shell": "true", "after": ["shop/load"]})
+    period = {"from": "2027-01-01T00:00:00Z", "to": "2027-01-01T01:00:00Z", "force": True}
+    path = f"/v1/backfills/{quote((await by.shop(f'POST {LOAD}:backfill', period)).json['id'], safe='')}"
+    assert [(await by.shop(route)).status for route in (f"GET {path}", f"POST {path}:cancel")] == [200, 403]
+
+
+async def test_a_teams_application_notifies_only_the_teams_channels(site, by):
+    token = fresh_token()
+    await site.node.do(CreateToken("app", digest_of(token), (Scope.WORKER,), 0, "web", "shop"))
+    ask, body = with_credential(site, token), {"job": "shop/x", "function": "app:f"}
+    answers = [await ask("POST /v1/application-jobs:declare", body | {"notify": [each]}) for each in ("pager", "chat")]
+    assert [each.status for each in answers] == [403, 200]
 
 
 async def test_no_rollback_brings_a_job_back_to_the_members_and_its_retry_is_not_refused(site, by):
