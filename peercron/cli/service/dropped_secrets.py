@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
@@ -56,8 +55,8 @@ def _stored_secrets(host: Host) -> list[Secret] | None:
         return None
     for params in ({}, {"consistency": "stale"}):
         try:
-            with closing(node.connection(ASK_S, "", None)) as connection:
-                rows: list[Secret] = connection.request("GET", "/v1/secrets", params=params).json["secrets"]
+            connection = node.connection(ASK_S, "", None)
+            rows: list[Secret] = connection.request("GET", "/v1/secrets", params=params).json["secrets"]
         except PeercronError as error:
             if isinstance(error, Refused) and error.code == "not_found":  # an older release stores none
                 return []

@@ -9,6 +9,7 @@ import termios
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 
 import click
 import pyte
@@ -57,6 +58,7 @@ COMMANDS = {
     "channel list": [NAME],
     "calendar list": [NAME],
     "pool list": [NAME],
+    "secret list": [NAME],
     "lock list": [NAME, NODE],
     f"lock show {NAME}": [NAME, NODE],
     "queue list": [NAME],
@@ -127,6 +129,8 @@ def run_id(shell: Shell, monkeypatch):
     shell.ok("channel", "set", NAME, "command", "cat >> alerts; " * 5)
     shell.ok("calendar", "set", NAME, "-", stdin="2027-12-24\n2027-12-25\n2027-12-26\n2027-12-31\n")
     shell.ok("pool", "set", NAME, "2")
+    shell.node.settings = replace(shell.node.settings, secret=b"s" * 32)
+    shell.ok("secret", "set", NAME, stdin="hunter2")
     shell.ok("lock", "acquire", NAME, "--owner", NODE)
     shell.ok("queue", "put", NAME, "荷物" * 60)
     shell.ok("state", "put", KEY, "1")

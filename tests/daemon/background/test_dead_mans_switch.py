@@ -154,3 +154,13 @@ async def test_a_ping_that_healthchecks_ignores_is_not_delivered(site, watcher, 
     await run_once(site, WatcherPings(site.node, site.clock, site.session))
     assert len(site.node.state.pings) == 1
     assert [text in each.reason for each in caplog.records if each.msg == "ping_not_sent"] == [True]
+
+
+async def test_stored_secrets_of_one_name_are_different_urls_in_different_namespaces(site, watcher):
+    site.node.settings = replace(site.node.settings, secret=b"s" * 32)
+    for namespace in ("mail", "shop"):
+        await site.ask("PUT", f"/v1/secrets/{namespace}/ping", {"value": f"{watcher.url}/{namespace}"})
+        await site.put_job(f"{namespace}%2Fbackup", ping={"secret": "ping"})
+        await site.node.finish_attempt((await site.run_job(f"{namespace}%2Fbackup"))["id"])
+    await send_due(WatcherPings(site.node, site.clock, site.session))
+    assert sorted(watcher.got) == ["/mail", "/shop"]
