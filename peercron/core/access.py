@@ -163,6 +163,13 @@ def needs_of_definition(state: ClusterState, definition: Definition) -> Iterator
         yield from (need for need in _needs_of_names(definition) if need.namespace != row.name)
 
 
+def is_hidden_dependent(rights: Rights, definition: Definition) -> bool:
+    """Return whether the caller must not see a job that uses one of the caller's jobs, pools or calendars."""
+    used = [key.partition("/")[0] for key in definition.after]
+    used += map(namespace_of_resource, (definition.pool, *definition.include, *definition.exclude))
+    return not rights.has(Scope.READ, definition.namespace) and any(rights.has(Scope.READ, name) for name in used)
+
+
 def _needs_of_hosts(row: Namespace, definition: Definition) -> Iterator[Need]:
     """Yield a need for each part that a foreign worker or a member carries out. A member has the cluster's secret."""
     trigger = definition.trigger

@@ -14,6 +14,7 @@ from typing import Final
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.locks import AcquireLock, ForsakeLock, Granted, Waiting, lock_result
+from peercron.core.queries.locks import holder_in_refusal
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused
 from peercron.node.commit import TIMEOUT_S, propose
@@ -172,7 +173,11 @@ class _LockAcquisition:
         Returns the grant if the lock was granted just before the waiter left. Otherwise raises Refused (locked).
         """
         key, node = self._lock_request.key, self._node
-        holders = [grant.claim.owner for grant in node.state.lock_grants.get(key, {}).values() if not grant.free_ms]
+        holders = [
+            holder_in_refusal(node.state, key, grant.claim)
+            for grant in node.state.lock_grants.get(key, {}).values()
+            if not grant.free_ms
+        ]
         try:
             done = await node.propose(leave, TIMEOUT_S)
         except (NoLeader, Busy, OutcomeUnknown):

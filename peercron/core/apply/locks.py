@@ -38,7 +38,7 @@ from peercron.core.model.locks import Claim, Grant, Lock, LockKind, Waiter
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.queries.deadlocks import deadlock
-from peercron.core.queries.locks import can_grant, first_waiter, grant_due_ms
+from peercron.core.queries.locks import can_grant, first_waiter, grant_due_ms, holder_in_refusal
 from peercron.core.queries.member_names_and_sessions import has_open_session
 from peercron.core.reasons import coded, shortened
 from peercron.core.row_copies import replace
@@ -213,10 +213,10 @@ def _holders(state: ClusterState, key: str) -> str:
     grants = [(token, grant) for token, grant in state.lock_grants.get(key, {}).items() if not grant.free_ms]
     if not grants:
         return ""
-    token, grant = grants[-1]
+    token, name = grants[-1][0], holder_in_refusal(state, key, grants[-1][1].claim)
     if len(grants) > 1:
-        return coded("holder_and_others", grant.claim.owner, token, len(grants) - 1)
-    return coded("holder", grant.claim.owner, token)
+        return coded("holder_and_others", name, token, len(grants) - 1)
+    return coded("holder", name, token)
 
 
 # Waiters

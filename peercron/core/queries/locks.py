@@ -168,3 +168,10 @@ def blocks_free_lock(state: ClusterState, job: Job, run: Run) -> bool:
     """
     is_first = state.level in rules.BLOCKED_RUNS_LEAVE_LOCKS and bool(waiter_id_of(state, job, run))
     return is_first and not lock_taken(state, job, run)
+
+
+def holder_in_refusal(state: ClusterState, key: str, claim: Claim) -> str:
+    """Return the name of a lock's holder for a client. The lock of a team names no run of another namespace."""
+    namespace = key.partition("/")[0]
+    is_foreign = namespace in state.namespaces and namespace_of_claim(state, key, claim) != namespace
+    return FOREIGN_HOLDER if is_foreign else claim.owner

@@ -13,6 +13,7 @@ from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.http.auth import TOKEN_SYNC, TokenSync, authorize
 from peercron.daemon.http.commit import check_idempotency_headers
 from peercron.daemon.http.connection_limits import CONNECTIONS, Connections, connections_max, watch_connection
+from peercron.daemon.http.definition_access import without_foreign_jobs
 from peercron.daemon.http.errors import SERVER_LOG, BadRequest, handle_errors, tls_required_response
 from peercron.daemon.http.group_rights import GROUP_RIGHTS, GroupRights
 from peercron.daemon.http.interfaces import (
@@ -43,6 +44,7 @@ from peercron.daemon.http.routes.openapi import OPENAPI, OpenApiContent
 from peercron.daemon.http.subrequests import InnerRequest, check_inner_request
 from peercron.daemon.http.worker_runs import ENDPOINT
 from peercron.daemon.overview.reused_results import ReusedResults
+from peercron.errors import Refused
 from peercron.node.lock_waiters import LockWaiters
 from peercron.node.port import NodePort
 from peercron.node.queue_waiters import WaitersByQueue
@@ -137,7 +139,10 @@ def _checked(route: Route) -> Handler:
         check_idempotency_headers(request)
         if "namespace" in request.match_info:
             check_names(request.match_info)
-        response = await route.handler(request)
+        try:
+            response = await route.handler(request)
+        except Refused as refused:
+            raise without_foreign_jobs(request, refused) from None
         if route.endpoint.method == "GET" and isinstance(response, web.Response):
             _compress(request, response)
             if not isinstance(request, InnerRequest):  # its body becomes a part of another response

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import TypeVar
 
 from aiohttp import web
 
-from peercron.core.access import Need, Rights, needs_of_definition
+from peercron.core.access import Need, Rights, is_hidden_dependent, needs_of_definition
 from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.application_jobs import DeclareJob
@@ -17,7 +18,9 @@ from peercron.core.model.tokens import Scope
 from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.revisions import find_revision, restored_definition
 from peercron.core.row_copies import replace
+from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.rights import lacks, rights_of
+from peercron.errors import Refused
 from peercron.node.cooperative_iteration import iterate_cooperatively
 
 #: The commands that give one job a definition.
@@ -69,3 +72,18 @@ def _refuse_unmet(request: web.Request, rights: Rights, key: str, needs: Iterabl
         if not rights.has(need.scope, need.namespace):
             what = f"job {key}: {need.what}" if need.what else f"job {key}"
             raise lacks(request, need.scope, need.namespace, what=what, instead=need.instead)
+
+
+def without_foreign_jobs(request: web.Request, refused: Refused) -> Refused:
+    """Return a refusal of `apply` without the names of the foreign jobs that stand in the sender's way."""
+    state, rights = node_of(request).state, rights_of(request)
+    if not rights.confined or refused.code not in ("conflict", "invalid"):
+        return refused
+
+    def shown(found: re.Match[str]) -> str:
+        job = find(state, found[0])
+        return "(of another namespace)" if job and is_hidden_dependent(rights, job.definition) else found[0]
+
+    detail = re.sub(r"[^\s,;:]+", shown, refused.detail)
+    advice = "an administrator sees its name"
+    return refused if detail == refused.detail else Refused(refused.code, f"{detail}; {advice}", refused.index)

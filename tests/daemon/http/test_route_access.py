@@ -101,9 +101,31 @@ async def test_a_team_cancels_no_foreign_step_through_a_backfill(by):
 async def test_a_teams_application_notifies_only_the_teams_channels(site, by):
     token = fresh_token()
     await site.node.do(CreateToken("app", digest_of(token), (Scope.WORKER,), 0, "web", "shop"))
-    ask, body = with_credential(site, token), {"job": "shop/x", "function": "app:f"}
+    ask, body = (
+        with_credential(site, token),
+        {"job": "shop/x", "function": "app:f", "schedule": "hourly", "version": "1"},
+    )
     answers = [await ask("POST /v1/application-jobs:declare", body | {"notify": [each]}) for each in ("pager", "chat")]
     assert [each.status for each in answers] == [403, 200]
+
+
+async def test_no_refusal_names_the_foreign_job_that_uses_a_teams_own(by):
+    await by.shop(f"PUT {LOAD}", JOB | {"owner": "git"})
+    await by.shop("PUT /v1/pools/shop.db", {"size": 1})
+    await by.shop("PUT /v1/calendars/shop.days", {"days": ["sat"]})
+    uses = {"after": ["shop/load"]}, {"every": "1h", "calendar": {"exclude": ["shop.days"]}}, {"pool": "shop.db"}
+    for n, keys in enumerate(uses):
+        await by.admin(f"PUT /v1/jobs/bi%2Fhidden{n}", {"shell": "true", "lock": "shop/stock"} | keys)
+    for route, body in {
+        f"DELETE {LOAD}": None,
+        f"POST {LOAD}:move": {"namespace": "shop", "name": "x"},
+        "POST /v1/plan?prune=1": {"owner": "git"},
+        "DELETE /v1/pools/shop.db": None,
+        "DELETE /v1/calendars/shop.days": None,
+    }.items():
+        assert ["hidden" in (await ask(route, body)).text for ask in (by.shop, by.admin)] == [False, True], route
+    await by.admin("POST /v1/jobs/bi%2Fhidden2:run")
+    assert "held by another namespace" in (await by.shop("POST /v1/locks/shop/stock:acquire", {"owner": "me"})).text
 
 
 async def test_no_rollback_brings_a_job_back_to_the_members_and_its_retry_is_not_refused(site, by):
