@@ -17,7 +17,7 @@ from peercron.core.queries.workers import worker_named
 class Sight:
     """Tells whether the reader sees an object. An unknown object counts as a foreign one."""
 
-    __slots__ = ("is_whole", "namespaces", "rights", "state")
+    __slots__ = ("_flows", "is_whole", "namespaces", "rights", "state")
 
     def __init__(self, state: ClusterState, rights: Rights) -> None:
         #: The whole state.
@@ -26,6 +26,8 @@ class Sight:
         #: True: the reader sees everything. Otherwise it sees `namespaces`.
         self.is_whole = rights.has(Scope.READ)
         self.namespaces = rights.namespaces(Scope.READ) or frozenset()
+        #: Flow id -> answer. Each failed step of a wide flow asks, and an answer takes time for all steps.
+        self._flows: dict[str, bool] = {}
 
     def key(self, key: str) -> bool:
         """Decide for a namespace, or for "namespace/name" of a job, a queue or a lock."""
@@ -36,7 +38,9 @@ class Sight:
         return self.is_whole or namespace_of_uid(self.state, run_id) in self.namespaces
 
     def flow(self, flow_id: str) -> bool:
-        return self.is_whole or (self.run(flow_id) and namespaces_of_flow(self.state, flow_id) <= self.namespaces)
+        if not self.is_whole and flow_id not in self._flows:
+            self._flows[flow_id] = self.run(flow_id) and namespaces_of_flow(self.state, flow_id) <= self.namespaces
+        return self.is_whole or self._flows[flow_id]
 
     def group(self, name: str) -> bool:
         return sees_group(self.state, self.rights, name)

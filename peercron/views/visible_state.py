@@ -100,7 +100,7 @@ def _names(text: str) -> frozenset[str]:
 SHARED: Final = _names(
     """index now_ms level generation raised_generations recoveries took_over_ms stage awaited_grace_ms rewind
     paused paused_through_ms pause_end_ms pause_set_ms members seats former_names roster_revision room_queues
-    item_bytes queue_indexes pool_indexes"""
+    last_token item_bytes queue_indexes pool_indexes"""
 )
 #: Tables, and the function that finds the reader's keys. For jobs and runs, it does not examine foreign rows.
 LISTED: Final[dict[str, Keys]] = {
@@ -143,18 +143,19 @@ DERIVED: Final[dict[str, Callable[[ClusterState], object]]] = {
     "occupied": lambda state: attempt_counts(sight_of(state).state),
     "worker_index": _worker_index,
     "flow_graph": _flow_graph,
+    "ended": lambda _: [],  # as it is between two commands
     "matcher": lambda _: None,
 }
 #: Reading one of these raises AttributeError, as does a field that is not classified yet.
 HIDDEN: Final = _names(
-    """run_count recent_runs invitations results floors last_token key_count staged adopted client_leases changes
+    """run_count recent_runs invitations results floors key_count staged adopted client_leases changes
     change_count changes_bytes changes_floor answers answer_keys answer_count answers_floor watch_revision
     last_place secrets_weight tokens payload_uploads payload_weight staged_files pings start_pings failure_pings
     deleted_application_jobs application_changes application_changes_floor call_results_weight revisions_weight
     last_recoveries drained_addresses returnable_jobs returnable_uids returnable_weight actor call_result_index
     changed_workers changed_groups changed_worker_queues changed_shards changed_queues changed_pools changed_jobs
     changed_leases changed_locks changed_resources changed_slices staged_state namespace_jobs key_orders client_waiters
-    ended rewired steps_at_risk event_log statistics unwritten internal_error"""
+    rewired steps_at_risk event_log statistics unwritten internal_error"""
 )
 
 
@@ -199,13 +200,16 @@ class _VisibleTable(Mapping[Any, Any]):
         return iter(self._own())
 
     def __reversed__(self) -> Iterator[Any]:
-        return reversed(self._own())
+        return iter(self._own()[::-1])
 
     def __len__(self) -> int:
         return len(self._own())
 
     def values(self) -> Any:
         return list(map(self._whole().__getitem__, self._own()))
+
+    def items(self) -> Any:
+        return list(zip(self._own(), self.values(), strict=True))
 
     def __bool__(self) -> bool:
         """Return whether a look-up can find a row, because queries skip their look-ups in an empty table."""

@@ -16,7 +16,10 @@ from peercron.core.commands.pools import SetPool
 from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.event_log import KINDS, Event, EventLog, audit_event
 from peercron.core.queries.capacity import count_all
+from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.resources import all_resources
+from peercron.views.explain import explain
+from peercron.views.flows import flow_view_in_parts
 from peercron.views.json_rows import run_view
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.repairs import AskAdministrator, Look, RetryRun, Rewind
@@ -94,11 +97,18 @@ def test_the_place_in_a_shared_pool_counts_foreign_runs(state, shop):
 @pytest.mark.parametrize("shared", [{"lock": "shop/l"}, {"pool": "db"}])
 def test_only_a_reader_of_both_teams_learns_which_run_is_in_the_way(state, shop, shared):
     holder = start(state, "bank/a", lost_after_ms=60_000, **shared)
+    define(state, "shop/a")
+    define(state, "shop/b", after=("shop/a",))
     waiting = start(state, "shop/a", **shared)
     done(state, expiry(state, "bank-1.1"))
     assert holder in run_view(state, state.runs[waiting])["reason"]
-    text = repr(run_view(shop, state.runs[waiting]))
+    text = repr((run_view(shop, state.runs[waiting]), *flow_view_in_parts(shop, find_flow(state, waiting))))
     assert (holder in text, "bank" in text, "another namespace" in text) == (False, False, True)
+
+
+def test_a_team_gets_the_same_explanation_of_a_run_without_a_node(state, shop):
+    job = state.jobs[start(state, "shop/a", nodes=("absent",)).partition("/")[0]]
+    assert explain(shop, job, state.now_ms + 600_000) == explain(state, job, state.now_ms + 600_000)
 
 
 def test_the_problems_of_a_team_are_the_same_among_many_foreign_ones(state, shop):

@@ -89,12 +89,7 @@ def _names_hosts(options: Options, flag: str, value: str, groups: Sequence[str])
 
 def _hosts(options: Options) -> list[dict[str, Any]]:
     workers = [worker for page in pages(options, "/v1/workers", "workers") for worker in page]
-    try:
-        return [*options.get("/v1/members")["members"], *workers]
-    except Refused as refused:
-        if refused.code != "forbidden":
-            raise
-        return workers  # the jobs of a team run only there
+    return [*options.get("/v1/members")["members"], *workers]
 
 
 def _filter_values(hosts: Sequence[dict[str, Any]]) -> dict[str, set[str]]:

@@ -26,7 +26,7 @@ from rich.console import Console, RenderableType
 
 from peercron.cli.monitoring.problems import fetch_problems
 from peercron.cli.monitoring.top.command import OverviewSource
-from peercron.cli.monitoring.top.job_list import JobList, View, keys_of
+from peercron.cli.monitoring.top.job_list import JobList, View, acting_namespaces, keys_of
 from peercron.cli.monitoring.top.job_output import output_rows
 from peercron.cli.monitoring.top.screen import draw, draw_jobs, draw_to_fit
 from peercron.cli.options import Options
@@ -64,6 +64,23 @@ def drawn(seen: RenderableType, width: int = SIZE[0]) -> list[str]:
 def overview(shell: Shell, **changes: Any) -> dict[str, Any]:
     seen: dict[str, Any] = json.loads(shell.ok("top", "-o", "json"))
     return seen | changes
+
+
+@pytest.mark.parametrize(
+    ("rights", "may_act"),
+    [
+        ({}, True),
+        ({"scopes": ["read", "run"]}, True),
+        ({"scopes": [], "namespace_scopes": {"default": ["read", "run"]}}, True),
+        ({"scopes": [], "namespace_scopes": {"default": ["read"], "shop": ["read", "run"]}}, False),
+    ],
+)
+def test_it_offers_only_the_keys_that_the_user_may_press(busy: Shell, rights: Any, may_act: bool) -> None:
+    rows = OverviewSource(Options(given_addresses=(busy.url,))).fetch_jobs()
+    jobs = JobList(rows, acts_in=acting_namespaces(rights))
+    hints = drawn(draw_jobs(("n1", overview(busy)), jobs, "", *SIZE))[-1]
+    assert ("p pause" in hints, jobs.press("p", 9) is not None, "run@default" not in jobs.note) == (may_act,) * 3
+    assert jobs.press("l", 9) is not None
 
 
 def test_without_a_terminal_it_prints_one_screen(busy: Shell) -> None:

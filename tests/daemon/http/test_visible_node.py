@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from random import Random
 
@@ -29,8 +30,10 @@ from tests.core.two_teams import TEAMS, define, end, start, two_teams
 from tests.core.worker_builders import expiry
 from tests.daemon.http.conftest import NOW_MS
 from tests.daemon.http.routes.monitoring.test_events import listening, shown
+from tests.daemon.http.test_views_of_random_states import views
 
 QUERIES = {"/v1/events": "?follow=0", "/v1/logs": "?text=error", "/v1/overview/hosts": "?workers=bank-web,shop-web"}
+OF_ONE_OBJECT = re.compile(r"/v1/(jobs/|runs/|flows/|locks/|queues/[^/]+/[^/]+$)")
 LISTS = [
     each.path + QUERIES.get(each.path, "")
     for each in (route.endpoint for route in ROUTES)
@@ -234,6 +237,9 @@ async def test_after_random_commands_a_reader_of_all_namespaces_gets_the_answers
     one = reader(state, "default")
     for path in LISTS:
         assert (await site.get(path, headers=one)).status == 200, path
+    of_jobs = [f"/v1/{each}?job={key}" for each in ("runs", "flows", "backfills", "health") for key in state.job_uids]
+    for path in (*of_jobs, *filter(OF_ONE_OBJECT.match, views(state))):
+        assert (await site.get(path, headers=everyone)).status == 200, path
     for each in ("jobs", "flows", "backfills", "health", "queues", "overview/jobs", "overview/slots"):
         whole, own = [(await site.get(f"/v1/{each}", headers=headers)).json for headers in (admin, everyone)]
         assert own == whole, each
