@@ -17,9 +17,16 @@ from peercron.node.secrets import derive_keys
 log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 2.0
+PREPARE_EVERY_S: Final = 10.0
 PROPOSE_S: Final = 5.0
 #: Number of secrets that are proposed together.
 BATCH: Final = 16
+
+
+async def prepare_keys(node: NodePort) -> None:
+    """Derive the keys once the cluster has stored secrets. Otherwise the first attempt does that, in the event loop."""
+    if node.state.secrets:
+        await derive_keys(node.settings.secrets)
 
 
 async def reencrypt_secrets(node: NodePort) -> None:

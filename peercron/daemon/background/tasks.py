@@ -78,6 +78,8 @@ class BackgroundTasks:
             (self.backups.look, backups.LOOK_EVERY_S),
             (lambda: application_job_expiry.delete_expired_jobs(node, clock), application_job_expiry.LOOK_EVERY_S),
         )
+        if node.settings.secret is not None:
+            actions += ((lambda: secret_reencryption.prepare_keys(node), secret_reencryption.PREPARE_EVERY_S),)
         if node.settings.second_secret is not None:
             actions += ((lambda: secret_reencryption.reencrypt_secrets(node), secret_reencryption.LOOK_EVERY_S),)
         for action, every_s in actions:

@@ -125,6 +125,8 @@ def test_every_table_is_either_restored_or_kept() -> None:
     replicated = {f.name for f in fields(ClusterState) if not f.metadata.get("transient")}
     assert set(taken()) | KEPT == replicated
     assert set(taken()) == {
+        "secrets",
+        "secrets_weight",
         "merged_successes",
         "returnable_jobs",
         "returnable_uids",

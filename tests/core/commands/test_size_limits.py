@@ -116,6 +116,7 @@ def test_every_text_in_a_request_has_a_size_limit() -> None:
     # These fields need no limit of their own. They have the id of a run or a member that exists, or the key of a job
     # from a URL, and the HTTP server limits the length of URLs.
     known = {"claim.run_id", "member", "run_id", "key", "again"}
+    known |= {"ciphertext.key_id", "ciphertext.nonce", "ciphertext.data", "if_nonce"}  # a node makes these
     for kind in COMMANDS:
         bounded, name = kind.bounds or None, kind.__name__
         places = (bounded is not None) + (name in ELSEWHERE) + (name in CUT)

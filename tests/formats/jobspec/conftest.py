@@ -69,7 +69,9 @@ def event_triggers() -> st.SearchStrategy[jobs.Trigger]:
 
 def environments() -> st.SearchStrategy[tuple[task_kinds.EnvEntry, ...]]:
     names = st.from_regex(r"[A-Za-z_][A-Za-z0-9_]{0,8}", fullmatch=True).filter(lambda n: not n.startswith("PEERCRON_"))
-    values = st.tuples(st.sampled_from(task_kinds.SecretSource), TEXTS.filter(bool))
+    stored = task_kinds.SecretSource.SECRET
+    others = [source for source in task_kinds.SecretSource if source is not stored]
+    values = st.tuples(st.sampled_from(others), TEXTS.filter(bool)) | st.tuples(st.just(stored), names)
     literal_empty = st.just((task_kinds.SecretSource.LITERAL, ""))
     tables = st.dictionaries(names, values | literal_empty, max_size=4)
     return tables.map(lambda table: tuple(task_kinds.EnvEntry(name, *table[name]) for name in sorted(table)))

@@ -28,6 +28,7 @@ def definition(job, **document):
     "job",
     [
         {"http": HTTP},
+        {"http": HTTP | {"url": {"secret": "hook"}, "send_token": False}},
         {"shell": "true", "env": {"A": {"file": "/a", "mask": False}}, "env_file": "/etc/.env"},
         {"class": "a:B", "env_file": {"credential": "env", "mask": False}},
         {"container": {"image": "app"}, "env_file": "/etc/.env"},
@@ -143,3 +144,11 @@ def test_text_that_a_later_unicode_has_added_is_accepted_on_every_python():
     headers = {"X-Plain": text, "X-Secret": {"env": "KEY", "prefix": text}}
     job = {"http": {"url": f"https://shop.example/{text}", "headers": headers}}
     assert isinstance(apply(ClusterState(level=5), PutJob(definition(job)), 0), Done)
+
+
+@pytest.mark.parametrize("key", ["env", "env_file", "ping", "webhook_secret"])
+def test_a_stored_secret_of_another_namespace_cannot_be_named(key):
+    reference = {"secret": "mail/hunter2"}
+    with pytest.raises(ConfigError, match="without a namespace") as raised:
+        definition({"shell": "true", "webhook": True, key: {"A": reference} if key == "env" else reference})
+    assert "hunter2" not in str(raised.value)

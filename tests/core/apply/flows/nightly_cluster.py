@@ -162,7 +162,9 @@ class NightlyCluster:
                 connection.close()
 
         history = SimpleNamespace(ask=ask, problem="", is_behind=False, loss=None)
-        node = SimpleNamespace(state=self.state, history=history, name="a", settings=SimpleNamespace(cluster="c"))
+        node = SimpleNamespace(
+            state=self.state, history=history, name="a", settings=SimpleNamespace(cluster="c", secrets=())
+        )
         node.planning_stop, node.status = lambda: None, lambda: {"leader": "a", "members": []}
         return asyncio.run(report_since(node, self.start_ms, self.now_ms))
 
