@@ -102,6 +102,7 @@ nav:
           - reference/coordination-rules.md
           - reference/alert-rules.md
           - reference/team-rules.md
+          - reference/team-lists.md
           - reference/application-rules.md
           - reference/cluster-rules.md
       - reference/commands.md
