@@ -12,6 +12,8 @@ from tests.dashboard.test_views import JOB, views
 
 pytestmark = [*IN_A_BROWSER, pytest.mark.timeout(300)]
 
+#: Words of a failed request, and names of other teams.
+UNWANTED = ("could not be", "does not exist", "backup-postgres", "web-001")
 LOADED = "import('./ui/lib/live.js').then(({ live }) => live.data !== undefined && !live.isOutdated)"
 
 
@@ -58,7 +60,7 @@ async def opens_each_view(page, scene):
     for name, (address, _) in views(scene).items():
         await visit(page, address)
         text = await page.text()
-        assert [word for word in ("could not be", "does not exist", "backup-postgres", "web-001") if word in text] == [], text
+        assert [word for word in UNWANTED if word in text] == [], text
         await inspect(page, f"team-{name}")
 
 

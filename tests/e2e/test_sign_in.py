@@ -141,6 +141,7 @@ async def test_a_person_signs_in_sees_their_team_and_repairs_a_run_under_their_n
             await page.says(DIALOG, "PEERCRON_TOKEN")
             await inspect(page, "personal-token")
             pasted = await page.look(f"[...document.querySelectorAll('{DIALOG} code')].map((line) => line.innerText)")
+            assert f"https://{company.address}" in pasted[0]
             assert (page.refused, page.wrong) == ([], [])
 
         jobs = company.shell("\n".join([*pasted, "peercron job pause shop/invoices", "peercron job list"]))

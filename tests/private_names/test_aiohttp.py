@@ -198,6 +198,7 @@ async def test_the_names_that_the_subclasses_add_are_free() -> None:
             "connection_made",
             "connection_lost",
             "data_received",
+            "handle_error",
         }
 
     await during_a_request(check)

@@ -116,25 +116,19 @@ function ownCard() {
 }
 
 async function createOwn() {
-  let secret = "";
+  let lines = "";
   const created = await ask({
     title: "Create a token for the command line?",
     text: "It has your name and your rights, and lasts 12 hours. If you have one already, that one ends now.",
     verb: "Create",
     async submit() {
-      secret = (await write("/v1/tokens:personal")).token;
+      /** @type {Api.PersonalTokenMade} */
+      const made = await write("/v1/tokens:personal");
+      lines = `export PEERCRON_ADDR=${quoted(made.urls.join())}\nexport PEERCRON_TOKEN=${made.token}`;
       return "Created your token";
     },
   });
-  if (!created) return;
-  // A proxy replaces the header with the token, so commands go to the nodes.
-  const addresses = (live.status?.members ?? []).flatMap(({ http, state }) =>
-    http && state !== "removed" ? [http] : [],
-  );
-  showOnce(
-    "Paste this into your shell",
-    `export PEERCRON_ADDR=${quoted(addresses.join())}\nexport PEERCRON_TOKEN=${secret}`,
-  );
+  if (created) showOnce("Paste this into your shell", lines);
 }
 
 /** @param {string} name */

@@ -97,6 +97,15 @@ class TokenMade(TokenView):
     token: NotRequired[Annotated[str, Meta(pattern=f"^{TOKEN_PATTERN}({PIN_PATTERN})?$")]]
 
 
+class PersonalTokenMade(TokenMade):
+    """A personal token that was created.
+
+    urls: the members, at which the token works; a proxy may replace the header that has it
+    """
+
+    urls: list[str]
+
+
 class TokenList(TypedDict):
     """Access tokens in order of name."""
 
@@ -128,7 +137,7 @@ LIST: Final = Endpoint[NoQuery, TokenList](
 CREATE: Final = Endpoint[NewTokenBody, TokenMade](
     "createToken", "POST", "/v1/tokens", Scope.ADMIN, Access.CLUSTER, status=201
 )
-CREATE_PERSONAL: Final = Endpoint[NoQuery, TokenMade](
+CREATE_PERSONAL: Final = Endpoint[NoQuery, PersonalTokenMade](
     "createPersonalToken", "POST", "/v1/tokens:personal", Scope.READ, Access.BODY, status=201
 )
 REVOKE: Final = Endpoint[RevokeQuery, TokenRevoked](

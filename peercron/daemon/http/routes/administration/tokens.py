@@ -11,6 +11,7 @@ from aiohttp import web
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import PERSONAL_TOKEN_MS
 from peercron.core.model.tokens import Token, parse_scopes
+from peercron.core.queries.late_founders import joined_members
 from peercron.daemon.http.auth import bearer_token, is_root, personal_token, proxy_user
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
@@ -67,7 +68,7 @@ async def create_token(request: web.Request, body: api.NewTokenBody) -> api.Toke
 
 
 @serves(api.CREATE_PERSONAL)
-async def create_personal_token(request: web.Request, _: NoQuery) -> api.TokenMade:
+async def create_personal_token(request: web.Request, _: NoQuery) -> api.PersonalTokenMade:
     """Create a token for the person who has signed in at a proxy, with their name and rights. It lasts 12 hours.
 
     It replaces that person's earlier token. A request with a token is refused, so that no token can prolong itself.
@@ -75,12 +76,14 @@ async def create_personal_token(request: web.Request, _: NoQuery) -> api.TokenMa
     if (user := proxy_user(request)) is None:
         advice = "open the dashboard through the proxy, and go to Settings and Tokens"
         raise BadRequest("header.Authorization", f"only a sign-in at a proxy gives a personal token; {advice}")
-    await fresh_state(request)
+    members = joined_members(await fresh_state(request)).values()
+    scheme = node_of(request).settings.http_url.partition(":")[0]
+    urls = sorted(f"{scheme}://{member.info.http}" for member in members if member.info.http)
     token, groups = fresh_token(), tuple(sorted(group_rights(request).named(user.groups)))
     command = CreateToken(
         _personal_name(user.name), digest_of(token), user.scopes, PERSONAL_TOKEN_MS, user=user.name, user_groups=groups
     )
-    return await _create(request, command, token)
+    return {**await _create(request, command, token), "urls": urls}
 
 
 def _personal_name(user: str) -> str:
