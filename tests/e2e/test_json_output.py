@@ -62,6 +62,7 @@ FILES = {
     """,
     "crontab": "0 0 1 1 * true\n",
     "days": "sat\n",
+    "secret": "s" * 32,
 }
 #: The commands in the order in which they run. {token} and {id} are fields of the last results that had them.
 SCRIPT = """
@@ -139,6 +140,9 @@ SCRIPT = """
     pool set db 2
     pool list
     pool rm db
+    secret set dsn
+    secret list
+    secret rm dsn
     channel set ops command true
     channel list
     channel test ops
@@ -217,14 +221,17 @@ def test_each_command_prints_json(tmp_path, monkeypatch):
         (tmp_path / name).write_text(text, encoding="utf-8")
     fields = {"address": f"127.0.0.1:{free_port()}"}
     wrong = {}
-    with closing(Cluster(tmp_path, size=1)) as cluster:
+    with closing(Cluster(tmp_path, size=1, flags=("--secret-file", str(tmp_path / "secret")))) as cluster:
         node = cluster.start()
         environ = {"PEERCRON_ADDR": f"127.0.0.1:{node.http_port}"}
         for line in SCRIPT:
             command = command_of(line)
             if command == "recover":
                 node.stop()
-            result = CliRunner().invoke(cli, ["-o", "json", *shlex.split(line.format_map(fields))], env=environ)
+            arguments = ["-o", "json", *shlex.split(line.format_map(fields))]
+            result = CliRunner().invoke(
+                cli, arguments, input="a value" if command == "secret set" else None, env=environ
+            )
             try:
                 texts = result.stdout.splitlines() if command in STREAMS else [result.stdout]
                 printed = [json.loads(text) for text in texts][-1]
