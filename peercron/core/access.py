@@ -164,8 +164,8 @@ def needs_of_definition(state: ClusterState, definition: Definition) -> Iterator
 
 
 def is_hidden_dependent(rights: Rights, definition: Definition) -> bool:
-    """Return whether the caller must not see a job that uses one of the caller's jobs, pools or calendars."""
-    used = [key.partition("/")[0] for key in definition.after]
+    """Return whether the caller must not see a job that uses one of the caller's jobs, queues, pools or calendars."""
+    used = [key.partition("/")[0] for key in (*definition.after, definition.queue)]
     used += map(namespace_of_resource, (definition.pool, *definition.include, *definition.exclude))
     return not rights.has(Scope.READ, definition.namespace) and any(rights.has(Scope.READ, name) for name in used)
 

@@ -16,7 +16,7 @@ from peercron.cli.jobs.jobs_toml import located_problems, open_files
 from peercron.cli.options import PATH, Options, common, duration, name_and_value, options_of
 from peercron.cli.output import Column, Row, in_zone, print_line, print_message, print_record, print_rows, short_name
 from peercron.cli.route_paths import job_path
-from peercron.errors import ConfigError, PeercronError, Problem
+from peercron.errors import ConfigError, PeercronError, Problem, Refused
 from peercron.units import counted, instant_ms
 from peercron.views.name_lists import first_names
 
@@ -197,9 +197,14 @@ def _state_of_cluster(options: Options) -> Any:
     from peercron.formats.wire.snapshot_file import SnapshotFileReader, decompress_chunk
 
     file_reader, state_reader = SnapshotFileReader(), SnapshotReader()
-    for piece in options.connection().stream("/v1/snapshot", params=options.read_params):
-        for chunk in file_reader.feed(piece):
-            state_reader.feed(decompress_chunk(chunk))
+    try:
+        for piece in options.connection().stream("/v1/snapshot", params=options.read_params):
+            for chunk in file_reader.feed(piece):
+                state_reader.feed(decompress_chunk(chunk))
+    except Refused as error:
+        if error.code != "forbidden":
+            raise
+        raise Refused(error.code, f"{error.message}, or simulate a file from `peercron job export`") from None
     file_reader.finish()
     try:
         return state_reader.finish()

@@ -49,7 +49,9 @@ def _check_resource(request: web.Request, scope: Scope) -> None:
         return
     if endpoint is GET_CALENDAR and rights.confined and sees_calendar(rights, name):
         return
-    require(request, scope, namespace_of_resource(name))
+    if not rights.has(scope, namespace := namespace_of_resource(name)):
+        own = rights.namespaces(scope) if request.method == "PUT" else None
+        raise lacks(request, scope, namespace, instead=f"name it {min(own)}.NAME" if own else "")
 
 
 def needs_check_of_id(request: web.Request) -> bool:

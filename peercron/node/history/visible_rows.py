@@ -18,7 +18,7 @@ _STAND_INS: Final = (
     "CREATE TEMP VIEW runs AS SELECT * FROM main.runs WHERE +job IN (SELECT id FROM temp.jobs)",
     (
         "CREATE TEMP VIEW incidents AS SELECT * FROM main.incidents"
-        " WHERE kind IN ('member', 'cluster') OR kind = 'group' AND name IN own_groups"
+        " WHERE kind IN ('member', 'leader', 'cluster') OR kind = 'group' AND name IN own_groups"
     ),
 )
 

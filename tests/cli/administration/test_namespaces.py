@@ -22,3 +22,11 @@ def test_a_token_shows_its_scopes_in_namespaces(shell):
     shell.ok("token", "create", "on-call", "--scope", "run@shop", "--scope", "read", **admin)
     assert "read,run@shop" in shell.ok("token", "list", **admin)
     assert shell("token", "create", "boss", "--scope", "admin@shop", **admin).exit_code == 2
+
+
+def test_a_team_is_told_why_a_command_does_not_work_for_it(shell):
+    shell.ok("job", "add", "shop/load", "--shell", "true")
+    admin = {"PEERCRON_TOKEN": shell.ok("token", "create", "ops", "--scope", "admin").strip()}
+    team = {"PEERCRON_TOKEN": shell.ok("token", "create", "ci", "--scope", "jobs@shop", **admin).strip()}
+    assert "peercron job export" in shell("job", "simulate", "--cluster", **team).stderr
+    assert ["namespace" in shell("flow", "show", "shop/load", **each).stderr for each in (team, admin)] == [True, False]

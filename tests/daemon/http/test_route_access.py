@@ -203,3 +203,37 @@ async def test_a_forwarded_credential_holds_only_with_its_namespaces(start_site,
     own, more = {NAMESPACES_HEADER: "shop"}, {NAMESPACES_HEADER: "shop,bi"}
     assert [(await ask(f"GET {LOAD}", **headers)).status for headers in (own, more, {})] == [404, 401, 401]
     assert (await ask("GET /v1/jobs/bi%2Fload", **own)).status == (await ask(f"POST {LOAD}:run", **own)).status == 403
+
+
+async def test_a_team_edits_a_calendar_in_use_and_hears_only_of_its_own_slots(by):
+    route, keys = "PUT /v1/calendars/shop.off", {"schedule": "0 3 * * *", "calendar": {"exclude": ["shop.off"]}}
+    await by.shop(route, {"days": ["2020-01-01"]})
+    await by.shop(f"PUT {LOAD}", JOB | keys)
+    await by.admin("PUT /v1/jobs/bi%2Fhidden", JOB | keys)
+    edit = {"days": ["mon", "tue", "wed", "thu", "fri", "sat"]}
+    assert "bi/hidden" in (await by.admin(route, edit | {"dry_run": True})).text
+    planned = await by.shop("POST /v1/plan", {"calendars": [{"name": "shop.off"} | edit]})
+    for answer in (planned, await by.shop(route, edit)):
+        assert (answer.status, "shop/load" in answer.text, "hidden" in answer.text) == (200, True, False)
+
+
+async def test_a_refused_move_of_calls_does_not_name_their_foreign_job(by):
+    await by.shop(f"PUT {LOAD}", JOB | {"queue": "new"})
+    await by.admin("PUT /v1/jobs/bi%2Fhidden", JOB | {"queue": "shop/old"})
+    await by.shop("PUT /v1/queues/shop/old", {})
+    answers = [await ask("POST /v1/queues/shop/old:move", {"job": "shop/load"}) for ask in (by.shop, by.admin)]
+    assert [(each.status, "hidden" in each.text) for each in answers] == [(409, False), (409, True)]
+
+
+async def test_the_team_of_default_keeps_the_silence_of_a_moved_job_and_silences_no_node(site, by):
+    await site.node.do(SetNamespace("default", workers=("web",)))
+    ask = await caller(site, "jobs@default")
+    await ask("PUT /v1/jobs/load", JOB)
+    await ask("POST /v1/alerts:silence", {"pattern": "default/load", "duration": "1h"})
+    await ask("POST /v1/jobs/load:move", {"namespace": "default", "name": "n1"})
+    assert list(site.node.state.silences) == ["default/n1"]
+
+
+@pytest.mark.parametrize(("path", "body"), [("pools", {"size": 1}), ("calendars", {"days": ["sat"]})])
+async def test_a_team_is_told_how_to_name_its_own_pool_or_calendar(by, path, body):
+    assert "name it shop.NAME" in (await by.shop(f"PUT /v1/{path}/x", body)).text

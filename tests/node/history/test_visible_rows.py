@@ -83,6 +83,6 @@ def test_a_job_has_left_although_this_file_has_missed_its_move(tmp_path):
 
 def test_a_team_sees_the_incidents_of_members_and_of_its_groups(tmp_path):
     file, names = open_file(tmp_path), (("member", "n1"), ("group", "shop-web"), ("group", "bank-web"))
-    file.add([Incident(PERIOD[0], kind, "down", name) for kind, name in names])
+    file.add([Incident(PERIOD[0], kind, "down", name) for kind, name in (*names, ("leader", "n2"))])
     found, _ = as_shop(file, lambda connection: queries.incidents(connection, *PERIOD, 9))
-    assert {each.name for each in found} == {"n1", "shop-web"}
+    assert {each.name for each in found} == {"n1", "n2", "shop-web"}

@@ -50,7 +50,10 @@ def _find(options: Options, name: str, slot: str | None, state: str) -> FlowView
     key = job["key"]
     which = f"slot {slot}" if slot else f"state {state.replace(',', ' or ')}" if state else ""
     if not which:
-        raise Refused("not_found", f"job {short_name(key)} has no flow: no job runs after it, or it has not run yet")
+        why = "no job runs after it, or it has not run yet"
+        if "read" not in options.get("/v1/status").get("scopes", ["read"]):
+            why += ", or a step is in a namespace that you may not read"
+        raise Refused("not_found", f"job {short_name(key)} has no flow: {why}")
     raise Refused("not_found", f"job {short_name(key)} has no flow with {which}; see `peercron flow list --job {name}`")
 
 

@@ -40,9 +40,11 @@ def move_alerts(state: ClusterState, jobs: Mapping[str, Job]) -> None:
                 waiting[number] = replace(notice, problem=problem)
     for key, job in jobs.items():
         if own := _take_silences(state, job):
-            present = [state.silences[short_name(key)]] if short_name(key) in state.silences else []
+            # A team does not see a pattern without a namespace, which can also match a node.
+            pattern = key if key.partition("/")[0] in state.namespaces else short_name(key)
+            present = [state.silences[pattern]] if pattern in state.silences else []
             if present or len(state.silences) < SILENCES_MAX:
-                state.silences[short_name(key)] = max([*present, *own], key=lambda silence: silence.until_ms)
+                state.silences[pattern] = max([*present, *own], key=lambda silence: silence.until_ms)
 
 
 def forget_alerts(state: ClusterState, job: Job) -> None:

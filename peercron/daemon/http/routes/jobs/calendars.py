@@ -26,6 +26,7 @@ from peercron.formats.api import pools_and_calendars as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.units import counted
+from peercron.views.sight import sight_of
 from peercron.views.slot_changes import notes_on_slots
 
 #: A response has at most this many notes on slots.
@@ -86,7 +87,8 @@ async def notes_on_calendar(state: ClusterState, command: SetCalendar, now_ms: i
     found: list[tuple[bool, str]] = []
     async for uid in iterate_cooperatively([job.uid for job in jobs[:PREVIEWS_MAX]]):
         if (job := state.jobs.get(uid)) is not None:  # it may have been deleted meanwhile
-            notes = notes_on_slots(state, job, job.definition, state.calendars | {command.name: command.rules}, now_ms)
+            calendars = sight_of(state).state.calendars | {command.name: command.rules}
+            notes = notes_on_slots(state, job, job.definition, calendars, now_ms)
             found += [(note.is_urgent, f"job {short_name(job.key)}: {note.text}") for note in notes]
     texts = [text for _, text in sorted(found, key=lambda each: not each[0])]
     if more := len(texts[NOTES_MAX:]):
