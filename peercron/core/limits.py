@@ -198,6 +198,8 @@ NAMESPACE_ENTRIES_MAX = 100
 PROXY_GROUP_LENGTH_MAX = 256
 #: Maximum number of scopes like jobs@shop in one token.
 CONFINED_SCOPES_MAX = 400
+#: Maximum size of the names of all groups of one person.
+GROUPS_BYTES_MAX = 32 * 1024
 #: Maximum number of upstream jobs (AFTER_MAX) and of downstream jobs (FOLLOWERS_MAX) that one job can have.
 AFTER_MAX = 64
 FOLLOWERS_MAX = 1_000

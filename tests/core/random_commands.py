@@ -67,6 +67,7 @@ from peercron.core.commands.runs import (
     ReviewBackfill,
     RunJob,
 )
+from peercron.core.commands.secrets import DeleteSecret, ReencryptSecret, SetSecret
 from peercron.core.commands.shared_state import DeleteKey, IncrKey, PutKey
 from peercron.core.commands.slice_mode import ArrangeSlices, RecordSlices
 from peercron.core.commands.snapshot_restore import (
@@ -110,6 +111,7 @@ from peercron.core.model.policies import (
 from peercron.core.model.repairs import Success
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool
 from peercron.core.model.runs import AttemptState, RunState
+from peercron.core.model.secrets import Ciphertext
 from peercron.core.model.slice_mode import SliceEntry, is_leaderless
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.tokens import Scope
@@ -520,8 +522,12 @@ def _access(dice: Random, state: ClusterState) -> Command:
         SetNamespace("other", workers=(name,), allow=(("devs", scopes),) if scopes else None),
         DeleteNamespace("other"),
         CreateToken(name, command.digest, (), confined=tuple((scope, "other") for scope in scopes)),
+        CreateToken("ada", command.digest, scopes, command.ttl_ms, user="ada", user_groups=("devs",)),
+        SetSecret("other", name, sealed := Ciphertext(bytes(8), bytes(12), command.digest)),
+        ReencryptSecret("other", name, sealed, bytes(12)),
+        DeleteSecret("other", name),
     )
-    return (*of_teams, *[command] * 3)[command.digest[0] % 6] if state.level >= 6 else command
+    return (*of_teams, *[command] * 5)[command.digest[0] % 12] if state.level >= 6 else command
 
 
 def _key(dice: Random, state: ClusterState) -> Command:

@@ -140,6 +140,9 @@ SCRIPT = """
     pool set db 2
     pool list
     pool rm db
+    namespace set shop --workers web
+    namespace list
+    namespace rm shop
     secret set dsn
     secret list
     secret rm dsn

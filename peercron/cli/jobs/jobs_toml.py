@@ -266,7 +266,7 @@ def _counts(changes: Sequence[Change], form: str) -> str:
 @click.option("--tag", metavar="TAG", help="Only jobs with this tag.")
 @common()
 def export(**filters: str | None) -> None:
-    """Print all jobs, calendars, pools, channels and namespaces as a jobs.toml.
+    """Print all jobs and what they can use as a jobs.toml.
 
     With a filter, it has only the calendars, pools and channels that the chosen jobs use. `apply` creates those that
     are missing, and replaces none.

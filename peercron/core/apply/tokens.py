@@ -10,6 +10,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import (
     CONFINED_SCOPES_MAX,
+    GROUPS_BYTES_MAX,
     NAME_LENGTH_MAX,
     PERSONAL_TOKEN_MS,
     PERSONAL_TOKENS_MAX,
@@ -118,6 +119,10 @@ def _flaw(command: CreateToken) -> str:
         return coded("worker_scope_namespace")
     if not 0 <= command.ttl_ms <= TOKEN_MS_MAX:
         return coded("token_lifetime", TOKEN_MS_MAX // 86400000)
+    if sum(map(len, command.user_groups)) > GROUPS_BYTES_MAX:
+        return coded("chars_max", "groups", GROUPS_BYTES_MAX)
+    if len(command.user) > NAME_LENGTH_MAX:
+        return coded("chars_max", "user", NAME_LENGTH_MAX)
     if len(command.confined) > CONFINED_SCOPES_MAX:
         return coded("confined_scopes_max", CONFINED_SCOPES_MAX)
     return flaw_of_confined_scopes(command.confined)

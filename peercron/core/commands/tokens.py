@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.commands.declaration import NAME, Bound, Command, command
+from peercron.core.limits import CONFINED_SCOPES_MAX, GROUPS_BYTES_MAX, NAME_LENGTH_MAX
 from peercron.core.model.tokens import DIGEST_BYTES, Scope
 from peercron.core.stored_format import since
 
@@ -10,7 +11,15 @@ from peercron.core.stored_format import since
 @command(
     "create_token",
     since=2,
-    bounds={"name": NAME, "digest": Bound(DIGEST_BYTES, "bytes"), "group": NAME, "namespace": NAME, "user": NAME},
+    bounds={
+        "name": NAME,
+        "digest": Bound(DIGEST_BYTES, "bytes"),
+        "group": NAME,
+        "namespace": NAME,
+        "user": NAME,
+        "confined": Bound(2 * CONFINED_SCOPES_MAX * NAME_LENGTH_MAX),
+        "user_groups": Bound(GROUPS_BYTES_MAX),
+    },
 )
 class CreateToken(Command):
     """Create an access token. Once a token exists, clients need one to access the nodes.

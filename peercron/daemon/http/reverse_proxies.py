@@ -13,6 +13,7 @@ from aiohttp import web
 from aiohttp.http import RawRequestMessage
 from yarl import URL
 
+from peercron.core.limits import GROUPS_BYTES_MAX
 from peercron.core.model.tokens import Scope
 from peercron.core.portable_text import is_printable
 from peercron.core.struct_rows import as_struct
@@ -24,7 +25,6 @@ from peercron.system.config.proxies import EVERYONE, ProxySignIn
 #: A proxy that cuts off the prefix also decodes the rest, and %2F in a name would then separate two parts of the path.
 PATH_HEADER: Final = "Peercron-Path"
 USER_LENGTH_MAX: Final = 100
-GROUPS_BYTES_MAX: Final = 32 * 1024
 
 
 @as_struct

@@ -131,7 +131,7 @@ def test_every_text_in_a_request_has_a_size_limit() -> None:
 def grown(path: str, value: Any, most: int) -> Any:
     """Return a value that has the type of `value` and the size `most`."""
     if isinstance(value, tuple):
-        return (("p", "x" * (most - 1)),) if path == "params" else ("x" * most,)
+        return (("p", "x" * (most - 1)),) if path in ("params", "confined") else ("x" * most,)
     return b"x" * most if isinstance(value, bytes) else "x" * most
 
 
