@@ -14,6 +14,7 @@ from peercron.core.queries.calls import CANCELLED, consumer_of, tries_with
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
+from peercron.views.sight import sight_of
 from peercron.views.waiting_runs import reason_of_items, wait_of
 
 if TYPE_CHECKING:
@@ -28,9 +29,9 @@ def is_pending(state: ClusterState, queue: str, id_: int) -> bool:
 
 
 def queue_of_call(state: ClusterState, queue: str, id_: int) -> str:
-    """Return the queue to which a call was moved from this one, or else this one."""
+    """Return the queue to which a call was moved from this one, if the reader sees it, or else this one."""
     row, key, seen = state.call_results.get(id_), queue, set[str]()
-    while key in state.queues and key not in seen:
+    while key in state.queues and key not in seen and sight_of(state).key(key):
         if id_ in state.items.get(key, ()):
             return key
         seen.add(key)
@@ -75,7 +76,7 @@ def _pending(state: ClusterState, queue: str, item: Item, now_ms: int) -> CallVi
 
 def _why_held_up(state: ClusterState, queue: str, item: Item, run: Run | None, now_ms: int) -> str:
     if run is not None:
-        wait = wait_of(state, run, now_ms)
+        wait = wait_of(state, run, now_ms) if sight_of(state).key(run.job_key) else None
         return wait.sentence if wait is not None else ""
     job = consumer_of(state, queue) if state.pools and item.not_before_ms <= state.now_ms else None
     if job is None or state.pool_lines.get(job.definition.pool, {}).keys().isdisjoint(state.live_runs.get(job.uid, ())):

@@ -92,7 +92,8 @@ def _crashing(state: ClusterState, key: str) -> ListedProblem | None:
 
 def _successor(state: ClusterState, key: str, call: Item) -> Job | None:
     """Return the job that is probably the renamed one: it is newer than the call, and near the old function."""
-    if (known := consumer_of(state, state.queues[key].moved_to) if state.queues[key].moved_to else None) is not None:
+    known = consumer_of(state, state.queues[key].moved_to) if state.queues[key].moved_to else None
+    if known is not None and sight_of(state).key(known.key):
         return known
     module, _, function = call.callee.partition(":")
     newer = {target_of(job.definition): job for job in state.jobs.values() if _is_newer(job, call)}

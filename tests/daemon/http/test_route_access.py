@@ -6,6 +6,7 @@ from urllib.parse import quote
 import pytest
 
 from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.message_queues import TakeItem
 from peercron.core.commands.namespaces import SetNamespace
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope, parse_scopes
@@ -88,6 +89,11 @@ async def test_a_flow_needs_the_scope_in_all_its_namespaces(site, by):
     answers = [await ask(f"POST /v1/flows/{flow}:cancel") for ask in (by.shop, on_call, both)]
     assert [each.status for each in answers] == [404, 403, 202]
     assert "needs scope run@bi" in answers[1].text
+
+
+async def test_a_refusal_asks_for_no_more_than_a_namespace_if_that_is_enough(site, by):
+    reader = await caller(site, "read@shop")
+    assert "needs scope jobs@NAMESPACE;" in (await reader("POST /v1/apply", {})).text
 
 
 async def test_a_team_cancels_no_foreign_step_through_a_backfill(by):
@@ -237,3 +243,22 @@ async def test_the_team_of_default_keeps_the_silence_of_a_moved_job_and_silences
 @pytest.mark.parametrize(("path", "body"), [("pools", {"size": 1}), ("calendars", {"days": ["sat"]})])
 async def test_a_team_is_told_how_to_name_its_own_pool_or_calendar(by, path, body):
     assert "name it shop.NAME" in (await by.shop(f"PUT /v1/{path}/x", body)).text
+
+
+async def test_a_queue_whose_calls_were_moved_shows_no_call_of_the_other_namespace(by):
+    await by.admin("PUT /v1/jobs/bi%2Fnew", JOB | {"queue": "new"})
+    await by.shop("POST /v1/queues/shop/old/items", {"payload": "{}"})
+    await by.admin("POST /v1/queues/shop/old:move", {"job": "bi/new"})
+    item = (await by.admin("POST /v1/queues/bi/new/items", {"payload": '{"hidden": 1}'})).json["id"]
+    answers = [await ask(f"GET /v1/queues/shop/old/items/{item}/result") for ask in (by.shop, by.admin)]
+    assert [(each.json["status"], "hidden" in each.text) for each in answers] == [("expired", False), ("queued", True)]
+
+
+async def test_a_waiting_item_names_neither_its_foreign_job_nor_the_pool_of_that(site, by):
+    await by.admin("PUT /v1/pools/bi.hidden", {"size": 0})
+    await by.admin("PUT /v1/jobs/bi%2Fhidden", {"shell": "true", "queue": "shop/q", "pool": "bi.hidden"})
+    ids = [(await by.shop("POST /v1/queues/shop/q/items", {"payload": "{}"})).json["id"] for _ in range(2)]
+    await site.node.do(TakeItem(site.node.state.job_uids["bi/hidden"]))
+    for path in ("", *[f"/items/{each}/result" for each in ids]):
+        answers = [await ask(f"GET /v1/queues/shop/q{path}") for ask in (by.shop, by.admin)]
+        assert [(each.status, "hidden" in each.text) for each in answers] == [(200, False), (200, True)], path

@@ -4,11 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from peercron.core.access import rights_from
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.message_queues import CancelItem, MoveCalls, PutItem
 from peercron.core.model.task_kinds import ClassTask
+from peercron.core.model.tokens import Scope
 from peercron.views.calls import call_view
 from peercron.views.problems.stuck_calls import ORPHANED_MS_MIN, repair_of_calls, stuck_calls
+from peercron.views.visible_state import visible_state
 from tests.core.apply.test_call_retries import JOB, LOST, PUT, QUEUE, cluster_with, finish, take
 from tests.core.builders import NOW, cluster, done
 
@@ -63,6 +66,14 @@ def test_callers_and_late_calls_follow_a_move():
     assert call_view(state, OLD, id_, NOW)["status"] == "cancelled"
     done(state, CALL, NOW + 1)
     assert repair_of_calls(state, "orphaned_calls", OLD).job == QUEUE
+
+
+def test_a_team_is_not_advised_to_move_late_calls_to_a_foreign_job():
+    state, call = cluster_with(), replace(CALL, namespace="shop")
+    for command in (call, MoveCalls("shop", "send_mail", QUEUE), call):
+        done(state, command)
+    seen = visible_state(state, rights_from([], [(Scope.DATA, "shop")]))
+    assert repair_of_calls(seen, "orphaned_calls", "shop/send_mail").command == "peercron queue peek shop/send_mail"
 
 
 def test_a_call_is_crashing_from_its_third_loss_until_it_has_left():

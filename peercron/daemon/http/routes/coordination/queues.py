@@ -89,7 +89,7 @@ async def get_queue(request: web.Request, _: NoQuery) -> api.QueueView:
     state = node_of(request).state
     queue = _find_queue(state, path_key(request))
     view = queue_view(state, queue)
-    job = consumer_of(state, queue.key) if view["ready"] and state.pool_lines else None
+    job = consumer_of(visible_node(request).state, queue.key) if view["ready"] and state.pool_lines else None
     of_pool = reason_of_items(state, job, now_ms(request)) if job is not None else ""
     if reason := "; ".join(filter(None, [of_pool, reason_of_groups(state, queue.key)])):
         view["reason"] = reason

@@ -15,6 +15,7 @@ from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state, path_key, query_duration_ms
 from peercron.daemon.http.response import WAIT_MS_MAX
 from peercron.daemon.http.route_access import is_of_team
+from peercron.daemon.http.visible_node import visible_node
 from peercron.errors import Refused
 from peercron.formats.api import queues as api
 from peercron.views.calls import call_view, is_pending, queue_of_call
@@ -38,9 +39,10 @@ async def get_call(request: web.Request, _: api.CallQuery) -> api.CallView:
         raise Refused("unsupported", with_missing_members(state, detail))
     if not 0 < id_ <= state.last_place and not is_of_team(request):  # the ids count the items of all teams
         raise Refused("not_found", f"this cluster never had an item {id_}")
-    while is_pending(node.state, queue, id_) and (left_s := until_s - clock.monotonic()) > 0:
-        await node.wait_for(("call", queue_of_call(node.state, queue, id_), str(id_)), min(left_s, LOOK_AGAIN_S))
+    seen = visible_node(request)
+    while is_pending(seen.state, queue, id_) and (left_s := until_s - clock.monotonic()) > 0:
+        await node.wait_for(("call", queue_of_call(seen.state, queue, id_), str(id_)), min(left_s, LOOK_AGAIN_S))
         if is_disconnected(request):
             break
         authorize_again(request)
-    return call_view(node.state, queue, id_, clock.wall_ms())
+    return call_view(visible_node(request).state, queue, id_, clock.wall_ms())
