@@ -52,6 +52,7 @@ async def test_a_team_sees_its_own_and_is_offered_what_it_may_do(tmp_path):
             await changes_only_its_own_pools(page)
         async with page_with(scene, "on-call", "run@billing", "read") as page:
             await acts_only_in_its_namespace(page, scene)
+            await is_offered_no_retry_of_a_flow_that_leaves_its_namespace(page)
         async with page_with(scene, "boss", "admin") as page:
             await creates_the_token_of_a_team(page)
 
@@ -113,6 +114,13 @@ async def acts_only_in_its_namespace(page, scene):
     await confirm(page, "Silence")
     await page.click(".trouble button", "End the silence")
     await page.says("#toasts", "are sent again")
+
+
+async def is_offered_no_retry_of_a_flow_that_leaves_its_namespace(page):
+    await page.wait("""import('./ui/actions/repairs.js').then(({ repairButton }) => {
+        const own = { kind: 'retry_flow', job: 'billing/a', command: '' };
+        return !!repairButton(own) && !repairButton({ ...own, other_namespaces: ['etl'] });
+    })""")
 
 
 async def creates_the_token_of_a_team(page):

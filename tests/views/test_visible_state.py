@@ -147,6 +147,13 @@ def test_a_team_is_not_advised_to_retry_a_flow_that_it_cannot_see(state, shop):
     assert [advice_for(shop, each, 0).repair for each in listed(shop)] == [Look(job="shop/b", note=CROSSES)]
 
 
+def test_the_retry_of_a_flow_names_the_other_namespaces_that_it_needs(state):
+    define(state, "shop/a")
+    define(state, "bank/b", after=("shop/a",))
+    end(state, start(state, "shop/a"), "Error: no")
+    assert {advice_for(state, each, 0).repair.other_namespaces for each in listed(state)} == {("bank",)}
+
+
 def test_a_team_repairs_its_runs_and_leaves_the_rest_to_an_administrator(state, shop):
     failed = end(state, start(state, "shop/a"), "Error: no")
     for team in TEAMS:

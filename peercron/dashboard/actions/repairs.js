@@ -102,7 +102,10 @@ const kindOf = (repair) =>
   repair && repair.kind !== "look" && repair.kind !== "replace_member" ? KINDS[repair.kind] : undefined;
 
 /** @param {Api.RepairView} repair @returns {import("../lib/rights.js").Need} */
-const needOf = (repair) => ({ scope: kindOf(repair)?.scope ?? "run", on: repair.queue ?? repair.job });
+const needOf = (repair) => ({
+  scope: kindOf(repair)?.scope ?? "run",
+  on: [repair.queue ?? repair.job ?? "", ...(repair.other_namespaces ?? [])],
+});
 
 /**
  * Draw the button of a repair. One that only shows something has none; see `pageOfRepair`.

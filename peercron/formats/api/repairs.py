@@ -47,6 +47,7 @@ class RepairView(TypedDict):
     run: id of the run to retry, or to look at
     alone: true if the retry must not start the jobs after it; else missing
     flow: id of the flow to retry, or to look at
+    other_namespaces: where the retry of the flow needs the scope `run`, besides the namespace of `job`
     first_slot: where a backfill begins
     last_slot: where it ends
     queue: the queue whose dead letters are replayed, whose calls are moved to `job`, or to look at
@@ -64,6 +65,7 @@ class RepairView(TypedDict):
     run: NotRequired[str]
     alone: NotRequired[bool]
     flow: NotRequired[str]
+    other_namespaces: NotRequired[list[str]]
     first_slot: NotRequired[Instant]
     last_slot: NotRequired[Instant]
     queue: NotRequired[Key]

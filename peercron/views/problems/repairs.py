@@ -59,6 +59,7 @@ class RetryFlow(_Noted):
     kind: ClassVar[RepairKind] = "retry_flow"
     job: str
     flow: str
+    other_namespaces: tuple[str, ...] = ()
 
     @property
     def command(self) -> str:
@@ -236,5 +237,5 @@ def repair_view(repair: SuggestedRepair) -> RepairView:
     >>> repair_view(RetryFailedParts("default/patch", "7/m9"))["command"]
     'peercron run retry 7/m9 --failed'
     """
-    fields = {name: value for name, value in asdict(repair).items() if value}
+    fields = {name: list(each) if isinstance(each, tuple) else each for name, each in asdict(repair).items() if each}
     return cast("RepairView", {"kind": repair.kind, "command": repair.command, **fields})

@@ -30,6 +30,7 @@ from peercron.core.queries.application_jobs import is_application_job
 from peercron.core.queries.jobs_of_flow import first_job, flow_before_step
 from peercron.core.queries.joins import find_join_slot, has_schedule, job_of, outcomes_by_slot
 from peercron.core.queries.late_results import has_run_succeeded_late, has_succeeded_late, is_shard_done
+from peercron.core.queries.namespaces import namespaces_of_flow
 from peercron.core.queries.next_flow_steps import steps_to_retry
 from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
@@ -224,7 +225,8 @@ def _retry_in_flow(state: ClusterState, known: KnownFlow) -> SuggestedRepair | N
         run_id = _last_tried(state, job, step.run_id) if step.run_id else ""
         if run_id and _may_be_partly_done(state, job, run_id):
             return _retry(state, job, run_id)
-    return RetryFlow(known.flow.job_key, known.flow.id)
+    others = namespaces_of_flow(state, known.flow.id) - {known.flow.job_key.partition("/")[0]}
+    return RetryFlow(known.flow.job_key, known.flow.id, tuple(sorted(others)))
 
 
 def _needs_new_list(state: ClusterState, known: KnownFlow, job: Job, step: Step) -> bool:
