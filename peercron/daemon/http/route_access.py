@@ -39,8 +39,10 @@ def check_access(request: web.Request, scope: Scope) -> None:
     elif access is Access.ID and request[ENDPOINT] not in OF_SESSIONS and rights_of(request).confined:
         if FORMER_NAMESPACE in request:
             _check_id(request, scope)
-    elif access in (Access.CLUSTER, Access.OPEN) or not rights_of(request).namespaces(scope):
+    elif access in (Access.CLUSTER, Access.OPEN):
         raise lacks(request, scope)
+    elif not rights_of(request).namespaces(scope):
+        raise lacks(request, scope, "NAMESPACE")  # only the handler could tell which
 
 
 def _check_resource(request: web.Request, scope: Scope) -> None:

@@ -50,8 +50,6 @@ def of_workers_beside_member(state: ClusterState, where: str, account: str) -> I
     if names := sorted(
         each.info.name for each in workers if each.open and each.group in teams and each.info.account in alike
     ):
-        what = (
-            f"the jobs of a team can read the cluster's secret: worker {first_names(names)} runs on this host, "
-            "as root or as the node's user"
-        )
+        who = f"workers {first_names(names)} run" if len(names) > 1 else f"worker {names[0]} runs"
+        what = f"the jobs of a team can read the cluster's secret: {who} on this host, as root or as the node's user"
         yield warning("worker_beside_member", where, what, "run the workers of teams on other hosts, or as other users")
