@@ -1,7 +1,8 @@
 // Silences: no alerts about some jobs, nodes or queues for a while.
 
 import { write } from "../lib/api.js";
-import { names, short } from "../lib/text.js";
+import { may } from "../lib/rights.js";
+import { names, quoted, short } from "../lib/text.js";
 import { affected, ask } from "../parts/dialog.js";
 import { time } from "../parts/status.js";
 import { act, undoLink } from "../parts/toasts.js";
@@ -19,12 +20,14 @@ export function silence(subjects) {
     if (!until || (answer.until && answer.until < until)) until = answer.until;
     hadSilence ||= Boolean(answer.earlier_until);
   });
+  // Only the scope jobs allows a pattern without a namespace.
+  const word = may({ scope: "jobs" }) ? names : quoted;
   return ask({
     title: `Silence ${jobsText(subjects)}?`,
     text: "Nobody gets alerts until the end. Problems that are still open then are reported.",
     content: [subjects.length > 1 && affected(subjects.map((subject) => ["warn", short(subject)])), endAndNoteFields()],
     verb: "Silence",
-    command: subjects.length > 1 ? undefined : (values) => `alert silence ${names(subjects[0])}${flagsOf(values)}`,
+    command: subjects.length > 1 ? undefined : (values) => `alert silence ${word(subjects[0])}${flagsOf(values)}`,
     async submit(values, closed) {
       endOf(values);
       await silenceAll(values, closed);
