@@ -243,7 +243,8 @@ def test_the_restored_data_equal_the_saved_data(seed: int, steps: int) -> None:
     assert not any(worker.open for worker in new.workers.values())
     assert attempts_before_restore(new) == 0
     of_restore = {"stage", "staged", "adopted", "roster_revision", "restored_attempts", "took_over_ms"}
-    for name in KEPT - GROWING - changes - joined - of_restore:
+    assert new.namespaces == old.namespaces
+    for name in KEPT - GROWING - changes - joined - of_restore - {"namespaces"}:
         assert getattr(new, name) == here[name], name
     names = {member_id: member.info.name for member_id, member in old.members.items()}
     assert new.former_names == here["former_names"] | old.former_names | names
