@@ -1,0 +1,65 @@
+"""The checks that can be removed alone without a change of any answer in these stories, and why.
+
+A new check needs a case that fails without it. Enter it here only as a last resort.
+"""
+
+from __future__ import annotations
+
+SPARED = {
+    "Only callers with the scope in the whole cluster get this far.": [
+        "backups._asking: forwarded_credentials",
+        "handover._ask: forwarded_credentials",
+        "module_reload._reload_there: forwarded_credentials",
+    ],
+    "Another check of the same request refuses or hides the same.": [
+        "application_jobs.declare_application_job: require",
+        "application_jobs.finish_claimed_run: is_of_team",
+        "application_jobs.list_application_jobs: is_of_team",
+        "events._file_filter: visible_namespaces",
+        "of_members._get: forwarded_credentials",
+        "repair_notes.with_note: key",
+        "team_repairs.within_sight: key",
+        "team_repairs.within_sight: key 2",
+        "team_repairs.within_sight: run",
+        "team_repairs.within_sight: group",
+        "LISTED: ended_runs",
+        "LISTED: ledger",
+        "LISTED: live_flows",
+        "LISTED: ended_flows",
+        "LISTED: live_attempts",
+        "LISTED: pools",
+        "LISTED: calendars",
+    ],
+    "The handler looks up only the object that its route has checked, or a fact of the cluster.": [
+        "explain_slot.explain_past_slot: fresh_visible_state",
+        "flows.compare_flow: visible_node",
+        "history.list_history: visible_node 2",
+        "weekly_statistics.job_durations: fresh_visible_state",
+        "weekly_statistics.job_durations: visible_node",
+        "weekly_statistics.job_history: fresh_visible_state",
+        "weekly_statistics.job_history: visible_node",
+        "LISTED: schedulers",
+    ],
+    "It hides nothing. Without it, a team would get the same or less.": [
+        "access.is_hidden_dependent: has 2",
+        "deadlocks.deadlock: _team_of",
+        "deadlocks._waits_of: _team_of",
+        "flows._with_runs_of_now: is_whole",
+        "problem_list._jobs_in_flows: is_whole",
+        "SEES: member",
+        "SEES: cluster",
+    ],
+    "No story reaches the state in which it matters.": [
+        "problem_groups._is_step: flow",
+        "runs.list_shards: fresh_visible_state",
+        "stuck_calls._successor: key",
+        "LISTED: upstream_ends",
+        "LISTED: followers",
+    ],
+    "It needs a snapshot or a foreign write in the middle of a request, which no story has.": [
+        "lease_access.state_with_token: is_of_team",
+        "lease_access.state_with_token: rule",
+        "visible_node.state: visible_state",
+        "visible_node.ask: run",
+    ],
+}
