@@ -212,6 +212,15 @@ def _place(code: CodeType) -> tuple[str, int, str]:
     return code.co_filename, code.co_firstlineno, code.co_qualname
 
 
+def _all_functions() -> list[FunctionType]:
+    were_frozen = gc.get_freeze_count()
+    gc.unfreeze()  # the collector does not list frozen objects
+    functions = [each for each in gc.get_objects() if type(each) is FunctionType]
+    if were_frozen:
+        gc.freeze()
+    return functions
+
+
 @contextmanager
 def switchable() -> Iterator[Switches]:
     switches, codes = Switches(), {}
@@ -222,8 +231,8 @@ def switchable() -> Iterator[Switches]:
                 codes[_place(code)] = code
     with ExitStack() as stack:
         stack.enter_context(patch.object(builtins, "_switches", switches, create=True))
-        for function in gc.get_objects():
-            if type(function) is FunctionType and (code := codes.get(_place(function.__code__))):
+        for function in _all_functions():
+            if code := codes.get(_place(function.__code__)):
                 stack.callback(setattr, function, "__code__", function.__code__)
                 function.__code__ = code
         for title, (table, stand_in) in TABLES.items():

@@ -88,6 +88,18 @@ def play_foreign_upstream(t: Team) -> None:
     promise(f'"{run_id}"' not in text, "no answer tells of a run of another namespace", text)
 
 
+def play_shared_join(t: Team) -> None:
+    """A join in each namespace waits for a backfill of the annex."""
+    upstream = [t.job(schedule=objects.DAILY), t.job("-up", namespace=t.annex, schedule=objects.DAILY)]
+    t.job("-join", after=upstream)
+    _neighbour(t, after=upstream)
+    t.succeeds(request("backfillJob", objects.YESTERDAY, name=t.key), t.owner())
+    t.finish(t.live_runs()[0], "succeeded")
+    _names_no_neighbour(t, request("listProblems"))
+    text = t.succeeds(request("listProblems")).text
+    promise(f"backfill {t.annex}/" not in text, "no problem offers a repair in another namespace", text)
+
+
 def play_shared_queue(t: Team) -> None:
     """A neighbour takes the team's calls, and waits for a pool of its own."""
     pool = f"{t.annex}.{t.name}-unseen"
