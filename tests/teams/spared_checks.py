@@ -45,7 +45,7 @@ SPARED = {
         "SEES: member",
         "SEES: cluster",
     ],
-    "No story reaches the state in which it matters.": [
+    "No story reaches the state in which it matters. Each has a test of its own.": [
         "problem_groups._is_step: flow",
         "runs.list_shards: fresh_visible_state",
         "stuck_calls._successor: key",
@@ -54,7 +54,7 @@ SPARED = {
         "team_repairs.within_sight: run",
         "team_repairs.within_sight: group",
     ],
-    "It needs a snapshot or a foreign write in the middle of a request, which no story has.": [
+    "It needs a snapshot or a foreign write in the middle of a request, which no story has. Each has a test too.": [
         "lease_access.state_with_token: is_of_team",
         "lease_access.state_with_token: rule",
         "visible_node.state: visible_state",

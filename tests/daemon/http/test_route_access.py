@@ -262,3 +262,12 @@ async def test_a_waiting_item_names_neither_its_foreign_job_nor_the_pool_of_that
     for path in ("", *[f"/items/{each}/result" for each in ids]):
         answers = [await ask(f"GET /v1/queues/shop/q{path}") for ask in (by.shop, by.admin)]
         assert [(each.status, "hidden" in each.text) for each in answers] == [(200, False), (200, True)], path
+
+
+async def test_a_session_that_does_not_exist_yet_is_refused_before_it_can_become_a_foreign_one(site, by):
+    token = fresh_token()
+    await site.node.do(CreateToken("app", digest_of(token), (Scope.WORKER,), 0, "etl", "bi"))
+    index = site.node.state.index
+    for ask, text in ((by.shop, "has ended"), (with_credential(site, token), "has not issued")):
+        assert text in (await ask(f"DELETE /v1/clients/{index + 1}")).text
+    assert site.node.state.index == index

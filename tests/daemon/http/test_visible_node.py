@@ -16,17 +16,24 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.history_rows import AuditEntry
+from peercron.core.model.policies import Mode
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EveryTrigger
 from peercron.daemon.http.polled_results import REUSED_RESULTS
 from peercron.daemon.http.route_table import ROUTES
+from peercron.daemon.http.visible_node import _VisibleNode
 from peercron.daemon.overview import reused_results
+from peercron.daemon.overview.problem_groups import _is_step
 from peercron.formats.api.credentials import digest_of, fresh_token
 from peercron.formats.api.endpoint import Access
 from peercron.node.history.audit_table import AuditBatch
+from peercron.views.problems.repair_notes import with_note
+from peercron.views.problems.repairs import Backfill, Look
+from peercron.views.problems.team_repairs import within_sight
+from peercron.views.visible_state import visible_state
 from tests.core.builders import done
 from tests.core.random_commands import some_command
-from tests.core.two_teams import TEAMS, define, end, start, two_teams
+from tests.core.two_teams import SHOP, TEAMS, define, end, start, two_teams
 from tests.core.worker_builders import expiry
 from tests.daemon.http.conftest import NOW_MS
 from tests.daemon.http.routes.monitoring.test_events import listening, shown
@@ -243,3 +250,46 @@ async def test_after_random_commands_a_reader_of_all_namespaces_gets_the_answers
     for each in ("jobs", "flows", "backfills", "health", "queues", "overview/jobs", "overview/slots"):
         whole, own = [(await site.get(f"/v1/{each}", headers=headers)).json for headers in (admin, everyone)]
         assert own == whole, each
+
+
+# The checks that no story of `tests/teams` reaches.
+
+
+def test_a_response_stays_filtered_when_a_snapshot_replaces_the_state(site, state):
+    node = _VisibleNode(site.node, SHOP)
+    site.node.state = two_teams()
+    for team in TEAMS:
+        define(site.node.state, f"{team}/a")
+    assert list(node.state.job_uids) == ["shop/a"]
+
+
+async def test_a_history_that_has_missed_a_move_does_not_show_the_job_to_its_old_team(site, state, shop):
+    end(state, start(state, "shop/a"))
+    assert "shop/a" in (await shop("/v1/history?since=1970-01-02T00:00:00Z&until=2100-01-01T00:00:00Z")).text
+    done(state, MoveJob("shop/a", "bank", "a"))
+
+    async def without_new_rows(question):
+        return site.node.history.file.read(question)
+
+    site.node.history.ask = without_new_rows
+    assert (await shop("/v1/history?since=1970-01-02T00:00:00Z&until=2100-01-01T00:00:00Z")).json["runs"] == []
+
+
+async def test_a_waiting_shard_names_no_foreign_holder_of_its_lock(state, shop):
+    holder = start(state, "bank/a", lock="shop/lock")
+    run_id = start(state, "shop/a", lock="shop/lock", mode=Mode.PARALLEL, shards=2)
+    text = (await shop(f"/v1/runs/{run_id}/shards")).text
+    assert ("shop/lock" in text, holder in text) == (True, False)
+
+
+def test_no_cause_and_no_repair_names_a_foreign_object(state):
+    define(state, "shop/a")
+    define(state, "bank/b", after=("shop/a",))
+    done(state, PauseJob("bank/b"))
+    run, foreign = state.runs[start(state, "shop/a")], start(state, "bank/c")
+    both = state, visible_state(state, SHOP)
+    assert [_is_step(each, run) for each in both] == [True, False]
+    backfill = Backfill("shop/a", "2020-01-01T00:00:00Z", "2020-01-01T00:00:00Z")
+    assert ["bank" in with_note(each, backfill).note for each in both] == [True, False]
+    for repair in (Look(queue="bank/q"), Look(run=foreign), Look(group="bank-web")):
+        assert [within_sight(each, repair) is repair for each in both] == [True, False]
