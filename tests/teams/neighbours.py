@@ -151,3 +151,11 @@ def play_shared_past(t: Team) -> None:
     t.succeeds(request("moveJob", {"namespace": t.annex, "name": f"{t.name}-unseen"}, name=t.job()), t.owner())
     text = t.succeeds(request("followEvents", kind="audit", follow=0, last=1)).text
     promise(t.annex not in re.sub(r'"by":"[^"]*"', "", text), "no answer names another namespace", text)
+
+
+def play_reader_of_report(t: Team) -> None:
+    t.run(outcome="failed")
+    for scopes in ("read", "run"):
+        text = t.succeeds(request("getReport"), t.caller(scopes)).text
+        is_noted = f"needs scope run@{t.home}" in text
+        promise(is_noted == (scopes == "read"), "a report says which repairs its reader may not make", text)

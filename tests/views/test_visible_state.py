@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import fields
+from typing import get_args
 
 import pytest
 
@@ -18,12 +19,13 @@ from peercron.core.model.event_log import KINDS, Event, EventLog, audit_event
 from peercron.core.queries.capacity import count_all
 from peercron.core.queries.packed_flows import find_flow
 from peercron.core.queries.resources import all_resources
+from peercron.formats.api.repairs import RepairKind
 from peercron.views.explain import explain
 from peercron.views.flows import flow_view_in_parts
 from peercron.views.json_rows import run_view
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.repairs import AskAdministrator, Look, RetryRun, Rewind
-from peercron.views.problems.team_repairs import CROSSES, within_sight
+from peercron.views.problems.team_repairs import CROSSES, SCOPES, note_on_scope, within_sight
 from peercron.views.sight import Sight, sight_of
 from peercron.views.visible_events import SEES, last_events, visible_event
 from peercron.views.visible_state import BY_KEY, DERIVED, HIDDEN, LISTED, SHARED, visible_state
@@ -197,3 +199,10 @@ def test_the_last_events_are_chosen_among_those_of_the_team(state, shop):
         define(state, key)
     assert [each.name for each in last_events(shop, 2)] == ["shop/b", "shop/c"]
     assert [each.name for each in last_events(state, 2)] == ["bank/a", "bank/b"]
+
+
+def test_a_repair_names_the_scopes_that_a_confined_reader_lacks():
+    repair = {"kind": "retry_flow", "job": "shop/a", "other_namespaces": ["bank"]}
+    assert "run@shop and run@bank" in note_on_scope(SHOP, repair)
+    assert note_on_scope(SHOP, {"kind": "look"}) == note_on_scope(ALL_RIGHTS, repair) == ""
+    assert {*SCOPES, "look"} == set(get_args(RepairKind))

@@ -25,6 +25,7 @@ from peercron.daemon.http.request_parameters import (
     fresh_state,
 )
 from peercron.daemon.http.response import encoded_list, encoded_response
+from peercron.daemon.http.rights import rights_of
 from peercron.daemon.http.visible_node import fresh_visible_state, readable_key, visible_node
 from peercron.daemon.overview.activity_report import report_since
 from peercron.errors import Refused
@@ -51,6 +52,7 @@ from peercron.node.history.ranges import common
 from peercron.node.history_queries import missing
 from peercron.views.history import history_view
 from peercron.views.json_rows import instant
+from peercron.views.problems.team_repairs import note_on_scope
 
 _PLACE: Final = re.compile(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
 _POSITION: Final = re.compile(r"([0-9]{1,18})~([0-9]{1,9})")
@@ -199,7 +201,11 @@ async def report(request: web.Request, query: api.ReportQuery) -> api.Report:
     the troubles needs attention.
     """
     await fresh_state(request)
-    return await report_since(visible_node(request), start_ms(request, query.since), now_ms(request))
+    found = await report_since(visible_node(request), start_ms(request, query.since), now_ms(request))
+    for repair in filter(None, (line.get("repair") for line in found["troubles"])):
+        if note := note_on_scope(rights_of(request), repair):
+            repair["note"] = "; ".join(filter(None, (note, repair.get("note"))))
+    return found
 
 
 async def _live_rows(
