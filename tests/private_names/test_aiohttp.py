@@ -220,3 +220,15 @@ async def test_a_malformed_request_is_logged_with_a_processing_error(request_byt
     (error,) = [record.exc_info[1] for record in caplog.records if record.name == LOG.name and record.exc_info]
     assert isinstance(error, HttpProcessingError)
     assert error.code == 400
+
+
+@guards(LIMITS, "aiohttp.http_exceptions.LineTooLong")
+async def test_a_header_that_is_too_long_reaches_handle_error_as_this_exception() -> None:
+    async def handle(_: web.Request) -> web.Response:
+        return web.Response()
+
+    connections = Connections(10, access_log=None, logger=LOG, max_field_size=100)
+    async with served(handle) as server:
+        answer = await exchange(lambda: connections.protocol(server), REQUEST.replace(b"node", b"x" * 200))
+        connections.close()
+    assert b"a header must have at most 100 bytes" in answer

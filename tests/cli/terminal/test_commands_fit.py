@@ -58,6 +58,7 @@ COMMANDS = {
     "channel list": [NAME],
     "calendar list": [NAME],
     "pool list": [NAME],
+    "namespace list": [NAME],
     "secret list": [NAME],
     "lock list": [NAME, NODE],
     f"lock show {NAME}": [NAME, NODE],
@@ -129,6 +130,7 @@ def run_id(shell: Shell, monkeypatch):
     shell.ok("channel", "set", NAME, "command", "cat >> alerts; " * 5)
     shell.ok("calendar", "set", NAME, "-", stdin="2027-12-24\n2027-12-25\n2027-12-26\n2027-12-31\n")
     shell.ok("pool", "set", NAME, "2")
+    shell.ok("namespace", "set", NAME, "--workers", NODE, "--pool", NAME, "--allow", f"{NODE}=jobs+data")
     shell.node.settings = replace(shell.node.settings, secret=b"s" * 32)
     shell.ok("secret", "set", NAME, stdin="hunter2")
     shell.ok("lock", "acquire", NAME, "--owner", NODE)

@@ -16,11 +16,14 @@ from peercron.clock import ManualClock
 from peercron.contrib.apscheduler import BaseScheduler
 from peercron.contrib.apscheduler.claimer import Claimer
 from peercron.contrib.apscheduler.cluster import Cluster
+from peercron.core.access import ALL_RIGHTS
 from peercron.core.apply import apply
 from peercron.core.command_result import Done
 from peercron.core.commands.leases import CloseClient, ExpireLease
 from peercron.core.reasons import words
+from peercron.daemon.http import lease_access
 from peercron.daemon.http.request_parameters import Route
+from peercron.daemon.http.rights import REQUIRED_SCOPE, RIGHTS
 from peercron.daemon.http.routes.jobs import application_jobs as routes
 from peercron.errors import OutcomeUnknown, PeercronError, Refused, Unreachable
 from tests.core import builders
@@ -133,8 +136,9 @@ class World:
                 raise Refused("stale_token")
             return self.commit(CloseClient(client)) if method == "DELETE" else {}
         route = ROUTES[path]
+        authorized = {RIGHTS: ALL_RIGHTS, REQUIRED_SCOPE: route.endpoint.scope}
         with pytest.raises(StopIteration) as ended:
-            inspect.unwrap(route.handler)({}, msgspec.convert(body or params, route.endpoint.takes)).send(None)
+            inspect.unwrap(route.handler)(authorized, msgspec.convert(body or params, route.endpoint.takes)).send(None)
         if path.endswith(":claim") and self.answers_to_drop:
             self.answers_to_drop -= 1
             raise OutcomeUnknown("the answer was lost")
@@ -164,6 +168,7 @@ def world(monkeypatch):
     monkeypatch.setattr(own_cluster, "request", world.request)
     monkeypatch.setattr(routes, "commit", commit)
     monkeypatch.setattr(routes, "fresh_state", fresh_state)
-    monkeypatch.setattr(routes, "node_of", lambda _: world)
+    for module in (routes, lease_access):
+        monkeypatch.setattr(module, "node_of", lambda _: world)
     world.clock.advance(0.001)  # as in real life, instants from the clock are no whole seconds
     return world
