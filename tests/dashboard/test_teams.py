@@ -53,6 +53,8 @@ async def test_a_team_sees_its_own_and_is_offered_what_it_may_do(tmp_path):
         async with page_with(scene, "on-call", "run@billing", "read") as page:
             await acts_only_in_its_namespace(page, scene)
             await is_offered_no_retry_of_a_flow_that_leaves_its_namespace(page)
+        async with page_with(scene, "night", "run@default") as page:
+            await is_shown_a_silence_with_its_namespace(page, scene)
         async with page_with(scene, "boss", "admin") as page:
             await creates_the_token_of_a_team(page)
 
@@ -121,6 +123,16 @@ async def is_offered_no_retry_of_a_flow_that_leaves_its_namespace(page):
         const own = { kind: 'retry_flow', job: 'billing/a', command: '' };
         return !!repairButton(own) && !repairButton({ ...own, other_namespaces: ['etl'] });
     })""")
+
+
+async def is_shown_a_silence_with_its_namespace(page, scene):
+    scene.request("PUT", "/v1/jobs/tidy", {"shell": "true"})
+    await visit(page, "job/default%2Ftidy")
+    await page.click(".head [aria-haspopup]")
+    await page.click("[role=menuitem]", "Silence")
+    await page.says(DIALOG, "alert silence default/tidy")
+    await inspect(page, "team-silence")
+    await confirm(page, "Silence")
 
 
 async def creates_the_token_of_a_team(page):

@@ -50,6 +50,12 @@ user = "ann"
 shell = "cat /dev/stdin > ~/food"
 
 [[jobs]]
+name = "stored"
+user = "ann"
+env = {DSN = {secret = "dsn"}}
+shell = 'echo "$(id -un): $DSN has ${#DSN}"; cat /proc/*/cmdline > ~/command-lines; true'
+
+[[jobs]]
 name = "plain"
 shell = "mkdir -p ~/.cache/x && echo $(id -un) ${SHOP-lacks} $(grep NoNewPrivs /proc/self/status) && test ! -w /etc"
 
@@ -105,6 +111,10 @@ def test_jobs_take_the_named_users_and_no_others(system, tmp_path):
         assert (
             "ann in ann users at /home/ann\non the host, 777 files, *** has 14\n0000000000000000\n0 1 2 3\n" in output
         )
+        host.run("peercron secret set dsn", "stored-hunter3")
+        assert "ann: *** has 14" in host.run("peercron job run stored --follow")
+        host.run("journalctl -o export > /tmp/journal && test -s /home/ann/command-lines")
+        assert host.attempt("grep -rls -D skip 'stored-hunte[r]3' /var/lib/peercron/ /run /tmp /home").stdout == ""
         assert "peercron lacks NoNewPrivs: 1" in host.run("peercron job run plain --follow")
         assert "service install --job-users ann,root,bob" in run_once(host, "true", "--user bob")
         host.wait_for("""grep '^3 .*"rows"' /etc/rows && grep apple /home/ann/food""")
