@@ -55,6 +55,7 @@ from peercron.views.json_rows import upcoming_slot
 from peercron.views.name_lists import first_names
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line
 from peercron.views.shard_summaries import nodes_by_reason, shard_rows, shard_summary
+from peercron.views.team_advice import whom_to_ask
 from peercron.views.waiting_runs import (
     items_before_pool,
     obstacle_of,
@@ -236,7 +237,7 @@ def _live_runs(state: ClusterState, job: Job, live: list[Run]) -> Iterator[str]:
         else:
             until = f" until {_local_time(job, run.not_before_ms)}" if run.not_before_ms > state.now_ms else ""
             more = f", like {len(others)} more" if others else ""
-            yield f"run {run.id} is queued{until}{more}: {words(run.reason) or 'waits for its turn'}"
+            yield f"run {run.id} is queued{until}{more}: {present_reason(state, run) or 'waits for its turn'}"
 
 
 def _waits(state: ClusterState, job: Job, live: list[Run], now_ms: int) -> Iterator[str]:
@@ -415,7 +416,8 @@ def _resources(state: ClusterState, job: Job, nodes: dict[str, str]) -> Iterator
         rate = f", rate {format_rate(state.pool_rates[pool])}" if pool in state.pool_rates else ""
         yield f"pool {pool}: {places} taken, {waiting:,} waiting{rate}"
     elif pool:
-        yield f"there is no pool {pool}, so nothing starts; `peercron pool set {pool} SIZE` creates it"
+        ask = whom_to_ask(state, job.key, pool)
+        yield f"there is no pool {pool}, so nothing starts; `peercron pool set {pool} SIZE` creates it{ask}"
     if target := target_of(job.definition):
         without = [m.info.name for m in nodes_for(state, job.definition) if lacks(state, job.definition, m)]
         if without:

@@ -27,6 +27,7 @@ from peercron.core.reasons import code_of, coded, words
 from peercron.core.row_copies import replace
 from peercron.units import counted
 from peercron.views.sight import sight_of
+from peercron.views.team_advice import whom_to_ask
 
 LOCK_CODES: Final = ("lock_held", "lock_queue", "lock_delayed")
 #: The earliest start of a queue's last item rests on the priorities of this many items. More could only postpone it.
@@ -70,8 +71,11 @@ def obstacle_of(state: ClusterState, job: Job, run: Run) -> str:
 
 def present_reason(state: ClusterState, run: Run, now_ms: int = 0) -> str:
     """Return the sentence of `wait_of`, or else that of the run's stored reason."""
-    wait = wait_of(state, run, now_ms)
-    return words(run.reason) if wait is None else wait.sentence
+    if (wait := wait_of(state, run, now_ms)) is not None:
+        return wait.sentence
+    if code_of(run.reason) == "pool_unknown" and (job := state.jobs.get(run.job_uid)) is not None:
+        return words(run.reason) + whom_to_ask(state, job.key, job.definition.pool)
+    return words(run.reason)
 
 
 def _wait_for_pool(state: ClusterState, name: str, run: Run, now_ms: int) -> Wait:

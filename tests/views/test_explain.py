@@ -12,6 +12,7 @@ from peercron.core.commands.cluster_pause import PauseCluster
 from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.message_queues import PutItem, ReceiveItems
+from peercron.core.commands.namespaces import SetNamespace
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import Backfill, CancelRun, RunJob
 from peercron.core.limits import INSTANT_MS_MAX
@@ -348,3 +349,10 @@ def test_a_group_without_workers_is_named() -> None:
     state = with_workers()
     why = explain(state, put(state, workers=("web",)))["why"]
     assert "no node can run the job now: group web has no workers; see `peercron worker list`" in why
+
+
+def test_a_run_of_a_team_says_who_creates_its_shared_pool() -> None:
+    state = site(pool="db", trigger=ManualTrigger())
+    done(state, SetNamespace("default", pools=("db",)))
+    done(state, RunJob("default/job"))
+    assert "there is no pool db; `peercron pool set db SIZE` creates it (ask an administrator)" in why(state)

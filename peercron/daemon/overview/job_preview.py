@@ -42,6 +42,7 @@ from peercron.units import format_duration, format_instant
 from peercron.views.doctor.calendars import calendar_trouble
 from peercron.views.name_lists import first_names
 from peercron.views.slot_changes import notes_on_slots
+from peercron.views.team_advice import whom_to_ask
 
 #: How many jobs of a file are shown with their schedule. People do not read more, and finding the next runs takes time.
 PREVIEWS_MAX = 200
@@ -165,8 +166,8 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     yield from _notes_on_tags(state, definition)
     yield from (_notes_on_workers if definition.workers else _notes_on_nodes)(state, definition)
     if definition.pool and definition.pool not in state.pools:
-        pool = definition.pool
-        yield f"pool: {pool} does not exist, so runs wait; create it: peercron pool set {pool} SIZE"
+        pool, ask = definition.pool, whom_to_ask(state, definition.key, definition.pool)
+        yield f"pool: {pool} does not exist, so runs wait; create it: peercron pool set {pool} SIZE{ask}"
 
 
 def _notes_on_lock_per(definition: Definition) -> Iterator[str]:
@@ -194,7 +195,8 @@ def _notes_on_channels(state: ClusterState, definition: Definition) -> Iterator[
     if definition.notify != NOBODY and not definition.notify.to:
         yield "notify: without `to`, nobody gets alerts; a job's own `notify` replaces the one in [defaults]"
     if unknown := [name for name in definition.notify.to if name not in state.channels]:
-        yield f"notify: there is no channel {unknown[0]}; `peercron channel set {unknown[0]} …` creates it"
+        ask = whom_to_ask(state, definition.key)
+        yield f"notify: there is no channel {unknown[0]}; `peercron channel set {unknown[0]} …` creates it{ask}"
 
 
 def _notes_on_exit_codes(definition: Definition) -> Iterator[str]:
@@ -312,7 +314,7 @@ def _notes_on_workers(state: ClusterState, definition: Definition) -> Iterator[s
         others = f"the groups are {first_names(known)}; " if (known := sorted(worker_index(state).groups)) else ""
         yield (
             f"workers: no worker has joined {', '.join(empty)}{waits}; {others}`peercron worker` joins with a token "
-            f"from `peercron token create NAME --scope worker --group {empty[0]}`"
+            f"from `peercron token create NAME --scope worker --group {empty[0]}`{whom_to_ask(state, definition.key)}"
         )
         return
     named = dict.fromkeys((*definition.nodes, *definition.order))

@@ -12,6 +12,7 @@ from peercron.core.names import short_name
 from peercron.core.schedule.calendars import day_of, last_included_day, next_included_slot, schedule_of
 from peercron.core.schedule.slots import ScheduleError, next_slot
 from peercron.views.doctor.finding import Finding, note, warning
+from peercron.views.team_advice import whom_to_ask
 
 #: The end of a calendar in `include` is announced this long before its last day.
 ENDS_SOON: Final = timedelta(days=30)
@@ -34,7 +35,8 @@ def calendar_trouble(state: ClusterState, job: Job, now_ms: int) -> Finding | No
     ends_before = last is not None and ends_ms and day_of(definition.trigger, ends_ms) <= last
     if last is not None and not ends_before and not isinstance(definition.trigger, AtTrigger):
         calendar = f"calendar {' or '.join(definition.include)} has no day after {last}"
-        advice = f"add days: peercron calendar set {definition.include[0]} FILE"
+        first = definition.include[0]
+        advice = f"add days: peercron calendar set {first} FILE{whom_to_ask(state, job.key, first)}"
         if is_stopped:
             return warning("calendar_ended", where, f"{calendar}, so the job does not run any more", advice)
         if last - day_of(definition.trigger, now_ms) <= ENDS_SOON:
