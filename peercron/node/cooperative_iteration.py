@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from itertools import chain
-from typing import TypeVar
+from heapq import merge
+from itertools import chain, islice
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 #: A computation lets other tasks run after it has kept the event loop busy for this time.
@@ -38,6 +39,14 @@ async def filter_cooperatively(is_wanted: Callable[[T], object], items: Iterable
     """Return the wanted ones of the items as they are now. Other tasks run in between, and may change their table."""
     chosen = await list_cooperatively([item for item in part if is_wanted(item)] for part in in_parts(items))
     return list(chain.from_iterable(chosen))
+
+
+async def merge_cooperatively(lists: Iterable[list[T]], key: Callable[[T], Any] = lambda item: item) -> Iterator[T]:
+    """Merge lists that are in descending order. A plain `merge` would examine all of them for its first item."""
+    parts = in_parts(filter(None, await list_cooperatively(lists)))
+    merged = (merge(*part, key=key, reverse=True) for part in parts)
+    begun = await list_cooperatively(chain(list(islice(each, 1)), each) for each in merged)
+    return merge(*begun, key=key, reverse=True)
 
 
 def in_parts(items: Iterable[T], size: int = PART_ITEMS) -> Iterator[list[T]]:

@@ -1,5 +1,7 @@
 """Confined callers where namespaces meet, and the rights of runs. `tests/teams` has the teams that share nothing."""
 
+import asyncio
+from collections import Counter
 from types import SimpleNamespace
 from urllib.parse import quote
 
@@ -8,11 +10,14 @@ import pytest
 from peercron.core.commands.jobs import PutJob
 from peercron.core.commands.message_queues import TakeItem
 from peercron.core.commands.namespaces import SetNamespace
+from peercron.core.commands.runs import RunJob
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope, parse_scopes
+from peercron.core.queries import runs as run_queries
 from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import NAMESPACES_HEADER
 from peercron.formats.api.credentials import digest_of, fresh_token, root_credential, run_credential
+from peercron.node import cooperative_iteration
 from tests.daemon.http.conftest import NOW_MS
 
 JOB = {"shell": "true", "workers": ["web"]}
@@ -295,3 +300,26 @@ async def test_a_team_needs_no_administrator_for_its_own_pool(by, pool, is_share
     explained = (await by.shop(f"GET {LOAD}/explain")).text
     assert ["administrator" in text for text in (*notes, explained) if "pool set" in text] == [is_shared] * 2
     assert (await by.shop(f"PUT /v1/pools/{pool}", {"size": 1})).status == (403 if is_shared else 200)
+
+
+async def test_the_runs_of_a_large_team_are_ordered_in_several_turns(site, by, monkeypatch):
+    jobs, turn, ranked = 2 * cooperative_iteration.PART_ITEMS + 1, 0, Counter()
+    await by.shop(f"PUT {LOAD}", JOB)
+    definition, ids = site.node.state.jobs[site.node.state.job_uids["shop/load"]].definition, []
+    for n in range(jobs):
+        await site.node.do(PutJob(replace(definition, name=f"j{n}")))
+        await site.node.do(RunJob(f"shop/j{n}"))
+        ids.append(next(reversed(site.node.state.runs)))
+
+    def counted_rank(place, rank=run_queries.age_rank):
+        ranked[turn] += 1
+        return rank(place)
+
+    monkeypatch.setattr(cooperative_iteration, "TIME_SLICE_S", -1)
+    monkeypatch.setattr(run_queries, "age_rank", counted_rank)
+    asking = asyncio.create_task(by.shop("GET /v1/runs?limit=1000"))
+    while not asking.done():
+        turn += 1
+        await asyncio.sleep(0)
+    assert [run["id"] for run in asking.result().json["runs"]] == ids[::-1][:1000]
+    assert max(ranked.values()) <= cooperative_iteration.PART_ITEMS

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from heapq import merge
 
 from aiohttp import web
 
@@ -36,7 +35,7 @@ from peercron.errors import Refused
 from peercron.formats.api import flows as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.parameters import instant_ms
-from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.cooperative_iteration import list_cooperatively, merge_cooperatively
 from peercron.node.merged_successes import prepare_retry, successes_of_slot
 from peercron.system.config.fields import nearest
 from peercron.views.flows import flow_view_in_parts, steps_in_order
@@ -56,7 +55,7 @@ async def list_flows(request: web.Request, query: api.FlowsQuery) -> api.FlowLis
     states, job = _read_states(query.state), "" if query.job is None else readable_key(request, query.job)
     uids = _uids_of(state, job) if job else list(state.live_flows.keys() | state.ended_flows.keys())
     of_each_job = slice(1 if query.newest else None)
-    places = merge(*await list_cooperatively(places_of_flows(state, uid)[of_each_job] for uid in uids), reverse=True)
+    places = await merge_cooperatively(places_of_flows(state, uid)[of_each_job] for uid in uids)
     later = (place for place in places if after is None or place < after)
     chosen = _choose(state, later, job, instant_ms(query.since), states, limit + 1)
     flows = [row for row in await list_cooperatively(chosen) if row is not None]

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from heapq import merge
 from typing import cast
 
 import msgspec
@@ -42,7 +41,7 @@ from peercron.errors import ConfigError, Problem, Refused, RunNotFound
 from peercron.formats.api import runs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.field_types import as_integer
-from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.cooperative_iteration import list_cooperatively, merge_cooperatively
 from peercron.node.history_queries import find_old_run
 from peercron.node.merged_runs import corrections, merged_runs
 from peercron.node.merged_successes import prepare_retry
@@ -121,8 +120,8 @@ async def _runs_of(node: NodePort, key: str) -> Iterator[Listed]:
 async def _runs_of_all_jobs(state: ClusterState, after: run_queries.Place | None) -> Iterator[Listed]:
     """Return the runs that each job keeps. The cluster's list of recent runs may be full of foreign ones."""
     uids = [*state.jobs, *state.deleted_jobs]
-    lists = await list_cooperatively(run_queries.places_of_job(state, uid, after) for uid in uids)
-    places = merge(*filter(None, lists), key=run_queries.age_rank, reverse=True)
+    lists = (run_queries.places_of_job(state, uid, after) for uid in uids)
+    places = await merge_cooperatively(lists, run_queries.age_rank)
     return ((place, run) for place in places if (run := run_queries.find_run(state, place.run_id)) is not None)
 
 
