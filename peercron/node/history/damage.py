@@ -30,7 +30,8 @@ def damage_of(error: BaseException) -> str:
         return str(error)
     code = getattr(error, "sqlite_errorcode", 0)
     # An emptied file is a valid database without tables. Neither this nor garbled text has an error code of its own.
-    is_garbled = isinstance(error, sqlite3.Error) and str(error).startswith(("no such table", "Could not decode"))
+    messages = ("no such table", "Could not decode", "JSON cannot hold BLOB")
+    is_garbled = isinstance(error, sqlite3.Error) and str(error).startswith(messages)
     if is_garbled or code & 0xFF in _DAMAGE_CODES or code == sqlite3.SQLITE_IOERR_SHORT_READ:
         return f"was damaged ({str(error)[:60]})"
     return ""

@@ -34,6 +34,7 @@ from peercron.node.history.schema import (
     TABLES,
     UNSERVED,
     add_late_columns,
+    columns_of_jobs,
     connect_for_reading,
     connect_for_writing,
     transaction,
@@ -370,7 +371,7 @@ class HistoryFile:
             add_fork(connection, with_gaps(connection, fork))
             if through_ms < skipped_ms:
                 _add_gap(connection, through_ms, skipped_ms)
-            for uid, old_key in connection.execute("SELECT uid, key FROM jobs").fetchall():
+            for uid, old_key in columns_of_jobs(connection, "uid", "key"):
                 if (key := key_of(uid)) and key != old_key:
                     self._move(connection, JobMove(0, uid, old_key, key))
             self._note("through_ms", through_ms)
@@ -407,7 +408,7 @@ class HistoryFile:
                 raise Unfinished
 
         connection = self._connected()
-        keys = connection.execute("SELECT id, key FROM jobs").fetchall()
+        keys = list(columns_of_jobs(connection, "id", "key"))
         own_before_ms = {job: now_ms - keep_ms for job, key in keys if (keep_ms := keep_ms_of(key))}
         try:
             for _ in delete_old_entries(connection, now_ms - self.retention.keep_audit_ms):

@@ -14,7 +14,7 @@ from peercron.core.struct_rows import as_struct
 from peercron.core.terminal_text import last_shown_line
 from peercron.node.history.history_file import OWN_FLOW, DroppedRuns, Gap
 from peercron.node.history.ranges import Range
-from peercron.node.history.schema import MAY_BE_REPEATED, OUTCOMES, UNSERVED
+from peercron.node.history.schema import MAY_BE_REPEATED, OUTCOMES, UNSERVED, columns_of_jobs
 from peercron.node.history.visible_rows import runs_around
 
 _COLUMNS: Final = (
@@ -78,7 +78,7 @@ def oldest_runs(connection: sqlite3.Connection, window: Window, limit: int, afte
 
 def runs_with_output(connection: sqlite3.Connection, period: Range, uids: Collection[str]) -> Iterator[HistoryRow]:
     """Yield the runs of these jobs that ended in a period and are not known to be silent, the newest first."""
-    ids = ", ".join(str(id_) for id_, uid in connection.execute("SELECT id, uid FROM jobs") if uid in uids)
+    ids = ", ".join(str(id_) for id_, uid in columns_of_jobs(connection, "id", "uid") if uid in uids)
     for values in connection.execute(
         f"SELECT {_COLUMNS} FROM main.runs INDEXED BY runs_by_end CROSS JOIN jobs ON jobs.id = job"  # noqa: S608
         f" WHERE ended_ms BETWEEN ? AND ? AND job IN ({ids}) AND attempts > 0 AND outputs IS NOT 0"
@@ -203,7 +203,7 @@ def is_known(connection: sqlite3.Connection, key: str) -> bool:
 
 def job_keys(connection: sqlite3.Connection) -> dict[str, str]:
     """Return uid -> key of all jobs in the file."""
-    return dict(connection.execute("SELECT uid, key FROM jobs"))
+    return dict(columns_of_jobs(connection, "uid", "key"))
 
 
 def slots_of_job(

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
@@ -107,3 +108,10 @@ def transaction(connection: sqlite3.Connection) -> Iterator[None]:
 def connect_for_reading(path: Path) -> sqlite3.Connection:
     """Open the file for one query, which does not block the connection that writes."""
     return sqlite3.connect(f"file:{quote(str(path))}?mode=ro", uri=True, timeout=5, isolation_level=None)
+
+
+def columns_of_jobs(connection: sqlite3.Connection, first: str, second: str) -> Iterator[tuple[Any, Any]]:
+    """Return two columns of all jobs. One row has them all: beside a busy event loop, each row waits for the GIL."""
+    query = f"SELECT json_group_array({first}), json_group_array({second}) FROM jobs"  # noqa: S608
+    firsts, seconds = map(json.loads, connection.execute(query).fetchone())
+    return zip(firsts, seconds, strict=True)

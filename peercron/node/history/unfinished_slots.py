@@ -14,7 +14,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.queries.unfinished_flows import Cause, cause_of
 from peercron.node.history.history_file import OWN_FLOW
 from peercron.node.history.queries import run_at
-from peercron.node.history.schema import OUTCOMES
+from peercron.node.history.schema import OUTCOMES, columns_of_jobs
 from peercron.node.history.visible_rows import runs_around
 
 _SKIPPED: Final = OUTCOMES.index(RunState.SKIPPED)
@@ -57,7 +57,7 @@ def unfinished_slots(
 
     `keys`: the jobs that belong to flows. A slot whose flow never began has no flow in the history.
     """
-    ids = cache(lambda: dict(connection.execute("SELECT uid, id FROM jobs")))
+    ids = cache(lambda: dict(columns_of_jobs(connection, "uid", "id")))
 
     def is_by_hand(flow: str, slot_ms: int) -> bool:
         uid, _, name = flow.partition("/")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from peercron.node.history.schema import IS_PROMPT, PROMPT_MS
+from peercron.node.history.schema import IS_PROMPT, PROMPT_MS, columns_of_jobs
 
 #: A search for the runs of one job costs about as much as passing this many entries of an index.
 ENTRIES_PER_SEARCH: Final = 10
@@ -36,12 +37,12 @@ def confine(
     """
     for statement in _STAND_INS:
         connection.execute(statement)
-    connection.create_function("has_left", 1, has_left)
     connection.executemany(
-        "INSERT INTO temp.jobs SELECT id, uid, key, dropped_ms FROM main.jobs"
-        " WHERE key >= ? AND key < ? AND NOT has_left(uid)",
+        "INSERT INTO temp.jobs SELECT id, uid, key, dropped_ms FROM main.jobs WHERE key >= ? AND key < ?",
         [(f"{name}/", f"{name}0") for name in namespaces],  # "0" follows "/"
     )
+    if left := [id_ for id_, uid in columns_of_jobs(connection, "id", "uid") if has_left(uid)]:
+        connection.execute("DELETE FROM temp.jobs WHERE id IN (SELECT value FROM json_each(?))", (json.dumps(left),))
     connection.executemany("INSERT OR IGNORE INTO own_groups VALUES (?)", [(name,) for name in groups])
 
 

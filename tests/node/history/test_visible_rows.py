@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import sqlite3
+from contextlib import closing
 from random import Random
 
 import pytest
 
 from peercron.core.model.history_rows import Incident
 from peercron.node.history import queries
+from peercron.node.history.damage import damage_of
 from peercron.node.history.failed_slots import open_troubles
 from peercron.node.history.schema import PROMPT_MS
 from peercron.node.history.unfinished_slots import unfinished_slots
@@ -86,3 +89,39 @@ def test_a_team_sees_the_incidents_of_members_and_of_its_groups(tmp_path):
     file.add([Incident(PERIOD[0], kind, "down", name) for kind, name in (*names, ("leader", "n2"))])
     found, _ = as_shop(file, lambda connection: queries.incidents(connection, *PERIOD, 9))
     assert {each.name for each in found} == {"n1", "n2", "shop-web"}
+
+
+class CountedConnection(sqlite3.Connection):
+    """Counts how often SQLite returns to Python. Each time, its thread waits for the GIL while the loop is busy."""
+
+    returns = 0
+
+    def count(self, value):
+        self.returns += 1
+        return value
+
+    def create_function(self, name, arguments, function):
+        super().create_function(name, arguments, lambda *values: self.count(function(*values)))
+
+
+def test_more_jobs_take_no_more_switches_of_threads(tmp_path):
+    def returns_with(jobs):
+        with closing(CountedConnection(file_with(tmp_path / str(jobs), jobs).path)) as connection:
+            connection.row_factory = lambda _, values: connection.count(values)
+            connection.set_trace_callback(connection.count)
+            confine(connection, namespaces=["shop0", "shop.eu"], groups=[], has_left=lambda uid: "eu" in uid)
+            assert len(keys := queries.job_keys(connection)) == jobs
+            assert next(queries.runs_with_output(connection, PERIOD, keys), None) is not None
+            return connection.returns
+
+    assert returns_with(30) == returns_with(3)
+
+
+@pytest.mark.parametrize("key", ["CAST(key AS BLOB)", "key || CAST(x'ff' AS TEXT)"])
+def test_a_garbled_key_counts_as_damage(tmp_path, key):
+    file = file_with(tmp_path / "a", 0)
+    with closing(sqlite3.connect(file.path)) as connection, connection:
+        connection.execute(f"UPDATE jobs SET key = {key}")
+    with pytest.raises(sqlite3.Error) as raised:
+        file.read(queries.job_keys)
+    assert damage_of(raised.value)
