@@ -159,3 +159,9 @@ def play_reader_of_report(t: Team) -> None:
         text = t.succeeds(request("getReport"), t.caller(scopes)).text
         is_noted = f"needs scope run@{t.home}" in text
         promise(is_noted == (scopes == "read"), "a report says which repairs its reader may not make", text)
+
+
+def play_advice_on_shared_calendar(t: Team) -> None:
+    table = t.table(schedule="0 3 1 1 *", calendar={"include": ["holidays"]})
+    text = t.succeeds(request("planJobs", file_of(table))).text
+    promise("holidays FILE (ask an administrator)" in text, "an advice says what only an administrator can do", text)
