@@ -104,7 +104,16 @@ nav:
           - reference/team-rules.md
           - reference/team-lists.md
           - reference/application-rules.md
-          - reference/cluster-rules.md
+      - Exact rules of clusters:
+          - Overview: reference/cluster-rules.md
+          - reference/service-rules.md
+          - reference/address-rules.md
+          - reference/access-rules.md
+          - reference/tls-rules.md
+          - reference/member-rules.md
+          - reference/worker-rules.md
+          - reference/recovery-rules.md
+          - reference/kubernetes-rules.md
       - reference/commands.md
       - reference/settings.md
       - HTTP: reference/http.md

@@ -58,7 +58,7 @@ the stopped nodes would still count as voters; remove them first, see "Change th
 {{- end -}}
 
 {{- define "peercron.voterIsDown" -}}
-a voter is not ready, and a rolling update would stop another one; repair it first, or set updateStrategy=OnDelete, see docs/reference/cluster-rules.md#refused-upgrades-of-the-helm-chart
+a voter is not ready, and a rolling update would stop another one; repair it first, or set updateStrategy=OnDelete, see docs/reference/kubernetes-rules.md#refused-upgrades-of-the-helm-chart
 {{- end -}}
 
 {{/*

@@ -63,7 +63,7 @@ class OperatorWatch:
                 self._cluster.alive.pop(one.token, None)
 
     def log_ends_at(self, index: int) -> None:
-        """Apply docs/reference/cluster-rules.md#attempts-of-the-old-cluster. The new data end at `index`."""
+        """Apply docs/reference/recovery-rules.md#attempts-of-the-old-cluster. The new data end at `index`."""
         for token, (lost_after_ms, raised_index) in self._extended.items():
             if self._granted[token] > index:  # "An unknown attempt has a `lost_after`"; see also `_on_confirmed`
                 self._limits.setdefault(token, UNKNOWN_AND_AWAY)

@@ -1,4 +1,4 @@
-"""The commands in docs/reference/cluster-rules.md make certificates that members accept from each other."""
+"""The commands in docs/reference/tls-rules.md make certificates that members accept from each other."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.processes
 
 
 def test_the_documented_commands_make_certificates_that_members_accept(tmp_path: Path) -> None:
-    blocks = code_blocks("docs/reference/cluster-rules.md", "sh")
+    blocks = code_blocks("docs/reference/tls-rules.md", "sh")
     script = next(block.text for block in blocks if "openssl req" in block.text)
     subprocess.run(["bash", "-euc", script], cwd=tmp_path, check=True, capture_output=True)
     for node in "abc":
