@@ -121,6 +121,7 @@ nav:
       - python-reference.md
       - Python API: reference/python-api.md
       - benchmarks.md
+      - benchmark-programs.md
       - changes.md
   - Develop:
       - CONTRIBUTING.md

@@ -14,6 +14,12 @@ slot lag    Jobs run every 200 ms. The slots of the first second after the signa
             to the creation of its run, to the start of its first process, and from the new leader's first write to
             that start. For a slot that came due after this write, the last figure counts from the slot.
             Runs that the node had been given before the signal, and had not started, are shown apart.
+
+The nodes have default settings (`--profile lan`), and sync their writes to disk. They talk over loopback; a network
+adds its round trips. KILL and TERM close the leader's connections, as a crash does, so the others notice at once. A
+power failure or a pulled cable closes nothing: that looks like STOP, and takes the election timeout.
+
+etcd (Debian package etcd-server) runs with its own defaults, which are made for slower networks.
 """
 
 from __future__ import annotations
@@ -50,7 +56,7 @@ from benchmarks.support.cluster import (
     wait_until_ready,
 )
 from benchmarks.support.etcd_cluster import Etcd, etcd_installed
-from benchmarks.support.report import Series, machine_facts, percentile, plot, table, write_json
+from benchmarks.support.report import Series, hand_over, machine_facts, percentile, plot, table, write_json
 from benchmarks.throughput.slot_lag import EVERY_MS, FrequentJobs, SlotLag
 
 WARM_UP_S = 0.4
@@ -249,6 +255,7 @@ def write_out(options: argparse.Namespace, results: dict[str, list[Trial]], fact
         "trials": {label: [asdict(t) | {"gap_ms": t.gap_ms} for t in trials] for label, trials in results.items()},
     }
     write_json(options.out / "failover.json", document)
+    hand_over(document["trials"])
     panels = {
         name: [Series(label, [t.gap_ms for t in trials if t.signal == name]) for label, trials in results.items()]
         for name in options.signals

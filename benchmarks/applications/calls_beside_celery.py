@@ -5,6 +5,9 @@
 A call adds two numbers: the caller enqueues it, and fetches its result. The time is that of all processes. For peercron
 these are the caller, the application, its node, the guardian, shepherds and class processes. For Celery they are the
 caller, the worker with its pool, and Redis. Both run two calls at a time, and have otherwise their default settings.
+
+The caller enqueues 1 or 100 calls at once. Both systems store results, and are measured in turns. Celery's task has
+`time_limit` where the function has `timeout`. For each call, the node commits three entries and keeps a run.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ from benchmarks.applications.caller import CONCURRENCY
 from benchmarks.applications.footprint import PR_SET_CHILD_SUBREAPER, processes, reap, wait_until
 from benchmarks.support.cluster import THIS_CHECKOUT, BenchmarkFailed, free_peers, free_ports, temporary_folder
 from benchmarks.support.process_usage import cpu_s, ended_children_cpu_s
-from benchmarks.support.report import markdown_table
+from benchmarks.support.report import hand_over, markdown_table
 from peercron.client.node_directory import DEFAULT_FOLDER, RECORD
 
 #: Name of a function -> its row in the table, and its target as a multiple of Celery's time.
@@ -161,12 +164,15 @@ def main() -> None:
         [trial(each, cases, options.calls) for each in (start_celery, start_peercron)] for _ in range(options.trials)
     ]
     table = [["function", "calls at once", "Celery, ms", "peercron, ms", "ratio", "target"]]
+    figures = []
     for index, case in enumerate(cases):
         celery, own = ([both[system][index] for both in trials] for system in range(2))
         table.append(row(*case, celery, own))
+        figures.append({"function": FUNCTIONS[case[0]][0], "at_once": case[1], "celery": celery, "peercron": own})
         if options.details:
             print(f"{case[0]}, {case[1]} at once\n  Celery: {details(celery)}\n  peercron: {details(own)}")
     print(markdown_table(table))
+    hand_over(figures)
 
 
 if __name__ == "__main__":

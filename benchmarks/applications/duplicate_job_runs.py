@@ -5,6 +5,9 @@
 FastAPI runs under Uvicorn, Django under Gunicorn. Each application has three jobs. While it runs, one worker is killed.
 Then SIGHUP makes the server replace all workers, as after an update of the code. Finally the server is stopped, and
 started again when its node has ended.
+
+The jobs are due every 5, 10 and 15 seconds, and run in the workers. A slot whose worker dies after the work and before
+the report gets another attempt, so it can run twice with peercron too.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@
 
 Each trial starts Uvicorn with an empty data directory. The processor time is that of all its processes, until all
 workers have started and the job has run. Memory and processes are counted a few seconds later.
+
+peercron adds two processes: the node and its guardian. PSS is lower while other Python processes share the libraries.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from typing import Final, NamedTuple
 
 from benchmarks.support.cluster import BenchmarkFailed, free_peers, free_ports, temporary_folder
 from benchmarks.support.process_usage import cpu_s, ended_children_cpu_s, memory_mib, with_descendants
-from benchmarks.support.report import markdown_table
+from benchmarks.support.report import hand_over, markdown_table
 
 #: Value of BENCHMARK_SCHEDULER -> its name in the table. The first one is the baseline.
 SCHEDULERS: Final = {
@@ -128,6 +130,7 @@ def main() -> None:
     if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0):
         raise BenchmarkFailed("cannot adopt the orphans of the application, so they would not be counted")
     table = [["workers", "scheduler", "PSS, MiB", "processes", "CPU s to the first job"]]
+    figures = []
     for workers in options.workers:
         found: dict[str, list[Footprint]] = {scheduler: [] for scheduler in SCHEDULERS}
         for _ in range(options.trials):  # in turns, so that the load of the machine affects all alike
@@ -135,7 +138,9 @@ def main() -> None:
                 with temporary_folder() as folder:
                     trials.append(trial(scheduler, workers, folder, details=options.details))
         table += rows(workers, {scheduler: median(trials) for scheduler, trials in found.items()})
+        figures += [{"workers": workers, "scheduler": SCHEDULERS[n]} | median(found[n])._asdict() for n in found]
     print(markdown_table(table))
+    hand_over(figures)
 
 
 if __name__ == "__main__":

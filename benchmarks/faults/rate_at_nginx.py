@@ -9,6 +9,8 @@ Three nodes make 1,000 HTTP runs in a pool with the rate 14/s. nginx has `limit_
     healthy   nginx refuses none, and the runs reach nine tenths of the rate
     faults    nginx refuses none; a follower and the leader each stall for less and for more than a lease,
               and the leader is killed twice
+
+Each run takes one item of a queue. The share of the rate leaves out the first 14 requests, which do not wait.
 """
 
 from __future__ import annotations

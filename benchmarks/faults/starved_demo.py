@@ -4,6 +4,8 @@
 
 The loops begin when the demo has created its jobs, and go on until it has checked its ledger. The exit status is
 that of this checkout's demo.
+
+The counts come from the metric `peercron_attempts_finished_total`.
 """
 
 from __future__ import annotations

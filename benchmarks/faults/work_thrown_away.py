@@ -6,6 +6,10 @@
 Each trouble has its own cluster of three nodes with default settings, and all clusters run at the same time. The runs
 are on one follower, and any node may take them. Each attempt writes the time into a file four times a second. If the
 first attempt of a run has stopped after the trouble, all the time that it had worked counts as thrown away.
+
+Each cell is one trial, and 0 means that the run went on. A restart is SIGUSR2. The time that a node takes to start adds
+to the seconds of a restart or kill. The runs have a `lost_after` of 30 s. A run that outlasts it and is then ended has
+worked on meanwhile, so it loses more than it would have lost at once.
 """
 
 from __future__ import annotations

@@ -1,18 +1,26 @@
 """Measures this checkout beside another one in one run, and prints the ratios.
 
-    git worktree add ../release d806c43c    # release 0.4.0
-    python -m benchmarks.scale.beside_release ../release
-    python -m benchmarks.scale.beside_release ../release --only idle
+    python -m zipfile -e tests/upgrade/releases/peercron-0.5.0-py3-none-any.whl ../release
+    python -m benchmarks.scale.beside_release ../release --only idle --only burst
 
-idle       The processor time of three voters without workers. Both clusters run at the same time.
+idle       Processor time and memory of three voters without workers and TLS. Both clusters run at the same time.
 failover   The write gap of `benchmarks/failover.py`. The trials alternate between both clusters.
 death      After SIGKILL: writes and new slots, the takeover of a standby, and the move of a run. The trials alternate
-           between two new clusters, because a node that has hung before has a longer lease.
+           between two new clusters, because a node that has hung before has a longer lease. The runs are about a
+           second old when their node dies, which is the leader in every second trial. The time counts until the next
+           attempt writes its first line. Only two trials have the run with defaults.
 start      A run on all workers of `benchmarks.scale.workers`. Each checkout runs its own voters and workers, one
            checkout after the other. The last run has a long script, and gives the size of a snapshot.
-burst      The processor time of three voters for 3,000 commands that are due at once. Outputs are synced and copied
-           after their runs, so it is also given with the next 40 s. Each trial has new clusters, in alternating order.
+           The snapshot is compressed, and the script is random text. This part needs a whole checkout, not a wheel.
+burst      The processor time for each of 3,000 commands that are due at once: of three voters and all processes below
+           them, until that cluster's last run has ended. History and outputs are written and copied after the runs, so
+           it is also given with the next 40 s, which include what idle nodes use. Each trial has two new clusters.
+           Both burst at the same instant, so that a change in the machine's speed hits both alike.
 outputs    The same burst, with commands that print one line each.
+http       The same burst, with 10,000 HTTP calls.
+
+All nodes have default settings. A ratio is the median of the trials' own ratios for the bursts, which run in pairs.
+Otherwise it is the ratio of the medians.
 """
 
 from __future__ import annotations
@@ -26,7 +34,6 @@ import time
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from datetime import UTC, datetime
 from pathlib import Path
 from statistics import mean, median
 
@@ -42,14 +49,16 @@ from benchmarks.support.cluster import (
     temporary_folder,
     wait_until_ready,
 )
-from benchmarks.support.process_usage import core_percents, cpu_s
-from benchmarks.support.report import markdown_table
+from benchmarks.support.process_usage import core_percents, cpu_s, memory_mib, with_descendants
+from benchmarks.support.report import hand_over, markdown_table
 from benchmarks.throughput import job_burst
-from benchmarks.throughput.command_start_latency import cpu_seconds
 from benchmarks.throughput.slot_lag import FrequentJobs
 
-PARTS = ("idle", "failover", "death", "start", "burst", "outputs")
-BURST_JOBS = 3_000
+#: Part -> the number of its jobs, and what they are.
+BURSTS = {"burst": (3_000, "commands"), "outputs": (3_000, "commands that print"), "http": (10_000, "HTTP calls")}
+PARTS = ("idle", "failover", "death", "start", *BURSTS)
+#: Ends the title of a row whose samples were taken in pairs.
+PER_RUN = "CPU ms per run"
 AFTER_BURST_S = 40.0
 SETTLE_S = 3.0
 IDLE_S = 20.0
@@ -83,9 +92,13 @@ async def plain_clusters(folder: Path, checkouts: list[Path]) -> AsyncIterator[l
 async def measure_idle(cluster: Peercron, samples: Samples) -> None:
     await asyncio.sleep(SETTLE_S)
     leader = cluster.nodes.index(await wait_until_ready(cluster))
-    percents = await core_percents([node.process.pid for node in cluster.nodes if node.process], IDLE_S)
+    pids = [node.process.pid for node in cluster.nodes if node.process]
+    percents = await core_percents(pids, IDLE_S)
     samples["idle leader, % of a core"].append(percents.pop(leader))
     samples["idle follower, % of a core"].append(mean(percents))
+    samples["idle node, MiB resident"].append(max(memory_mib(pid, "Rss") for pid in pids))
+    trees_mib = [sum(memory_mib(each, "Rss") for each in with_descendants(pid)) for pid in pids]
+    samples["idle node with its guardian, MiB resident"].append(max(trees_mib))
 
 
 async def measure_failover(clusters: list[Peercron], columns: list[Samples], trials: int) -> None:
@@ -135,20 +148,16 @@ async def measure_start(folder: Path, checkout: Path, samples: Samples, *, size:
         samples[f"snapshot file with {size:,} live parts of a 30 KB script, MB"].append(len(snapshot) / 1e6)
 
 
-async def measure_burst(folder: Path, checkout: Path, samples: Samples, *, prints: bool) -> None:
-    title = f"{BURST_JOBS:,} commands" + " that print" * prints
-    async with plain_clusters(folder, [checkout]) as (cluster,):
-        leader, due_s = await wait_until_ready(cluster), time.time() + 2 + BURST_JOBS * job_burst.CREATE_S_PER_JOB
-        await job_burst.create_jobs(leader, BURST_JOBS, "command", 0, datetime.fromtimestamp(due_s, UTC), prints=prints)
-        if time.time() > due_s:
-            raise BenchmarkFailed("creating the jobs took too long")
-        await asyncio.sleep(due_s - time.time())
-        roots = [node.process.pid for node in cluster.nodes if node.process]
-        before_s = cpu_seconds(roots)
-        await job_burst.attempts_when_done(leader, BURST_JOBS)
-        samples[f"{title}, CPU s"].append(cpu_seconds(roots) - before_s)
-        await asyncio.sleep(AFTER_BURST_S)
-        samples[f"{title} and the next {AFTER_BURST_S:g} s, CPU s"].append(cpu_seconds(roots) - before_s)
+async def measure_burst(
+    clusters: list[Peercron], columns: list[Samples], part: str, options: argparse.Namespace
+) -> None:
+    jobs, kind = options.jobs or BURSTS[part][0], "http" if part == "http" else "command"
+    title, due_s = f"{jobs:,} {BURSTS[part][1]}", job_burst.instant_for(jobs * len(clusters))
+    bursts = [job_burst.burst(c, jobs, kind, due_s, prints=part == "outputs", after_s=options.after) for c in clusters]
+    for samples, found in zip(columns, await asyncio.gather(*bursts), strict=True):
+        samples[f"{title} until the last has ended, {PER_RUN}"].append(found.cpu_ms)
+        samples[f"{title} and the next {options.after:g} s, {PER_RUN}"].append(found.later_cpu_ms)
+        samples[f"{title}, lost attempts and elections"].append(found.lost + found.elections)
 
 
 async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
@@ -166,12 +175,19 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Samples]:
     if "start" in parts:
         for at, (checkout, samples) in enumerate(zip(checkouts, columns, strict=True)):
             await measure_start(folder / f"fleet-{at}", checkout, samples, size=options.workers, runs=options.runs)
-    for part in ("burst", "outputs"):
+    for part in BURSTS:
         for trial in range(options.runs if part in parts else 0):
-            for at in (trial % 2, 1 - trial % 2):
-                own = folder / f"{part}-{trial}-{at}"
-                await measure_burst(own, checkouts[at], columns[at], prints=part == "outputs")
+            order = -1 if trial % 2 else 1
+            async with plain_clusters(folder / f"{part}-{trial}", checkouts[::order]) as clusters:
+                await measure_burst(clusters, columns[::order], part, options)
     return columns
+
+
+def ratio(title: str, *, other: list[float], this: list[float]) -> float | None:
+    """Return this checkout's figure as a multiple of the other one's, or None if that is 0."""
+    if title.endswith(PER_RUN):
+        return median(new / old for old, new in zip(other, this, strict=True)) if all(other) else None
+    return median(this) / median(other) if median(other) else None
 
 
 def _cell(values: list[float]) -> str:
@@ -187,17 +203,20 @@ def main(arguments: list[str]) -> int:
         "--runs", type=int, default=3, metavar="N", help="number of runs on all workers, and of bursts (3)"
     )
     parser.add_argument("--trials", type=int, default=10, metavar="N", help="number of failovers of each kind (10)")
+    parser.add_argument("--jobs", type=int, metavar="N", help="size of each burst (3,000 commands, 10,000 HTTP calls)")
+    parser.add_argument("--after", type=float, default=AFTER_BURST_S, metavar="S", help="time after a burst (40)")
     options, load = parser.parse_args(arguments), os.getloadavg()[0]
     if not (options.checkout / "peercron" / "__main__.py").is_file():  # Python would take the installed code instead
         parser.error(f"{options.checkout} is no checkout of peercron")
+    if "start" in (options.only or PARTS) and not (options.checkout / "benchmarks").is_dir():
+        parser.error(f"the part `start` needs {options.checkout}/benchmarks; name a whole checkout, or use --only")
     if options.workers < REAL_WORKERS:
         parser.error(f"--workers must be at least {REAL_WORKERS}")
     with temporary_folder() as folder:
         other, this = asyncio.run(measure(folder, options))
-    rows = [
-        [title, _cell(values), _cell(this[title]), f"{median(this[title]) / median(values):.2f}"]
-        for title, values in other.items()
-    ]
+    ratios = {title: ratio(title, other=other[title], this=this[title]) for title in this}
+    hand_over({title: {"before": other[title], "this": this[title], "ratio": ratios[title]} for title in this})
+    rows = [[t, _cell(other[t]), _cell(this[t]), "" if each is None else f"{each:.2f}"] for t, each in ratios.items()]
     print(markdown_table([["median (range)", options.checkout.name, "this checkout", "ratio"], *rows]))
     print(f"\nLoad average before the run: {load:.1f}, on {os.cpu_count()} cores.")
     return 0

@@ -4,6 +4,10 @@
 
 The cluster is that of the tests (`tests/dashboard/scene.py`), with three members and further jobs. For the traffic, its
 schedules are paused, so that nothing changes, and the browser reaches it through a relay that counts bytes.
+
+Each opening begins with an empty cache. The browser paints without a GPU, and shares the cores with the members and the
+simulated workers, so times vary much. A search counts from the input to the painted rows. The traffic has both
+directions with their HTTP headers.
 """
 
 from __future__ import annotations

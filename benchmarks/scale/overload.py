@@ -6,6 +6,10 @@
 The fleet is that of `benchmarks.scale.workers`. A run is alive on every worker, and two jobs are due every second: one
 on the voters, and one on a worker. Each voter gets a tenth of the processor time that it has used just before. SIGSTOP
 and SIGCONT enforce that, as the quota of a cgroup would. The exit status is 1 if a recovery takes more than a minute.
+
+The quota has periods of 100 ms, and the times count from its end. A worker is back when a voter has confirmed a
+heartbeat on its connection, and the state has it online. Slots run when each of the two jobs has succeeded for a slot
+that came due after the starvation.
 """
 
 from __future__ import annotations

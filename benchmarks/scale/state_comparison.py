@@ -4,6 +4,8 @@
     python -m benchmarks.scale.state_comparison --ledger 0
 
 The member's own code freezes and hashes the state in an event loop, with its rests. Nothing else runs in the process.
+
+It sends no message. The turn is in processor time too. The share of a core is for one comparison in 15 minutes.
 """
 
 from __future__ import annotations

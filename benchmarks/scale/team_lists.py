@@ -5,6 +5,9 @@
 
 Each team has 1,000 jobs, each with three runs in the ledger and in the history. Two nodes run, each in a cluster of its
 own. Each round asks both with a token that reads one namespace, so that a busy machine affects both.
+
+A node reuses a slow answer for some seconds, so compare the medians. Among many teams, the history is searched job by
+job. That costs more, but does not grow with the runs of the others.
 """
 
 from __future__ import annotations

@@ -6,6 +6,21 @@
 Each number of workers gets a new cluster and a column. Five workers are real processes, and the others are simulated
 (`simulated_workers.py`). CPU is the processor time of the voters: of all living ones together, unless one is named.
 The CPU of a step is less what idle voters use in the same time.
+
+Each figure is one trial, and needs a quiet machine. Each voter has a third of the workers. Simulated ones share four
+processes. Each is the real worker with its own TLS connection, but it writes no file, starts no process, and looks at
+its attempt only every 2 s. All share the cores with the voters, so times are longer than with separate hosts, except
+that loopback has no delay.
+
+A run has started when the last worker has launched its attempt. A worker reports that start 0.25 s later, plus 0.3 ms
+for each part of the run, so that reports do not hold up the other starts. The CPU of a start counts until every voter
+has applied all these reports.
+
+A killed voter gets SIGKILL while a run is alive on every worker. A worker is back when another voter has confirmed a
+heartbeat (a real one: has welcomed it). An attempt counts as ended if its worker's lease lapses.
+
+The certificates have RSA keys of 2,048 bits, and the simulated workers use X25519. If your system's OpenSSL prefers
+P-384, a handshake costs more.
 """
 
 from __future__ import annotations
@@ -26,7 +41,7 @@ from benchmarks.scale.worker_fleet import REAL_WORKERS, Fleet, cluster_and_fleet
 from benchmarks.support.cluster import temporary_folder, wait_until_ready
 from benchmarks.support.node_with_turn_timing import TOGGLE
 from benchmarks.support.process_usage import core_percents, cpu_s, memory_mib
-from benchmarks.support.report import markdown_table
+from benchmarks.support.report import hand_over, markdown_table
 from benchmarks.support.tls_cluster import TIMEOUT_S, TlsCluster, url_of
 
 SIZES = (200, 2_000)
@@ -185,6 +200,7 @@ def main(arguments: list[str]) -> int:
         parser.error(f"--workers must be at least {REAL_WORKERS}")
     with temporary_folder() as folder:
         columns = [asyncio.run(measure(folder, size, show=options.show)) for size in sizes]
+    hand_over(dict(zip(sizes, columns, strict=True)))
     first, last = columns[0], columns[-1]
     rows = [
         [title, *(_text(column[title]) for column in columns), f"{last[title] / value:.1f}" if value else ""]

@@ -9,7 +9,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, Final
+
+#: Names the file in which `python -m benchmarks` expects the figures of a program.
+FIGURES_VARIABLE: Final = "BENCHMARK_FIGURES"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +71,12 @@ def machine_facts() -> dict[str, Any]:
 def write_json(path: Path, document: dict[str, Any]) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(json.dumps(document, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+
+
+def hand_over(figures: object) -> None:
+    """Give the figures of a complete measurement to `python -m benchmarks`, if that has started this program."""
+    if path := os.environ.get(FIGURES_VARIABLE):
+        Path(path).write_text(json.dumps(figures), encoding="utf-8")
 
 
 def plot(path: Path, title: str, panels: Mapping[str, Sequence[Series]]) -> bool:

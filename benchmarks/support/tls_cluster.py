@@ -46,7 +46,7 @@ class TlsCluster(Peercron):
         program = str(Path(__file__).with_name("node_with_turn_timing.py"))
         for node in self.nodes:
             if checkout is None:
-                node.command[1:3] = ["-I", program, str(node.log.with_suffix(".turns"))]
+                node.command[1:3] = ["-P", program, str(node.log.with_suffix(".turns"))]
             node.command.append(f"--first-token={node.log.with_suffix('.token')}")
         self.cacert, self.token = folder / "tls-ca", ""
         self.urls = [url_of(node) for node in self.nodes]

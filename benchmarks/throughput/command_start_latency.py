@@ -13,6 +13,8 @@ The processor time is that of all nodes and of the commands themselves, divided 
 what idle nodes use. The column "in children" shows the part that the child processes of the nodes used: the commands,
 and the guardians that start and watch them. The last row shows the processor time of such a command without
 a scheduler.
+
+Few jobs share a log entry here, so each run costs more than in a burst.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ import os
 import shutil
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -38,7 +40,7 @@ from benchmarks.support.cluster import (
     wait_until,
 )
 from benchmarks.support.http_client import call_api
-from benchmarks.support.report import markdown_table, percentile
+from benchmarks.support.report import hand_over, markdown_table, percentile
 
 #: The jobs run for about this long before the first slot that counts, so that the scheduler has filled its caches.
 WARM_UP_S: Final = 3.0
@@ -195,6 +197,7 @@ async def measure(options: argparse.Namespace) -> str:
             await measure_cronstable(peer, cronstable, options.rate, options.seconds, busy)
         with busy_cores(busy):
             measure_alone(alone)
+    hand_over({"rate": options.rate, "peercron": asdict(peercron), "cronstable": asdict(cronstable)})
     title = f"{options.rate} commands a second{', busy' if options.busy else ''}"
     head = [title, "starts", "missing", "p50 ms", "p99 ms", "CPU ms per start", "in children", "% of a core"]
     rows = [head, peercron.row("peercron, 3 nodes")]

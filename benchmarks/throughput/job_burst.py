@@ -6,6 +6,9 @@ Every job runs once. HTTP jobs call a server in this process, which counts the c
 is measured from the instant at which the jobs are due to the end of the last run. The result also says how many
 attempts were lost, how many HTTP calls were made twice, how often the leader changed, and how much processor time a run
 took. This time includes the work of the three nodes.
+
+Every node receives the log commands of each run, writes them to disk and applies them in Python. So the cores that the
+nodes share limit the burst.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ import asyncio
 import re
 import time
 from collections import Counter
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Final
 
@@ -22,12 +26,13 @@ from benchmarks.support.cluster import (
     BenchmarkFailed,
     Node,
     Peercron,
-    free_ports,
     start_nodes,
     stop_nodes,
     temporary_folder,
+    wait_until_ready,
 )
 from benchmarks.support.http_client import Connection, call_api, encode_request
+from benchmarks.support.report import hand_over
 from benchmarks.throughput.command_start_latency import cpu_seconds
 
 #: Number of jobs that one request creates.
@@ -35,10 +40,24 @@ CREATED_AT_ONCE: Final = 500
 #: All jobs must exist before they are due, so this time is allowed for the creation of each job. Half of it is usually
 #: enough.
 CREATE_S_PER_JOB: Final = 0.002
+#: The processor time counts from this long before the instant, so that it includes the first runs.
+AHEAD_S: Final = 0.2
 POLL_S: Final = 0.25
 TIMEOUT_S: Final = 120.0
 ATTEMPTS = re.compile(r'^peercron_attempts_finished_total\{outcome="(\w+)"\} (\S+)', re.MULTILINE)
 RUNS_ALIVE = re.compile(r"^peercron_runs_alive (\S+)", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class Burst:
+    jobs: int
+    seconds: float
+    #: Processor time for each run: until the last run has ended, and until some time after that.
+    cpu_ms: float
+    later_cpu_ms: float
+    lost: int
+    twice: int
+    elections: int
 
 
 class CallCounter:
@@ -83,7 +102,7 @@ async def read_metrics(node: Node) -> str:
 
 async def attempts_when_done(node: Node, jobs: int) -> dict[str, int]:
     """Wait until `jobs` attempts have succeeded and no run is left. Return the number of attempts for each outcome."""
-    deadline = time.monotonic() + TIMEOUT_S
+    deadline, attempts = time.monotonic() + TIMEOUT_S, {}
     while time.monotonic() < deadline:
         await asyncio.sleep(POLL_S)
         try:
@@ -97,40 +116,69 @@ async def attempts_when_done(node: Node, jobs: int) -> dict[str, int]:
     raise BenchmarkFailed(f"the jobs have not ended after {TIMEOUT_S:g} s; attempts: {attempts}")
 
 
-async def measure(jobs: int, kind: str) -> str:
-    counter, (port,) = CallCounter(), free_ports(1)
-    server = await asyncio.start_server(counter.serve, "127.0.0.1", port, backlog=4_096)
+def instant_for(jobs: int) -> float:
+    """Return a time, in seconds since 1970, by which this machine can have created so many jobs."""
+    return time.time() + 2 + jobs * CREATE_S_PER_JOB
+
+
+async def burst(
+    cluster: Peercron, jobs: int, kind: str, due_s: float, *, prints: bool = False, after_s: float = 0
+) -> Burst:
+    """Create the jobs in a new cluster, and wait until `after_s` after the end of their runs."""
+    counter, leader = CallCounter(), await wait_until_ready(cluster)
+    server = await asyncio.start_server(counter.serve, "127.0.0.1", 0, backlog=4_096)
+    try:
+        port, term = server.sockets[0].getsockname()[1], await _term(leader)
+        await create_jobs(leader, jobs, kind, port, datetime.fromtimestamp(due_s, UTC), prints=prints)
+        if time.time() > due_s - AHEAD_S:
+            raise BenchmarkFailed("creating the jobs took too long")
+        await asyncio.sleep(due_s - AHEAD_S - time.time())
+        roots = [node.process.pid for node in cluster.nodes if node.process]
+        before_s = cpu_seconds(roots)
+        attempts = await attempts_when_done(leader, jobs)
+        seconds, cpu_s = time.time() - due_s, cpu_seconds(roots) - before_s
+        await asyncio.sleep(after_s)
+        return Burst(
+            jobs=jobs,
+            seconds=seconds,
+            cpu_ms=cpu_s / jobs * 1e3,
+            later_cpu_ms=(cpu_seconds(roots) - before_s) / jobs * 1e3,
+            lost=attempts.get("lost", 0),
+            twice=sum(count > 1 for count in counter.calls.values()),
+            elections=await _term(leader) - term,
+        )
+    finally:
+        server.close()
+
+
+async def _term(node: Node) -> int:
+    return int((await call_api(node.http, "GET", "/v1/status?consistency=stale", timeout=30.0))[1]["term"])
+
+
+async def measure(jobs: int, kind: str) -> Burst:
     with temporary_folder() as folder:
         cluster = Peercron(folder)
-        leader = await start_nodes(cluster)
         try:
-            term = (await cluster.status(leader))["term"]
-            due_s = time.time() + 2 + jobs * CREATE_S_PER_JOB
-            await create_jobs(leader, jobs, kind, port, datetime.fromtimestamp(due_s, UTC))
-            if time.time() > due_s:
-                raise BenchmarkFailed("creating the jobs took too long")
-            await asyncio.sleep(due_s - time.time())
-            roots = [node.process.pid for node in cluster.nodes if node.process]
-            cpu_s = cpu_seconds(roots)
-            attempts = await attempts_when_done(cluster.nodes[0], jobs)
-            seconds, cpu_s = time.time() - due_s, cpu_seconds(roots) - cpu_s
-            changes = (await cluster.status(cluster.nodes[0]))["term"] - term
+            await start_nodes(cluster)
+            return await burst(cluster, jobs, kind, instant_for(jobs))
         finally:
             await stop_nodes(cluster)
-            server.close()
-    twice = sum(count > 1 for count in counter.calls.values())
-    return (
-        f"{jobs} {kind} jobs: {seconds:.1f} s, {cpu_s / jobs * 1e3:.1f} ms of processor time per run;"
-        f" {attempts.get('lost', 0)} lost attempts, {twice} calls made twice, {changes} changes of the leader"
-    )
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--jobs", type=int, default=3_000)
     parser.add_argument("--kind", choices=("http", "command"), default="http")
-    options = parser.parse_args()
-    print(asyncio.run(measure(options.jobs, options.kind)))
+    parser.add_argument("--trials", type=int, default=1, help="number of bursts, each with new nodes (1)")
+    options, figures = parser.parse_args(), []
+    for _ in range(options.trials):
+        found = asyncio.run(measure(options.jobs, options.kind))
+        figures.append(asdict(found))
+        print(
+            f"{found.jobs} {options.kind} jobs: {found.seconds:.1f} s, {found.cpu_ms:.1f} ms of processor time per run;"
+            f" {found.lost} lost attempts, {found.twice} calls made twice, {found.elections} changes of the leader"
+        )
+    hand_over(figures)
 
 
 if __name__ == "__main__":

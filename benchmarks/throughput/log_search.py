@@ -1,6 +1,5 @@
-"""Measures the processor time of a search in 16 MiB of output, beside release 0.4.0 and beside `grep -ic`.
+"""Measures the processor time of a search in 16 MiB of output, beside another checkout and beside `grep -ic`.
 
-    git worktree add ../release d806c43c    # release 0.4.0
     python -m benchmarks.throughput.log_search ../release
 
 Release 0.4.0 keeps only 1 MiB, so it searches the first MiB. `grep` sees the bytes, not what a terminal shows.
@@ -51,7 +50,7 @@ for piece in pieces: found.feed(piece)
 found.finish()
 assert found.count == 1""",
 )
-_RELEASE = _TIMED.format(
+_FIRST_MIB = _TIMED.format(
     "from peercron.http.outputs.lines import find_matches",
     f"find_matches(open(path, 'rb').read({MIB}), text, line=1, limit=100, excerpts=False)",
 )
@@ -72,16 +71,19 @@ def grep_s(path: Path) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("release", type=Path, help="a checkout of release 0.4.0")
+    parser.add_argument("release", type=Path, help="a checkout of release 0.4.0 or later")
     release = parser.parse_args().release
-    rows = [["processor time in s", "this, 16 MiB", "0.4.0, 1 MiB", "grep, 16 MiB"]]
+    if not (release / "peercron" / "__main__.py").is_file():  # Python would take the installed code instead
+        parser.error(f"{release} is no checkout of peercron")
+    other, mib = (_FIRST_MIB, 1) if (release / "peercron/http/outputs/lines.py").exists() else (_THIS, 16)
+    rows = [["processor time in s", "this, 16 MiB", f"other, {mib} MiB", "grep, 16 MiB"]]
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "output"
         for kind, line in KINDS.items():
             numbers = range(16 * MIB // len(line))
             data = "".join(line.format(number, str(number).translate(_LETTERS)) for number in numbers).encode()
             path.write_bytes(data[: 16 * MIB - 16] + b" \nREFUSED\n")
-            times_s = python_s(THIS_CHECKOUT, _THIS, path), python_s(release, _RELEASE, path), grep_s(path)
+            times_s = python_s(THIS_CHECKOUT, _THIS, path), python_s(release, other, path), grep_s(path)
             rows.append([kind, *(f"{each:.2f}" for each in times_s)])
     print(markdown_table(rows))
 

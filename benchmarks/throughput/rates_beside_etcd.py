@@ -6,6 +6,11 @@ peercron and etcd run as clusters of three nodes at the same time. Each round me
 other load on the machine affects both alike. The ratio is peercron's rate divided by etcd's. The table shows the median
 ratio of all rounds, and the lowest and the highest ratio.
 
+The rates are medians too. They may come from different rounds, so the ratio need not equal their quotient.
+
+Both systems sync their writes to disk, and share the cores with the client. A single put needs whole turns of the
+consensus and a sync of its own, which many puts at a time share. A lock needs two log entries.
+
 Needs etcd (Debian package etcd-server). Without the Python package grpcio, it measures only writes over HTTP.
 """
 
@@ -26,7 +31,7 @@ from benchmarks.support.cluster import Cluster, Node, Peercron, start_nodes, sto
 from benchmarks.support.etcd_cluster import Etcd, etcd_installed
 from benchmarks.support.etcd_grpc import EtcdGrpc, grpc_installed
 from benchmarks.support.http_client import Connection, encode_request
-from benchmarks.support.report import machine_facts, markdown_table, write_json
+from benchmarks.support.report import hand_over, machine_facts, markdown_table, write_json
 from peercron.client import Client
 
 VALUE: Final = b"x" * 16
@@ -158,6 +163,7 @@ def main() -> None:
         found = asyncio.run(run(folder, options.only, options.rounds, options.seconds))
     rows = [row_of(name, rates) for name, rates in found.items()]
     print(markdown_table([["operations a second", "peercron", "etcd", "ratio", "lowest to highest"], *rows]))
+    hand_over(found)
     write_json(options.json, {"machine": facts, "per_s": found})
 
 

@@ -28,6 +28,7 @@ from benchmarks.support.cluster import (
     temporary_folder,
 )
 from benchmarks.support.http_client import call_api
+from benchmarks.support.report import hand_over
 from benchmarks.throughput.command_start_latency import cpu_seconds
 from benchmarks.throughput.job_burst import CREATED_AT_ONCE, CallCounter, read_metrics
 from peercron.units import format_instant
@@ -87,6 +88,7 @@ async def measure(rate: int, seconds: int, kind: str) -> str:
     counts = {limit: count - before[limit] for limit, count in after.items()}
     starts = max(counts.values(), default=0)
     p50, p99 = (percentile_ms(counts, percent) for percent in (50, 99))
+    hand_over({"due": rate, "started": starts / passed_s, "p50_ms": p50, "p99_ms": p99, "cores": cpu_s / passed_s})
     return (
         f"{rate} {kind} jobs a second: {starts / passed_s:.0f} starts a second, at most {p50:g} ms late (p50) and"
         f" {p99:g} ms (p99); {cpu_s / max(1, starts) * 1e3:.1f} ms of processor time per run,"

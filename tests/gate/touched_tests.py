@@ -13,6 +13,7 @@ SCRIPTS = "tests/style/test_scripts.py"
 FURTHER = {
     ".ci": ("tests/gate", SCRIPTS),
     ".github": (SCRIPTS,),
+    "benchmarks": ("tests/benchmarks",),
     "deploy": ("tests/deploy", SCRIPTS),
     "docs": ("tests/style/test_site.py",),
     "peercron/core": ("tests/upgrade/test_same_state_as_releases.py",),

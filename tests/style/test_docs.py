@@ -19,6 +19,7 @@ import click
 import msgspec
 import pytest
 
+from benchmarks.suite.page import README_BEGIN, README_END
 from peercron.cli.root import cli
 from peercron.core import limits
 from peercron.core.model.alerts import ProblemKind
@@ -168,8 +169,8 @@ def test_every_page_that_the_product_names_exists() -> None:
         assert anchor in {"", *_anchors(PAGES[page])}, page
 
 
-@pytest.mark.parametrize("page", sorted(PAGES.keys() - {"docs/changes.md", "docs/upgrade.md"}))
-def test_only_the_pages_on_upgrades_and_changes_name_releases(page: str) -> None:
+@pytest.mark.parametrize("page", sorted(PAGES.keys() - {"docs/changes.md", "docs/upgrade.md", "docs/benchmarks.md"}))
+def test_only_the_pages_on_upgrades_changes_and_figures_name_releases(page: str) -> None:
     assert re.findall(r"(?<![\w./])0\.[1-9]\.0(?![.\d])|[Rr]eleases? (?:before )?0\.\d", PAGES[page]) == []
 
 
@@ -190,6 +191,13 @@ def test_the_headline_of_the_readme_is_the_measured_figure() -> None:
     assert killed is not None
     middle, high = (f"{float(figure):.0f} ms" for figure in killed.groups())
     assert f"{middle} (median), {high} (95th percentile)" in " ".join(PAGES["README.md"].split())
+
+
+def test_the_marked_figures_of_the_readme_are_those_of_the_benchmarks() -> None:
+    """If this test fails, run `python -m benchmarks --render`."""
+    marked = PAGES["README.md"].partition(README_BEGIN)[2].partition(README_END)[0]
+    blocks = marked.replace("](docs/benchmarks.md#", "](#").split("\n\n")
+    assert [block for block in blocks if block not in PAGES["docs/benchmarks.md"]] == []
 
 
 def test_the_described_limits_are_those_of_the_code() -> None:

@@ -6,6 +6,28 @@
 All set-ups run side by side. Their jobs are due each minute, and each minute has one trouble. The exit status is 0 if
 peercron has finished each run that cron has finished, and has started none twice.
 
+Each set-up has 30 jobs, which sleep for 0.5 to 20 s and write their own starts and ends to a file. They use neither
+syncs nor the network, so slow syncs and the cut cost cron nothing. Each set-up has a cron on a further host. A trouble
+hits that host and one of peercron together:
+
+    one-node                              that node
+    follower-of-three, leader-of-three    that one of three nodes
+    worker, voter-of-a-worker             a worker that runs the jobs, or its only voter
+    application, application-on-three     any host of an application that has the jobs as coroutines
+
+`--seed` decides the order of the troubles, their lengths, and their moments: up to 12 s after the slot, and in half of
+the cases from 0.5 s before it to 1 s after it.
+
+    short-pauses    SIGSTOP to all processes of the host, three times for 0.5 to 3 s
+    long-pause      the same, once for 3 to 20 s
+    slow-syncs      a preloaded library delays `fsync` and `fdatasync`: by 0.3 to 1 s for 8 s, and by 1 to 5 s for 8 s
+    cut             a bridge drops the host's packets for 10 s
+    cpu-limit       the host shares a cgroup of 0.1 cores with six busy loops for 20 s
+    busy loops      they compete with each process of all hosts, in the whole last minute
+
+A host is a network namespace. cron also has a mount namespace, which hides the machine's own crontabs. The slots of the
+set-ups are 3 s apart, so that they do not all start at once. The library shifts cron's clock for that.
+
 It needs root, Debian's cron, iproute2, a C compiler, and cgroups with the controller `cpu`.
 """
 
@@ -30,7 +52,7 @@ from benchmarks.faults.beside_cron.records import Comparison
 from benchmarks.faults.beside_cron.sites import SET_UPS, Site
 from benchmarks.faults.beside_cron.troubles import TROUBLES
 from benchmarks.support.cluster import THIS_CHECKOUT, BenchmarkFailed, temporary_folder
-from benchmarks.support.report import markdown_table
+from benchmarks.support.report import hand_over, markdown_table
 from tests.e2e import netns
 
 JOBS: Final = 30
@@ -104,13 +126,17 @@ def _title(minute: Minute) -> str:
     return f"{at} {minute.site.name}, {minute.trouble} ({minute.details})"
 
 
+def _totals(found: list[Comparison]) -> dict[str, float]:
+    counts = {n: sum(len(getattr(each, n)) for each in found) for n in ("finished_by_cron", "unfinished", "repeated")}
+    return counts | {
+        f"latest_{name}_s": max((run.starts_s[0] for each in found for run in getattr(each, name).values()), default=0)
+        for name in ("cron", "peercron")
+    }
+
+
 def _row(title: str, found: list[Comparison]) -> list[str]:
-    counts = [sum(len(getattr(each, n)) for each in found) for n in ("finished_by_cron", "unfinished", "repeated")]
-    latest_s = [
-        max((run.starts_s[0] for each in found for run in getattr(each, scheduler).values()), default=0)
-        for scheduler in ("cron", "peercron")
-    ]
-    return [title, *map(str, counts), " / ".join(f"{seconds:.1f}" for seconds in latest_s)]
+    *counts, cron_s, peercron_s = _totals(found).values()
+    return [title, *map(str, counts), f"{cron_s:.1f} / {peercron_s:.1f}"]
 
 
 def _report(minutes: list[Minute]) -> bool:
@@ -144,6 +170,7 @@ def _measure(folder: Path, options: argparse.Namespace) -> None:
             _wait_for_ends(minutes)
         finally:
             has_passed = _report(minutes)
+    hand_over([{"set_up": m.site.name, "trouble": m.trouble} | _totals([m.site.compare(m.slot_s)]) for m in minutes])
     if not has_passed:
         raise BenchmarkFailed("the comparison has failed")
 
