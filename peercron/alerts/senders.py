@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from email.utils import parsedate_to_datetime
-from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -169,9 +168,15 @@ async def _mail(outbox: Outbox, delivery: Delivery) -> str:
     return receipt.text
 
 
-async def _chat(body_of: Callable[[Message], Any], outbox: Outbox, delivery: Delivery) -> str:
+async def _slack(outbox: Outbox, delivery: Delivery) -> str:
     url = await _secret_target(delivery.channel)
-    return await _post(outbox, url, await asyncio.to_thread(body_of, delivery.message))
+    return await _post(outbox, url, await asyncio.to_thread(slack.body_of, delivery.message))
+
+
+async def _discord(outbox: Outbox, delivery: Delivery) -> str:
+    url = discord.with_confirmation(await _secret_target(delivery.channel))
+    answer = await _post(outbox, url, await asyncio.to_thread(discord.body_of, delivery.message))
+    return answer.partition(": {")[0]  # the JSON only repeats the message
 
 
 async def _teams(outbox: Outbox, delivery: Delivery) -> str:
@@ -251,9 +256,9 @@ async def _command(_: Outbox, delivery: Delivery) -> str:
 
 _SENDERS: Final[Mapping[ChannelKind, Callable[[Outbox, Delivery], Awaitable[str]]]] = {
     ChannelKind.MAIL: _mail,
-    ChannelKind.SLACK: partial(_chat, slack.body_of),
+    ChannelKind.SLACK: _slack,
     ChannelKind.TEAMS: _teams,
-    ChannelKind.DISCORD: partial(_chat, discord.body_of),
+    ChannelKind.DISCORD: _discord,
     ChannelKind.NTFY: _ntfy,
     ChannelKind.PAGERDUTY: _pagerduty,
     ChannelKind.WEBHOOK: _webhook,

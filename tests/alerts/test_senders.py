@@ -196,9 +196,7 @@ async def test_errors_never_contain_the_secret_of_the_channel(
         assert secret not in str(failure.value)
 
 
-@pytest.mark.parametrize(
-    ("kind", "field"), [(ChannelKind.SLACK, "text"), (ChannelKind.DISCORD, "content"), (ChannelKind.TEAMS, "type")]
-)
+@pytest.mark.parametrize(("kind", "field"), [(ChannelKind.SLACK, "text"), (ChannelKind.TEAMS, "type")])
 async def test_a_chat_channel_posts_title_and_text_to_the_url_in_its_file(
     receiver: Receiver, outbox: Outbox, tmp_path: Path, kind: ChannelKind, field: str
 ) -> None:

@@ -15,6 +15,13 @@ CHARS_MAX: Final = 2_000
 _MARKUP: Final = re.compile(r"[\\*_~`|\[\]<>:&]")
 
 
+def with_confirmation(url: str) -> str:
+    """Return the URL with `wait=true`. Without it, Discord also reports success for a message that it has not saved."""
+    address, _, query = url.partition("#")[0].partition("?")
+    kept = [pair for pair in query.split("&") if pair.partition("=")[0] not in ("", "wait")]
+    return f"{address}?{'&'.join([*kept, 'wait=true'])}"
+
+
 def body_of(message: Message) -> dict[str, Any]:
     """Return the JSON of the one request for a message."""
     title, links = _MARKUP.sub(r"\\\g<0>", one_line(message.title)), links_of(message)
