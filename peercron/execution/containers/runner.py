@@ -25,6 +25,7 @@ from peercron.execution.constants import (
 )
 from peercron.execution.containers import removal
 from peercron.execution.containers.arguments import Creation, creation_of, prepare_mounts
+from peercron.execution.containers.docker_config import without_proxies
 from peercron.execution.containers.engine import (
     PROXY_VARIABLES,
     Engine,
@@ -95,7 +96,8 @@ class Runner:
             creation = creation_of(self._launch, self._name, variables)
             prepare_mounts(self._launch)
             self._pull()
-            self._create(creation)
+            with without_proxies(self._engine) as configuration:
+                self._create(creation._replace(inherited=creation.inherited | configuration))
             code = self._exit_code(self._attach())
         except (_Failed, ValueError) as error:
             failure = str(error)

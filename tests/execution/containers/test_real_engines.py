@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import hashlib
 import json
 import math
 import os
@@ -82,6 +83,27 @@ async def test_a_container_gets_variables_input_and_results_and_returns_its_own(
     assert (result.outcome, result.reason, result.exit_code) == (AttemptState.SUCCEEDED, "", 0), result.output_tail
     assert result.output_tail == 'for the job| a="b" #é$x |one\ntwo|70000|uid/1|1234|/bin\nbody\n{"a":1}'
     assert json.loads(result.result) == {"rows": "5"}
+
+
+@pytest.mark.parametrize("found_by", ["HOME", "DOCKER_CONFIG"])
+async def test_the_proxies_of_dockers_configuration_neither_reach_a_container_nor_replace_its_own(
+    start_node, podman, engine, tmp_path, found_by
+):
+    folder = tmp_path / ".docker"
+    context = folder / "contexts/meta" / hashlib.sha256(b"rootless").hexdigest()
+    context.mkdir(parents=True)
+    endpoints = {"docker": {"Host": podman.variables["DOCKER_HOST"]}}
+    (context / "meta.json").write_text(json.dumps({"Name": "rootless", "Metadata": {}, "Endpoints": endpoints}))
+    proxies = {f"{kind}Proxy": "http://node:password@127.0.0.1:1" for kind in ("http", "https", "ftp", "all", "no")}
+    (folder / "config.json").write_text(json.dumps({"proxies": {"default": proxies}}))
+    # Only the context names the daemon, so the client still needs the other files of its folder.
+    variables = {name: value for name, value in podman.variables.items() if not name.startswith("DOCKER_")}
+    variables |= {"DOCKER_CONTEXT": "rootless", found_by: str(tmp_path if found_by == "HOME" else folder)}
+    await until(podman.socket.exists)
+    node = await start_node(variables)
+    own = (EnvEntry("HTTPS_PROXY", SecretSource.LITERAL, "own"),)
+    result = await node.run(task("busybox env | busybox grep -i _proxy=", env=own, engine=engine, pull=Pull.NEVER))
+    assert result.output_tail == "HTTPS_PROXY=own\n", result.reason
 
 
 async def test_secrets_reach_the_container_but_no_command_line_and_no_output(node):
