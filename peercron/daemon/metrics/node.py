@@ -40,7 +40,7 @@ def all_metrics(node: NodePort, now_ms: int, certificates: NodeCertificates | No
     state, current, status = node.state, node.gauges(), node.status()
     return [
         *_node(node, status),
-        _certificate(certificates, now_ms),
+        *_certificate(certificates, now_ms),
         *_consensus(node, current, status, now_ms),
         *_counters(node.counters),
         *_backups(node.counters, now_ms),
@@ -62,10 +62,15 @@ def _node(node: NodePort, status: Status) -> Iterator[Metric]:
     yield gauges("peercron_ready", "Each /readyz check: 1 if it passes, else 0.", ("check",), by_one_label(checks))
 
 
-def _certificate(certificates: NodeCertificates | None, now_ms: int) -> Metric:
-    return gauge(
+def _certificate(certificates: NodeCertificates | None, now_ms: int) -> Iterator[Metric]:
+    yield gauge(
+        "peercron_certificate_remaining_seconds",
+        "Time until one of the certificates in this node's TLS chain expires. Without TLS there is no sample.",
+        (certificates.current.expires_first.not_after_ms - now_ms) / MS_PER_S if certificates is not None else None,
+    )
+    yield gauge(
         "peercron_certificate_days_left",
-        "Days until one of the certificates in this node's TLS chain expires. Without TLS there is no sample.",
+        "The same as peercron_certificate_remaining_seconds, in days.",
         certificates.days_left(now_ms) if certificates is not None else None,
     )
 

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+import re
+import shutil
 import ssl
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -71,9 +75,29 @@ async def test_over_tls_the_doctor_works_and_the_metrics_show_when_the_certifica
     site = await start_site("n1", **certificate)
     trust = ssl.create_default_context(cafile=certificate["tls_ca"])
     async with site.session.get(f"{site.url}/metrics", ssl=trust) as answer:
-        assert "\npeercron_certificate_days_left " in await answer.text()
+        samples = dict(line.rsplit(" ", 1) for line in (await answer.text()).splitlines())
+    days_left = float(samples["peercron_certificate_days_left"])
+    assert float(samples["peercron_certificate_remaining_seconds"]) == pytest.approx(days_left * 86_400)
     async with site.session.get(f"{site.url}/v1/doctor?scope=node", ssl=trust) as answer:
         assert answer.status == 200
+
+
+@pytest.mark.root
+@pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
+async def test_promtool_objects_only_to_the_metric_in_days_which_has_a_twin_in_seconds(
+    start_site: StartSite, certificate: dict[str, str]
+) -> None:
+    site = await start_site("n1", **certificate)
+    trust = ssl.create_default_context(cafile=certificate["tls_ca"])
+    async with site.session.get(f"{site.url}/metrics", ssl=trust) as answer:
+        text = await answer.text()
+    assert "\npeercron_certificate_remaining_seconds " in text
+    # promtool skips a metric without samples.
+    text = re.sub(r"(?m)^# TYPE (\w+) (?:gauge|counter)\n(?!\1)", r"\g<0>\1 0\n", text)
+    command = ["promtool", "check", "metrics"]
+    result = await asyncio.to_thread(subprocess.run, command, input=text, capture_output=True, text=True)
+    objections = (result.stdout + result.stderr).strip().splitlines()
+    assert [line.split()[0] for line in objections] == ["peercron_certificate_days_left"], objections
 
 
 async def test_a_node_logs_why_it_cannot_fetch_output_from_another_one(
