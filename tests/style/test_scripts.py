@@ -54,3 +54,12 @@ def test_a_workflow_only_calls_its_script_and_can_only_read(name: str, script: s
     assert [step["run"].split()[-1] for step in job["steps"] if "run" in step] == [script]
     assert os.access(ROOT / script, os.X_OK)
     assert job.get("permissions", workflow["permissions"]) == {"contents": "read"}
+
+
+@pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.stem)
+def test_no_action_needs_node_20(workflow: Path) -> None:
+    # The first version whose action.yml says `using: node24`.
+    first = {"actions/checkout": 5, "actions/setup-python": 6, "mamba-org/setup-micromamba": 3}
+    used = [action.split("@v") for action in re.findall(r"uses: (\S+)", workflow.read_text(encoding="utf-8"))]
+    assert used
+    assert [name for name, version in used if int(version) < first[name]] == []
