@@ -25,5 +25,6 @@ signals: Any = import_module(f"{PACKAGE}.signals")
 exceptions: Any = import_module(f"{PACKAGE}.exceptions")
 task_backends: Any = import_module(PACKAGE).task_backends
 BaseTaskBackend: Any = import_module(f"{PACKAGE}.backends.base").BaseTaskBackend
-InvalidTask: Any = exceptions.InvalidTaskError if _IS_BACKPORT else exceptions.InvalidTask
+# Up to version 0.12, the backport has the longer name.
+InvalidTask: Any = getattr(exceptions, "InvalidTask", None) or exceptions.InvalidTaskError
 normalize_json: Any = import_module("django_tasks.utils" if _IS_BACKPORT else "django.utils.json").normalize_json
