@@ -25,9 +25,13 @@ IMAGE = ("--set", "image.repository=peercron,image.tag=1")
 
 
 def helm(folder: Path, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
-    """Run Helm with `folder` as its home. It knows no other cluster than that in the kubeconfig there."""
+    return run_client(folder, "helm", *arguments)
+
+
+def run_client(folder: Path, *command: str | Path) -> subprocess.CompletedProcess[str]:
+    """Run Helm or kubectl with `folder` as its home. It knows only the cluster in the kubeconfig there."""
     environ = {"PATH": os.environ["PATH"], "HOME": str(folder), "KUBECONFIG": str(folder / "kubeconfig")}
-    return subprocess.run(["helm", *arguments], env=environ, capture_output=True, text=True, check=False, timeout=120)
+    return subprocess.run(command, env=environ, capture_output=True, text=True, check=False, timeout=120)
 
 
 def free_ports(count: int) -> list[int]:

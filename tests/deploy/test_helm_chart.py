@@ -15,9 +15,10 @@ import yaml
 from peercron.core.limits import MEMBERS_MAX
 from peercron.system.config.fields import FIELDS
 from tests.deploy import control_plane, kubelet
-from tests.deploy.control_plane import CHART, IMAGE, ControlPlane, helm
+from tests.deploy.control_plane import CHART, IMAGE, ControlPlane, helm, run_client
 from tests.e2e.netns import Network, unavailable_reason
 from tests.e2e.processes import wait_for
+from tests.style.project_tools import ROOT
 from tests.system.net.tls.certificate_authority import Authority
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]
@@ -417,6 +418,34 @@ def test_a_rollback_neither_stops_a_second_voter_nor_lowers_their_number(release
     assert release.helm("rollback", "peercron", "3").returncode == 0
     release.plane.call("PATCH", f"{release.statefulset}/scale", {"spec": {"replicas": 4}})
     release.apply("replicas=4", "updateStrategy=OnDelete")
+
+
+@pytest.mark.parametrize("program", ["helm", "helm3"])
+def test_the_commands_of_the_manual_grow_shrink_and_grow_again(release, program):
+    require(program, "kubectl")
+    section = (ROOT / "docs/kubernetes.md").read_text().partition("## Change the number of nodes")[2]
+    grow, shrink = re.findall(r"(?s)```sh\n(.*?)```", section)[:2]
+
+    def run(line):
+        words = [{"helm": program, "deploy/helm/peercron": CHART}.get(word, word) for word in line.split()]
+        result = run_client(release.plane.folder, *words, "--namespace", release.namespace)
+        assert result.returncode == 0, result.stderr
+        return result.stdout
+
+    run(f"helm install peercron deploy/helm/peercron {' '.join(IMAGE)}")
+    release.wait_for_policy()
+    release.report_ready(0, 1, 2)
+    founders = {pod["metadata"]["uid"] for pod in release.pods().values()}
+    for commands, replicas in ((grow, 5), (shrink, 4), (grow, 5)):
+        if len(release.pods()) == 4 and run("helm version --short").startswith("v4"):
+            with pytest.raises(AssertionError, match='conflict with "kubectl"'):  # which the commands then resolve
+                run(grow.splitlines()[-1])
+        for line in commands.splitlines():
+            if not line.startswith("kubectl exec"):  # no node runs in these pods
+                run(line)
+        wait_for(lambda replicas=replicas: len(release.pods()) == replicas, f"{replicas} pods")
+        assert json.loads(run("helm get values peercron -o json"))["replicas"] == replicas
+    assert founders < {pod["metadata"]["uid"] for pod in release.pods().values()}
 
 
 def test_the_secret_and_the_founders_outlive_upgrades_and_the_release(release):
