@@ -1,26 +1,29 @@
-# The manual as a site: `mkdocs serve` shows it, and `mkdocs build` writes it to site/.
+# The manual as a site: `zensical serve` shows it, and `zensical build` writes it to site/.
 site_name: peercron
 site_description: Cron that outlives its machines
 strict: true
 use_directory_urls: false
 
 theme:
-  name: material
   font: false # the site loads nothing from other hosts
   favicon: images/icon.svg
   logo: images/icon.svg
   features: [content.code.copy, navigation.footer, navigation.tabs, search.highlight]
   palette:
+    - { media: "(prefers-color-scheme)" } # otherwise the browser keeps the colours of the first visit
     - { media: "(prefers-color-scheme: light)", scheme: default, primary: black }
     - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: black }
 extra:
   generator: false
 extra_css: [site.css]
 
+plugins:
+  - search:
+      # The default also splits at underscores, so `lost_after` would find each "lost" and "after".
+      separator: '[\s\-,:;!=\[\](){}\\"`/$]+|\.(?!\d)'
+
 validation:
-  omitted_files: warn
-  absolute_links: warn
-  unrecognized_links: warn
+  not_found: warn
   anchors: warn
 
 markdown_extensions:
