@@ -460,6 +460,10 @@ class ClusterState:
 
     def record_event(self, kind: str, what: str, name: str, **facts: str | int) -> None:
         """Record an event, so that users can read it; see `model.event_log.KINDS`. No decision depends on events."""
+        self.record_facts(kind, what, name, facts)
+
+    def record_facts(self, kind: str, what: str, name: str, facts: dict[str, str | int]) -> None:
+        """Do the same as `record_event`, for a caller that has the facts in a dict."""
         if self.event_log is not None:
             self.event_log.add(self.index, self.now_ms, kind, what, name, facts)
             self.notify("event", "", "")

@@ -13,6 +13,8 @@ it takes one index for each.
 
 from __future__ import annotations
 
+from functools import partial
+
 from peercron.core import feature_level as levels
 
 # These modules have the functions of the commands. Importing them fills APPLY.
@@ -155,12 +157,10 @@ def apply_proposal(state: ClusterState, proposal: Proposal, now_ms: int) -> Verd
     if len(results) >= RESULTS_PER_SESSION_MAX:
         return in_level(_too_many_answers(state), state.level)
     command = proposal.command
-    verdict = apply_for(
-        state,
-        proposal.by,
-        command,
-        lambda: answer_once(state, proposal.once, command, lambda: apply(state, command, now_ms)),
-    )
+    change = partial(apply, state, command, now_ms)
+    if proposal.once is not None:
+        change = partial(answer_once, state, proposal.once, command, change)
+    verdict = apply_for(state, proposal.by, command, change)
     results[proposal.seq] = verdict = in_level(verdict, state.level)  # `answer_once` has refusals of its own
     return verdict
 

@@ -57,7 +57,7 @@ def awaits_followers(state: ClusterState, job: Job) -> bool:
 
 
 def _node_before(state: ClusterState, job: Job, run: Run) -> str:
-    before = state.runs.get(shard_before(state, run))
+    before = state.runs.get(shard_before(state, run)) if run.parent else None
     return coded("shard_before", name_to_store(state, before.member)) if before is not None else ""
 
 
@@ -139,7 +139,8 @@ def grant(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> 
 
 def record_step(state: ClusterState, run: Run, what: str, **facts: str | int) -> None:
     """Record an event of a run or a shard. If the run has many shards, most of their steps only count in statistics."""
-    if is_event(run, what):
-        state.record_event("run", what, run.job_key, run=run.id, **facts)
+    facts = {"run": run.id, **facts}
+    if not run.parent or is_event(run, what):
+        state.record_facts("run", what, run.job_key, facts)
     elif state.statistics is not None:
-        state.statistics.count_event(state.now_ms, "run", what, run.job_key, {"run": run.id, **facts})
+        state.statistics.count_event(state.now_ms, "run", what, run.job_key, facts)

@@ -5,7 +5,7 @@ If very many slots are due, the older ones share one entry.
 
 from __future__ import annotations
 
-from itertools import pairwise
+from operator import le
 
 from peercron.core import rules
 from peercron.core.apply import ledger
@@ -120,7 +120,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     is_of_trigger = command.backlog is None or command.backlog.trigger == job.definition.trigger
     # The misfire policy decides about the only slot of an `at`, as it does for a new job.
     absent_ms = 0 if isinstance(job.definition.trigger, AtTrigger) and is_of_trigger else job.returned_ms
-    due = tuple(slot for slot in command.slots if slot > max(pause_ends_ms, absent_ms) and slot not in out)
+    due = tuple([slot for slot in command.slots if slot > pause_ends_ms and slot > absent_ms and slot not in out])
     if due and is_of_trigger and (why := _already_past(state, job, due[0])):
         # The cluster has missed nothing. So nobody gets an alert, and no flow begins.
         run_id = ledger.run_id_of_slot(job.uid, due[0])
@@ -131,7 +131,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     missed = misses(due, gap=gap, misfire=job.definition.misfire, period_ms=command.period_ms, now_ms=judged_ms)
     if is_leaderless(job.definition):  # the backlog is from before an edit, and only the nodes can start runs now
         missed = (coded("due_at_edit"),) * len(due)
-    for slot_ms in command.slots:
+    for slot_ms in command.slots if due != command.slots else ():
         is_lost = state.level in rules.EDITS_KEEP_SLOTS and code_of(out.get(slot_ms, "")) == CANNOT_MOVE
         # An excluded slot needs no repair after a pause.
         is_excluded = state.level in rules.EDITS_KEEP_SLOTS and slot_ms in out and not is_lost
@@ -142,10 +142,12 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
             _record(state, job, slot_ms, RunState.MISSED if is_lost else RunState.SKIPPED, out[slot_ms])
         elif slot_ms <= absent_ms:
             _record(state, job, slot_ms, RunState.MISSED, ABSENT)
+    chosen = []
     for slot_ms, why in zip(due, missed, strict=True):
         if why:
             _record(state, job, slot_ms, *_outcome_without_run(command, slot_ms, why))
-    chosen = [slot_ms for slot_ms, why in zip(due, missed, strict=True) if not why]
+        else:
+            chosen.append(slot_ms)
     if due and not (chosen or cursor.gap_fired or command.later) and due[-1] <= command.leaderless_through_ms:
         # These slots were skipped: the cluster had no leader when they were due, and the misfire policy allowed no late
         # run. Open a problem to tell people that the job has not run.
@@ -154,7 +156,7 @@ def _decide_slots(state: ClusterState, job: Job, cursor: Cursor, command: Fire) 
     if len(chosen) < len(command.slots) and command.backlog is None and state.level in rules.REWINDS:
         cursor = replace(cursor, long_gap=_long_gap(cursor.long_gap, command, chosen))
     state.cursors[job.uid] = _moved(cursor, command, walked=len(due), fired=len(chosen))
-    return sum(admit(state, job, RunRequest(ledger.run_id_of_slot(job.uid, slot_ms), slot_ms)) for slot_ms in chosen)
+    return sum([admit(state, job, RunRequest(ledger.run_id_of_slot(job.uid, slot_ms), slot_ms)) for slot_ms in chosen])
 
 
 def _long_gap(known: Span | None, command: Fire, chosen: list[int]) -> Span | None:
@@ -247,18 +249,18 @@ def _flaw(command: Fire) -> str:
     if command.unlisted_through_ms and not command.slots:
         return coded("plan_gap_without_slots")
     floor_ms = max(command.after_ms, command.unlisted_through_ms)
-    if any(later <= earlier for earlier, later in pairwise((floor_ms, *command.slots))):
+    if any(map(le, command.slots, (floor_ms, *command.slots))):
         return coded("plan_slots_order")
     if command.unlisted_through_ms and command.unlisted_through_ms <= command.after_ms:
         return coded("plan_gap_decided")
-    if any(slot not in command.slots or not why for slot, why in command.left_out):
+    if command.left_out and any(slot not in command.slots or not why for slot, why in command.left_out):
         return coded("plan_left_out")
     if command.through_ms < (command.slots[-1] if command.slots else command.after_ms):
         return coded("plan_through")
     edited_ms = command.backlog.through_ms if command.backlog is not None else 0
     if command.backlog is not None and command.through_ms > edited_ms:
         return coded("plan_through")
-    if len(command.dropped) > GAP_SLOTS_MAX or not all(0 < at_ms <= edited_ms for at_ms in command.dropped):
+    if (dropped := command.dropped) and (len(dropped) > GAP_SLOTS_MAX or min(dropped) <= 0 or max(dropped) > edited_ms):
         return coded("plan_through")
     if command.next_ms != -1 and command.next_ms <= command.through_ms:
         return coded("plan_next")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from itertools import islice
 
 from peercron.core import rules
@@ -21,16 +20,16 @@ from peercron.core.limits import (
 from peercron.core.model.flows import ALONE, End
 from peercron.core.model.parts import result_of_run
 from peercron.core.model.repairs import backfill_of
-from peercron.core.model.runs import Attempt, LedgerEntry, Run, RunState
+from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.queries.admission import origin_in_ledger, result_of
 from peercron.core.queries.history_rows import row_of_entry, row_of_run
 from peercron.core.queries.packed_runs import (
     has_outcome,
     id_of_packed,
-    is_of,
     is_of_request,
     pack_entry,
     pack_run,
+    prefix_of,
     unpack_run,
 )
 from peercron.core.queries.repeated_runs import is_repeated
@@ -99,16 +98,16 @@ def record_slot(
 
 def entry_of_run(state: ClusterState, run: Run) -> LedgerEntry:
     """Return the ledger entry of a run that ends now."""
-    last: Sequence[Attempt] = run.tries[-1:]
+    tries = run.tries
     return LedgerEntry(
         run_id=run.id,
         slot_ms=run.slot_ms,
         manual=run.manual,
         outcome=run.state,
         reason=run.reason,
-        attempts=len(run.tries),
-        member=last[0].member if last else "",
-        token=last[0].token if last else 0,
+        attempts=len(tries),
+        member=tries[-1].member if tries else "",
+        token=tries[-1].token if tries else 0,
         decided_ms=state.now_ms,
         revision_number=run.revision_number,
         origin=origin_in_ledger(run) if state.level in rules.REPAIRS else "",
@@ -197,6 +196,7 @@ def drop_oldest_deleted_jobs(state: ClusterState) -> None:
 
 def _record(state: ClusterState, job_uid: str, entry: LedgerEntry) -> None:
     entries = state.ledger.get(job_uid, ())
-    newest = entries[-ENTRIES_COMPARED:]
-    assert not any(is_of(entry.run_id, packed) for packed in newest), "a slot's outcome is written once"
+    prefix = prefix_of(entry.run_id)
+    for packed in entries[-ENTRIES_COMPARED:]:
+        assert not packed.startswith(prefix), "a slot's outcome is written once"
     state.ledger[job_uid] = (*entries[-(entries_kept(state) - 1) :], pack_entry(entry))

@@ -365,8 +365,9 @@ def free_locks_of_attempt(state: ClusterState, run_id: str, token: int, *, lost:
     This covers the job's own lock, and all locks that the attempt's processes requested. If the attempt was lost
     (`lost`), each lock becomes free only after its lock delay.
     """
-    held = state.lock_owners.get(f"run {run_id}")
-    claims = tuple(held.items()) if held else ()
+    if not (held := state.lock_owners.get(f"run {run_id}")):
+        return
+    claims = tuple(held.items())
     if state.level in rules.DISTINCT_IDS:
         # Remove the waiters before the grants end. Otherwise a lock that becomes free could go to the ended attempt.
         waiters = [(id_, key, state.lock_waiters.get(key, {}).get(id_)) for id_, key in claims]

@@ -29,14 +29,18 @@ def wait_for_room(state: ClusterState, run_id: str, members: Collection[str]) ->
     If the run is already in one of these queues, it keeps its position there. `members` may also be keys of
     `worker_queues`.
     """
-    if members or state.awaited_workers:
-        wait_for_workers(state, run_id, tuple([key for key in members if key not in state.members]))
-        members = [key for key in members if key in state.members]
-    for member_id in tuple(state.room_queues) if state.room_queues else ():
-        if member_id not in members and state.room_queues[member_id].pop(run_id, None) is not None:
+    queues, of_workers = state.room_queues, []
+    for member_id in tuple(queues):
+        if run_id in queues[member_id] and not (member_id in members and member_id in state.members):
+            del queues[member_id][run_id]
             _drop_if_empty(state, member_id)
-    for member_id in members:
-        state.room_queues.setdefault(member_id, {}).setdefault(run_id, state.index)
+    for key in members:
+        if key in state.members:
+            queues.setdefault(key, {}).setdefault(run_id, state.index)
+        else:
+            of_workers.append(key)
+    if of_workers or run_id in state.awaited_workers:
+        wait_for_workers(state, run_id, tuple(of_workers))
 
 
 def renew_room_queues(state: ClusterState) -> None:

@@ -210,6 +210,8 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
       returns it to the queue. But it becomes a dead letter at once if the exit code is not worth a retry, or if it
       was put for one run only.
     """
+    if not run.delivery and not run.posted:
+        return False
     kept, is_retried = call_of(state, run), False
     if outcome is not RunState.SUCCEEDED and (call := call_of_run(state, run)) is not None:
         is_retried = _settle_call(state, run, next_try(state, run, outcome, *call), reason)

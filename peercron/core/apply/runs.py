@@ -289,7 +289,9 @@ def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_
     elif (repair := state.repair_flows.get(run.flow)) is None:
         if is_rerun or not is_scheduled(run):
             return run
-        has_twin = any(each.is_repair and is_same_work(each, run) for each in live_runs(state, run.job_uid))
+        has_twin = has_repairs(state, run.job_uid) and any(
+            each.is_repair and is_same_work(each, run) for each in live_runs(state, run.job_uid)
+        )
         if not has_twin and not success_of(state, run):
             return run
         repair = Repair()
@@ -708,6 +710,8 @@ def advance(state: ClusterState, job_uid: str) -> None:
 
     Before that, call `settle` for each run of the job that has begun and is split into shards.
     """
+    if job_uid not in state.live_runs:
+        return
     for run in live_runs(state, job_uid):
         if run.state is RunState.RUNNING and run.live_attempt is None:
             settle(state, run)
@@ -788,9 +792,8 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         shards.store_outcome(state, ended)
         return
     state.shard_counts.pop(run.id, None)
-    others = tuple(run_id for run_id in state.live_runs[run.job_uid] if run_id != run.id)
-    if others:
-        state.live_runs[run.job_uid] = others
+    if (live := state.live_runs[run.job_uid]) != (run.id,):
+        state.live_runs[run.job_uid] = tuple([run_id for run_id in live if run_id != run.id])
         if outcome is RunState.SUCCEEDED:
             _mark_as_done(state, run)
     else:

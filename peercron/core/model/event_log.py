@@ -179,7 +179,7 @@ class EventLog(_Events):
         """Append an event that the command with the index `index` caused. Each command's events are numbered from 1."""
         newest = self._events[-1] if self._events else None
         n = newest.n + 1 if newest is not None and newest.index == index else 1
-        by = (("by", self.actor),) if self.actor else ()
-        self.append(Event(index, n, at_ms, kind, what, name, (*facts.items(), *by)))
+        pairs = tuple(facts.items())
+        self.append(Event(index, n, at_ms, kind, what, name, (*pairs, ("by", self.actor)) if self.actor else pairs))
         if self.job_events is not None and kind == "job":
             self.job_events.append((what, name))

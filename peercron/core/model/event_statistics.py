@@ -23,6 +23,7 @@ OTHER: Final = ("", "other")
 ENDS: Final = frozenset({"succeeded", "failed", "timed_out", "cancelled", "lost"})
 #: Outcomes of slots that got no run.
 WITHOUT_RUN: Final = frozenset({"skipped", "missed"})
+_COUNTED_STEPS: Final = ENDS | WITHOUT_RUN | {"created"}
 
 #: Values of the metric label `reason`, by reason code. The codes say why a slot got no run. A code that is not listed
 #: gets the label `other`.
@@ -108,7 +109,7 @@ class Statistics:
 
     def count_event(self, at_ms: int, kind: str, what: str, name: str, facts: Mapping[str, str | int]) -> None:
         self.events[kind, what] += 1
-        if kind == "run":
+        if kind == "run" and what in _COUNTED_STEPS:
             self._run(at_ms, what, name, facts)
         elif kind == "job":
             self._job(what, name)
@@ -119,7 +120,7 @@ class Statistics:
             self.lateness_ms.observe(max(0, attempt.started_ms - due_ms))
 
     def ended(self, attempt: Attempt) -> None:
-        self.attempts[attempt.state.value] += 1
+        self.attempts[str(attempt.state)] += 1
         if attempt.started_ms is not None and attempt.finished_ms is not None:
             self.duration_ms.observe(max(0, attempt.finished_ms - attempt.started_ms))
 

@@ -219,6 +219,8 @@ class Run:
     @property
     def tries(self) -> tuple[Attempt, ...]:
         """Return the attempts of the run and of its ended shards, in order of their tokens."""
+        if not self.ended:
+            return self.attempts
         ended = [attempt for shard in self.ended for attempt in shard.attempts]
         return (*self.attempts, *sorted(ended, key=lambda attempt: attempt.token))
 
@@ -229,11 +231,12 @@ class Run:
         If shards have failed or timed out, the run's reason is about the first of them, so this is its last attempt.
         Otherwise it is the last attempt whose outcome matches the run's outcome, or else simply the last attempt.
         """
-        if self.state in (RunState.FAILED, RunState.TIMED_OUT):
-            for shard in self.ended:
-                if shard.state is self.state and shard.attempts:
-                    return shard.attempts[-1]
+        for shard in self.ended:
+            if shard.state is self.state and shard.attempts and self.state in (RunState.FAILED, RunState.TIMED_OUT):
+                return shard.attempts[-1]
         tries = self.tries
+        if len(tries) == 1:
+            return tries[0]
         alike = [attempt for attempt in tries if attempt.state.value == self.state.value]
         return (alike or tries or (None,))[-1]
 

@@ -54,9 +54,10 @@ BUSY = frozenset({"all_nodes_busy", "node_busy"})
 
 def choose(state: ClusterState, job: Job, run: Run) -> Choice:
     """Choose the member for the run's next attempt, or say what the run waits for."""
-    if why := lost_checks(state, job, run):
-        return Choice(None, why)
-    job = _job_for_placement(state, job, run)
+    if run.definition is not None:  # the job may have been edited since the run began
+        if why := lost_checks(state, job, run):
+            return Choice(None, why)
+        job = _job_for_placement(state, job, run)
     online = _online(state, job, run)
     if not online and (pinned := find_node(state, run.member)):
         reason = ineligibility(state, job.definition, pinned)
@@ -75,7 +76,11 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
     if not free:
         return Choice(None, ALL_BUSY, tuple([member.info.id for member in trusted]))
     choice = _choose_by_mode(state, job, run, free)
-    if choice.member is not None and not has_room_for(state, run.id, choice.member.info.id):
+    if (
+        choice.member is not None
+        and job.definition.mode in PARTICULAR
+        and not has_room_for(state, run.id, choice.member.info.id)
+    ):
         return Choice(None, coded("node_busy", choice.member.info.name), (choice.member.info.id,))
     if len(trusted) < len(candidates) and choice.member is not None and not choice.member.suspect:
         avoided = joined_names(member for member in candidates if member.suspect)

@@ -16,7 +16,7 @@ from peercron.core.model.triggers import HookTrigger
 from peercron.core.model.workers import Worker
 from peercron.core.queries.capacity import node_full
 from peercron.core.queries.health_checks import health_problem, is_probed_by_members
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.workers import each_node_for
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
@@ -28,7 +28,7 @@ def eligible(state: ClusterState, definition: Definition) -> list[Member]:
     """
     if state.stage is not None and state.stage.ending:
         return []
-    return [member for member in nodes_for(state, definition) if not ineligibility(state, definition, member)]
+    return [member for member in each_node_for(state, definition) if not ineligibility(state, definition, member)]
 
 
 def eligible_for_shards(state: ClusterState, definition: Definition) -> list[Member]:
@@ -100,26 +100,22 @@ def _why_no_candidate(state: ClusterState, definition: Definition, member: Membe
 
     A candidate is a member whose role runs jobs, and that matches the job's `nodes` and `where` settings.
     """
-    if (
-        reason := _why_not_worker(definition, member)
-        if isinstance(member, Worker)
-        else _why_not_member(state, definition, member)
-    ):
-        return reason
+    if isinstance(member, Worker):
+        if reason := _why_not_worker(definition, member):
+            return reason
+    elif definition.workers:
+        return coded("only_on_workers")
+    else:
+        seat = state.seats.get(member.info.id)
+        if not (seat.runs_jobs if seat else member.info.role is Role.VOTER):
+            return coded("not_a_voter")
+        if seat is None and state.seats:
+            return coded("not_a_member")
     if definition.nodes and member.info.name not in definition.nodes:
         return coded("not_in_nodes")
     if definition.where and not matches(definition.where, member.info):
         return coded("not_in_where")
     return ""
-
-
-def _why_not_member(state: ClusterState, definition: Definition, member: Member) -> str:
-    if definition.workers:
-        return coded("only_on_workers")
-    seat = state.seats.get(member.info.id)
-    if not (seat.runs_jobs if seat else member.info.role is Role.VOTER):
-        return coded("not_a_voter")
-    return coded("not_a_member") if state.seats and seat is None else ""
 
 
 def _level_to_run(definition: Definition) -> int:

@@ -29,6 +29,8 @@ def preferred_members(run: Run, candidates: Sequence[Member], definition: Defini
     If the last attempt failed, the job's `retry.on` decides. If the last attempt was lost, the member that ran it is
     avoided. `definition`: see `prefer_by_policy`.
     """
+    if not run.attempts and not run.failed_on:
+        return candidates
     wanted = prefer_by_policy(run, candidates, definition)
     loser = run.attempts[-1].member if run.attempts and run.attempts[-1].state is AttemptState.LOST else None
     return [member for member in wanted if member.info.id != loser] or wanted

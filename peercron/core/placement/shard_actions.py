@@ -95,7 +95,8 @@ def needs_leader(state: ClusterState, run_id: str) -> bool:
 
 def with_shards(state: ClusterState, run_id: str) -> list[str]:
     """Return the ids of the run and its shards."""
-    return [run_id, *(shard_id(run_id, n) for n in range(state.runs[run_id].shards))]
+    shards = state.runs[run_id].shards
+    return [run_id, *[shard_id(run_id, n) for n in range(shards)]] if shards else [run_id]
 
 
 def barriers(state: ClusterState) -> list[str]:

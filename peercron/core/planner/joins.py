@@ -253,7 +253,8 @@ class JoinPlanner:
 
     def examine(self, uid: str, rest_ms: int = 0) -> None:
         """Schedule a look at the job's new ends, if it has any."""
-        if uid not in self._pending and any(end.is_new for end in self._state.upstream_ends.get(uid, ())):
+        ends = self._state.upstream_ends.get(uid)
+        if ends and uid not in self._pending and any(end.is_new for end in ends):
             self._due.put(uid, self._state.now_ms + rest_ms)
         else:
             self._due.drop(uid)

@@ -39,8 +39,10 @@ class WorkerPlanner:
         job, live = state.jobs.get(uid), state.live_runs.get(uid, ())
         if job is None or not (live or job.definition.queue):
             return
-        begun = [state.runs[run_id].definition for run_id in live]
-        groups = {group: None for each in (job.definition, *begun) if each is not None for group in each.workers}
+        groups = dict.fromkeys(job.definition.workers)
+        for run_id in live:
+            if (begun := state.runs[run_id].definition) is not None and begun.workers:
+                groups |= dict.fromkeys(begun.workers)
         for group in groups:
             self._jobs.setdefault(group, {})[uid] = None
         if groups:

@@ -80,7 +80,7 @@ def _successes(state: ClusterState, run: Run) -> Iterator[str]:
             success = unpack_run(run.job_uid, run.job_key, packed)
             if not _is_by_hand(success):
                 yield success.id
-    backfill = state.backfills.get(backfill_of(run.flow or run.id))
+    backfill = state.backfills.get(backfill_of(run.flow or run.id)) if state.backfills else None
     for slot_ms, run_id in backfill.old_successes if backfill is not None else ():
         if slot_ms == run.slot_ms and run_id.partition("/")[0] == run.job_uid:
             yield run_id
@@ -212,13 +212,18 @@ def is_unreviewed(state: ClusterState, run: Run) -> bool:
 
 def waiting_backfills(state: ClusterState, job_uid: str) -> list[BackfillRow]:
     """Return the job's backfills that have a slot which has not begun."""
-    runs = live_runs(state, job_uid) if state.backfills else ()
+    if not state.backfills:
+        return []
+    runs = live_runs(state, job_uid)
     ids = dict.fromkeys([backfill_of(run.id) for run in runs if run.is_repair and not has_begun(run)])
     return [state.backfills[each] for each in ids if each in state.backfills]
 
 
 def has_repairs(state: ClusterState, job_uid: str) -> bool:
-    return any(state.runs[run_id].is_repair for run_id in state.live_runs.get(job_uid, ()))
+    for run_id in state.live_runs.get(job_uid, ()):  # noqa: SIM110 - `any` takes thrice as long for a single run
+        if state.runs[run_id].is_repair:
+            return True
+    return False
 
 
 def turn_has_come(state: ClusterState, job: Job, run: Run) -> bool:

@@ -6,8 +6,6 @@ not replicated, because each member can count the attempts itself.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CALLS_PER_UNSTARTED, NODE_RUNS_MAX, NODE_UNSTARTED_MAX
@@ -22,6 +20,9 @@ from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.pool_queues import runs_ahead
 from peercron.core.queries.pool_rates import rate_use
 from peercron.core.reasons import coded
+
+#: Before the id of a member, these are the keys under which `count_all` has its attempts that have not started.
+_PROCESSES, _CALLS = "\r", "\t"
 
 
 def job_full(state: ClusterState, job: Job, run: Run) -> str:
@@ -57,7 +58,7 @@ def room_on(state: ClusterState, member_id: str) -> int:
     if state.level not in rules.NODE_CAPACITY:
         return NODE_RUNS_MAX
     counts = attempt_counts(state)
-    processes, calls = counts.get(_processes_key(member_id), 0), counts.get(_calls_key(member_id), 0)
+    processes, calls = counts.get(_PROCESSES + member_id, 0), counts.get(_CALLS + member_id, 0)
     room = NODE_UNSTARTED_MAX - processes - calls // CALLS_PER_UNSTARTED
     if room <= 0:
         return 0
@@ -74,7 +75,7 @@ def is_repeatable_call(run: Run) -> bool:
     definition = run.definition
     if definition is None or definition.guarantee is Guarantee.AT_MOST_ONCE:
         return False
-    return isinstance(definition.task, HttpTask | TcpTask)
+    return isinstance(definition.task, (HttpTask, TcpTask))
 
 
 def has_room_for(state: ClusterState, run_id: str, member_id: str) -> bool:
@@ -190,13 +191,13 @@ def attempt_counts(state: ClusterState) -> dict[str, int]:
     return state.occupied
 
 
-def _keys(run: Run, member_id: str) -> Iterator[str]:
-    yield run.job_uid
-    yield f"{run.job_uid}\n{member_id}"
+def _keys(run: Run, member_id: str) -> list[str]:
+    keys = [run.job_uid, f"{run.job_uid}\n{member_id}"]
     if run.definition is not None and run.definition.pool:
-        yield _pool_key(run.definition.pool)
-    if run.live_attempt is not None and run.live_attempt.state is AttemptState.ASSIGNED:
-        yield _unstarted_key(run, member_id)
+        keys.append(_pool_key(run.definition.pool))
+    if run.attempts and run.attempts[-1].state is AttemptState.ASSIGNED:
+        keys.append(_unstarted_key(run, member_id))
+    return keys
 
 
 def _decrement(counts: dict[str, int], key: str) -> None:
@@ -206,15 +207,7 @@ def _decrement(counts: dict[str, int], key: str) -> None:
 
 
 def _unstarted_key(run: Run, member_id: str) -> str:
-    return _calls_key(member_id) if is_repeatable_call(run) else _processes_key(member_id)
-
-
-def _processes_key(member_id: str) -> str:
-    return f"\r{member_id}"
-
-
-def _calls_key(member_id: str) -> str:
-    return f"\t{member_id}"
+    return (_CALLS if is_repeatable_call(run) else _PROCESSES) + member_id
 
 
 def _pool_key(name: str) -> str:

@@ -28,8 +28,11 @@ GROUP_MARK: Final = "@"
 def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
     """Return the row of a run that has ended."""
     tries = attempts_of(state, run)
-    started = [attempt.started_ms for attempt in tries if attempt.started_ms is not None]
-    last = run.final_attempt
+    last, started, cpu_ms, peak_bytes = run.final_attempt, [], 0, 0
+    for attempt in tries:
+        cpu_ms, peak_bytes = cpu_ms + attempt.cpu_ms, max(peak_bytes, attempt.peak_bytes)
+        if attempt.started_ms is not None:
+            started.append(attempt.started_ms)
     return HistoryRow(
         run_id=run.id,
         job_uid=run.job_uid,
@@ -45,8 +48,8 @@ def row_of_run(state: ClusterState, run: Run) -> HistoryRow:
         exit_code=last.exit_code if last is not None else None,
         flow=run.flow,
         last_line=_last_line(last.output_tail) if last is not None and run.state is not RunState.SUCCEEDED else "",
-        cpu_ms=sum([attempt.cpu_ms for attempt in tries]) or None,
-        peak_bytes=max([attempt.peak_bytes for attempt in tries], default=0) or None,
+        cpu_ms=cpu_ms or None,
+        peak_bytes=peak_bytes or None,
         token=last.token if last is not None else 0,
         revision_number=run.revision_number,
         is_repeated=is_repeated(state, run) if len(tries) > 1 else None,
@@ -115,6 +118,8 @@ def known_moves(state: ClusterState, job_uid: str) -> list[JobMove]:
 
 def _nodes_text(state: ClusterState, tries: Sequence[Attempt]) -> str:
     """Return `HistoryRow.nodes`. Of too many nodes, those with an unsuccessful attempt are named first."""
+    if len(tries) == 1:
+        return name_of(state, tries[0].member)
     ids = dict.fromkeys([attempt.member for attempt in tries])
     if len(ids) <= NODES_NAMED_MAX:
         return ",".join(dict.fromkeys([name_of(state, id_) for id_ in ids]))

@@ -106,9 +106,9 @@ def waits_in_lock_queue(state: ClusterState, run_id: str) -> bool:
 
 def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
     """Return why the run must wait for its job's lock, or "" if it need not wait."""
-    key = lock_of(state, job, run)
-    if not key:
+    if not job.definition.lock:
         return ""
+    key = lock_of(state, job, run)
     first = first_waiter(state, key)
     if first is not None and first[0] != waiter_id_of(state, job, run):
         return coded("lock_queue", key)

@@ -41,11 +41,10 @@ def misses(slots: Sequence[int], *, gap: Gap, misfire: Misfire, period_ms: int, 
     chooses which of the remaining slots run.
     """
     window = window_ms(misfire, period_ms)
-    late = [now_ms - slot > window for slot in slots]
     if gap.walked + len(slots) + gap.later <= 1:
-        chosen, reason = frozenset(range(len(slots))), ""
-    else:
-        chosen, reason = _choice(late, gap, misfire)
+        return (coded("misfire_window", window) if now_ms - slots[0] > window else "",) if slots else ()
+    late = [now_ms - slot > window for slot in slots]
+    chosen, reason = _choice(late, gap, misfire)
     too_old = coded("misfire_window", window) if any(late) else ""
     return tuple(too_old if late[i] else "" if i in chosen else reason for i in range(len(slots)))
 

@@ -14,9 +14,10 @@ import re
 from collections.abc import Callable, Iterator
 from dataclasses import fields
 from functools import cache, lru_cache
+from itertools import compress, count
 from json import dumps, loads
 from json.encoder import encode_basestring as quoted
-from operator import attrgetter
+from operator import attrgetter, ne
 from typing import Any
 
 from peercron.core.feature_level import default_of, late_fields
@@ -37,7 +38,7 @@ _DONE_BY = f',"{RunState.SKIPPED}",{quoted(coded("done_by").removesuffix("]"))[:
 
 def pack_run(run: Run) -> bytes:
     """Pack an ended run."""
-    attempts = ",".join([_attempt(attempt) for attempt in run.attempts])
+    attempts = ",".join(map(_attempt, run.attempts))
     text = (
         f'["{_name_unless_slot(run.id, run.slot_ms)}",{run.slot_ms},"{run.state}",{run.created_ms},[{attempts}],'
         f"{_number(run.finished_ms)},{quoted(run.reason)},{int(run.cancel_requested)}{_newer_fields(run)}]"
@@ -48,18 +49,22 @@ def pack_run(run: Run) -> bytes:
 def _newer_fields(row: Run | Attempt) -> str:
     """Return the fields that were added after feature level 1, as JSON. Default values at the end are left out."""
     kind: type = type(row)
-    values_of, defaults = _newer_values(kind)
-    values, count = values_of(row), len(defaults)
-    while count and values[count - 1] == defaults[count - 1]:
-        count -= 1
-    return "," + ",".join(map(_json, values[:count])) if count else ""
+    values_of, defaults, texts = _newer_values(kind)
+    values = values_of(row)
+    changed = list(compress(count(), map(ne, values, defaults)))
+    if not changed:
+        return ""
+    parts = texts[: changed[-1] + 1]
+    for place in changed:
+        parts[place] = _json(values[place])
+    return "," + ",".join(parts)
 
 
 @cache
-def _newer_values(row: type) -> tuple[Callable[[Any], tuple[Any, ...]], tuple[Any, ...]]:
-    """Return a function that reads the fields in `_newer_defaults` from a row, and their default values."""
+def _newer_values(row: type) -> tuple[Callable[[Any], tuple[Any, ...]], tuple[Any, ...], list[str]]:
+    """Return a function that reads the fields in `_newer_defaults` from a row, their defaults, and those as JSON."""
     names, defaults = zip(*_newer_defaults(row), strict=True)
-    return attrgetter(*names), defaults
+    return attrgetter(*names), defaults, [_json(default) for default in defaults]
 
 
 def _json(value: Any) -> str:
@@ -204,7 +209,7 @@ def unpack_entry(job_uid: str, packed: bytes) -> LedgerEntry:
 
 def is_of(run_id: str, packed: bytes) -> bool:
     """Return whether the packed row belongs to this run. This does not unpack the row."""
-    return packed.startswith(_prefix(run_id))
+    return packed.startswith(prefix_of(run_id))
 
 
 def created_ms_of(packed: bytes) -> int:
@@ -254,11 +259,12 @@ def with_decided_ms(packed: bytes, decided_ms: int) -> bytes:
 
 def packed_rows_of(table: dict[str, tuple[bytes, ...]], run_id: str) -> Iterator[bytes]:
     """Yield the packed rows of this run, newest first. `table`: the ledger, or the table of ended runs."""
-    prefix = _prefix(run_id)
+    prefix = prefix_of(run_id)
     return (packed for packed in reversed(table.get(run_id.partition("/")[0], ())) if packed.startswith(prefix))
 
 
-def _prefix(run_id: str) -> bytes:
+def prefix_of(run_id: str) -> bytes:
+    """Return the bytes with which each packed row of this run begins."""
     name = run_id.partition("/")[2]
     return (f'["",{name},' if name.isdecimal() else f'["{name}",').encode("utf-8", "surrogatepass")
 

@@ -67,6 +67,8 @@ def run_of_shard(parent: Run, shard: Shard) -> Run:
 
 def attempts_of(state: ClusterState, run: Run) -> tuple[Attempt, ...]:
     """Return the attempts of the run and of all its shards, live or ended, in order of their tokens."""
+    if not run.shards:
+        return run.tries
     shards = [state.runs.get(f"{run.id}#{n}") for n in range(run.shards)]
     live = [attempt for shard in shards if shard is not None for attempt in shard.attempts]
     return tuple(sorted([*run.tries, *live], key=lambda attempt: attempt.token)) if live else run.tries

@@ -105,7 +105,9 @@ def _held(state: ClusterState, member_id: str, session: int) -> dict[str, int]:
 
 
 def _assignment(state: ClusterState, run_id: str, token: int) -> Assignment:
-    run, attempt, definition = attempt_rows(state, run_id)
+    run = state.runs[run_id]
+    attempt, definition = run.attempts[-1], run.definition
+    assert definition is not None, "a run has a definition from its first attempt on"
     assert attempt.token == token, "live_attempts has the token of each attempt"
     cancel_reason = (words(run.reason) or CANCELLED) if run.cancel_requested else ""
     return Assignment(run_id, token, attempt.state, definition.guarantee, cancel_reason, at_barrier(state, run))

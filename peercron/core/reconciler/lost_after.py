@@ -105,12 +105,16 @@ def _least_ms(state: ClusterState, run: Run, definition: Definition) -> int:
 
 
 def _after_losses_ms(run: Run) -> int:
+    if len(run.attempts) < LOSSES:
+        return 0
     losses = sum(each.state is AttemptState.LOST and each.started_ms is not None for each in run.attempts)
     return AFTER_LOSSES_MS if losses >= LOSSES else 0
 
 
 def _has_one_node(state: ClusterState, run: Run, definition: Definition) -> bool:
     """Return whether no other node can take the work, no other job waits for it, and a reboot would be noticed."""
+    if not run.parent and len(definition.nodes) != 1:
+        return False
     node = node_of(state, run.attempts[-1].member)
     if definition.lock or definition.pool or run.delivery or not node.info.machine:
         return False
@@ -119,4 +123,4 @@ def _has_one_node(state: ClusterState, run: Run, definition: Definition) -> bool
         returns = not (isinstance(node, Worker) and node.ephemeral)
         return returns and (stays or len(definition.nodes) == 1)
     job = state.jobs.get(run.job_uid)
-    return len(definition.nodes) == 1 and (job is None or job.definition.nodes == definition.nodes)
+    return job is None or job.definition.nodes == definition.nodes

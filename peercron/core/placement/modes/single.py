@@ -19,11 +19,13 @@ def least_loaded(state: ClusterState, job: Job, run: Run, candidates: Sequence[M
     Ties are broken by `hash_weight`, so that the runs are spread evenly.
     """
     others = preferred_members(run, candidates, job.definition)
+    if len(others) == 1:
+        return Choice(others[0], coded("only_node_left" if len(candidates) > 1 else "only_node"))
     loads = [live_attempts_on(state, member) for member in others]
     least = min(loads)
     equals = [member for member, running in zip(others, loads, strict=True) if running == least]
     chosen = equals[0] if len(equals) == 1 else max(equals, key=lambda member: hash_weight(run.id, member.info.name))
-    return Choice(chosen, _why(len(candidates), len(others), len(equals), least))
+    return Choice(chosen, _why(len(others), len(equals), least))
 
 
 def live_attempts_on(state: ClusterState, member: Member) -> int:
@@ -38,9 +40,7 @@ def hash_weight(run_id: str, name: str) -> bytes:
     return blake2b(f"{run_id}\n{name}".encode(), digest_size=8).digest()
 
 
-def _why(candidates: int, others: int, equals: int, least: int) -> str:
-    if others == 1:
-        return coded("only_node_left" if candidates > 1 else "only_node")
+def _why(others: int, equals: int, least: int) -> str:
     if equals > 1:
         return coded("least_loaded_by_hash", others, least, equals)
     return coded("least_loaded", others, least)
