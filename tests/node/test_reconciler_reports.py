@@ -203,6 +203,23 @@ def test_the_delay_of_a_reported_start_depends_on_the_room_that_it_makes(changes
     run_in_manual_time(test())
 
 
+@pytest.mark.parametrize(
+    ("iteration_s", "reports"), [(0.01, [AttemptFinished]), (0.2, [AttemptStarted, AttemptFinished])]
+)
+async def test_a_call_that_only_the_busy_loop_delays_needs_one_report_unless_the_loop_crawls(
+    monkeypatch, iteration_s, reports
+) -> None:
+    monkeypatch.setattr(dispatching, "SHORT_WITHOUT_ROOM_S", 0)
+    stage = Stage(CALLS_PER_UNSTARTED * NODE_UNSTARTED_MAX, task=HttpTask("GET", "http://localhost/"))
+    key = next(iter(stage.running))
+    stage.start(key)
+    for _ in range(12):
+        stage.reconciler._clock.advance(iteration_s)
+        await asyncio.sleep(0)
+    stage.finish(key)
+    assert await settled(stage) == reports
+
+
 async def test_a_stopping_node_gives_back_an_at_most_once_run_that_it_has_not_started() -> None:
     """The node has already reported the start, but has not started a process. So it reports the attempt as lost."""
     stage = Stage(1, guarantee=Guarantee.AT_MOST_ONCE)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -105,19 +106,22 @@ class AttemptExtensions:
         if not at_once and now_s - self._asked_s < ASK_EVERY_S:
             return
         self._asked_s = now_s
-        for key, wanted_ms in self.lacking().items():
-            has_started = self._source.state_of(key) is AttemptState.STARTED
-            if has_started and key not in self._asking and len(self._asking) < ASKING_MAX:
+        started = [key for key in self._attempts if self._source.state_of(key) is AttemptState.STARTED]
+        for key, wanted_ms in self._lacking(started).items():
+            if key not in self._asking and len(self._asking) < ASKING_MAX:
                 self._asking[key] = start_task(self._extend(key, wanted_ms))
 
     def lacking(self) -> dict[Key, int]:
         """Return the running attempts whose committed value is too small, each with the wanted value."""
+        return self._lacking(self._attempts)
+
+    def _lacking(self, keys: Iterable[Key]) -> dict[Key, int]:
         found = {}
-        for key, extension in self._attempts.items():
+        for key in keys:
             terms = self._source.terms(key)
             if terms is None or key not in self._supervisor.running or key in self._supervisor.ready:
                 continue
-            wanted_ms = self._wanted_ms(terms, self._age_ms(extension, terms))
+            wanted_ms = self._wanted_ms(terms, self._age_ms(self._attempts[key], terms))
             if wanted_ms > terms.lost_after_ms:
                 found[key] = wanted_ms
         return found

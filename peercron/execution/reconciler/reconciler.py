@@ -6,7 +6,6 @@ import asyncio
 import logging
 from collections.abc import Coroutine
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any, Final
 
 from peercron.clock import Clock
@@ -28,6 +27,7 @@ from peercron.core.reconciler.attempts import (
     Stop,
     decide,
 )
+from peercron.core.row_copies import replace
 from peercron.errors import ProposalError
 from peercron.execution import reasons
 from peercron.execution.interfaces import AttemptResult, Executor
@@ -56,6 +56,10 @@ SHORT_S: Final = 0.25
 #: limit NODE_UNSTARTED_MAX, so an early report can make room for another attempt.
 #: For repeatable HTTP or TCP calls, both the limit and this delay are CALLS_PER_UNSTARTED times as large.
 SHORT_WITHOUT_ROOM_S: Final = 0.02
+#: A call needs fewer iterations of the event loop than this, if its server answers at once. A busy loop may have made
+#: none of them in that delay, and more attempts would not speed it up. So the report of a call's start also waits for
+#: these iterations, but not longer than SHORT_S.
+CALL_ITERATIONS: Final = 16
 #: After the node has reported the end of an attempt, it collects further ends for this time and reports them in one
 #: batch. This saves log entries and thus time.
 ENDS_GATHERED_S: Final = 0.01
@@ -98,6 +102,8 @@ class Reconciler:
         #: (run id, token) -> (delayed report of the attempt's start, timer that sends it). If the attempt ends first,
         #: the timer is cancelled, and the report of the end includes the start.
         self._starts: dict[tuple[str, int], tuple[AttemptStarted, asyncio.TimerHandle]] = {}
+        #: The calls in `_starts` whose timers have fired in this iteration of the loop.
+        self._due_calls: list[tuple[str, int]] = []
         #: Reports of finished attempts, which are sent together when `_ends_timer` fires. While that timer is not
         #: running, each report is sent at once.
         self._ends: list[AttemptFinished] = []
@@ -180,16 +186,27 @@ class Reconciler:
         if (spec := self._supervisor.running.get((run_id, token))) is not None and spec.has_rate:
             self._tasks.start(self._report_to_rate(replace(command, is_running=True)))
             return
-        timer = asyncio.get_running_loop().call_later(
-            self._start_delay_s(run_id, token, longer_s), self._report_start_now, run_id, token
-        )
-        self._starts[run_id, token] = command, timer
-
-    def _start_delay_s(self, run_id: str, token: int, longer_s: float) -> float:
         if self._source.has_room():
-            return SHORT_S + longer_s
-        terms = self._source.terms((run_id, token))
-        return SHORT_WITHOUT_ROOM_S * (CALLS_PER_UNSTARTED if terms is not None and terms.is_repeatable_call else 1)
+            delay_s, report = SHORT_S + longer_s, self._report_start_now
+        elif (terms := self._source.terms((run_id, token))) is not None and terms.is_repeatable_call:
+            delay_s, report = SHORT_WITHOUT_ROOM_S * CALLS_PER_UNSTARTED, self._report_call_soon
+        else:
+            delay_s, report = SHORT_WITHOUT_ROOM_S, self._report_start_now
+        self._starts[run_id, token] = command, asyncio.get_running_loop().call_later(delay_s, report, run_id, token)
+
+    def _report_call_soon(self, run_id: str, token: int) -> None:
+        if not self._due_calls:
+            self._tasks.start(self._report_due_calls())
+        self._due_calls.append((run_id, token))
+
+    async def _report_due_calls(self) -> None:
+        due, self._due_calls = self._due_calls, []
+        until_s = self._clock.monotonic() + SHORT_S
+        for _ in range(CALL_ITERATIONS):
+            if self._clock.monotonic() < until_s:
+                await asyncio.sleep(0)
+        for key in filter(self._starts.__contains__, due):
+            self._report_start_now(*key)
 
     def _report_ready(self, run_id: str, token: int) -> None:
         """Report that an attempt is prepared and is waiting for the other shards of its run."""
@@ -306,8 +323,9 @@ class Reconciler:
         return replace(started, lost_after_ms=self._extensions.first_value_ms((started.run_id, started.token)))
 
     def _forget_ended(self) -> None:
+        running = self._supervisor.running
         for key in list(self._launched):
-            if key not in self._supervisor.running and self._source.has_ended(key):
+            if key not in running and self._source.has_ended(key):
                 del self._launched[key]
                 self._extensions.remove(key)
                 self._supervisor.forget(*key)
