@@ -16,8 +16,9 @@ from typing import Final
 from peercron.clock import thread_seconds
 
 #: Arguments of `gc.set_threshold`. They limit a collection of the younger generations to a few milliseconds, and a
-#: full collection to about 60,000 new objects.
-THRESHOLDS: Final = (5_000, 4, 1)
+#: full collection to about 60,000 new objects. The first is above the number of objects that a node's HTTP calls in
+#: progress hold, or each batch of calls would be scanned in vain.
+THRESHOLDS: Final = (10_000, 1, 1)
 #: The same while a node imports its modules.
 IMPORT_THRESHOLDS: Final = (10_000, 1_000, 1_000)
 #: If a full collection takes longer than this, it has scanned many long-lived objects, so they are frozen afterwards.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import NamedTuple
 
 from aiohttp import (
@@ -42,6 +43,8 @@ from peercron.system.redaction.masking import NO_MASK, Mask
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 #: Headers that are removed when a redirect leads to another scheme, host or port.
 _PRIVATE = ("Authorization", "Cookie", "Proxy-Authorization", "Peercron-Token")
+#: Each call has the same ten variables, and some for its params.
+HEADER_NAMES_KEPT = 128
 
 
 #: Added to a response that was not read to its end.
@@ -66,6 +69,7 @@ def run_headers(env: Mapping[str, str]) -> dict[str, str]:
     }
 
 
+@lru_cache(maxsize=HEADER_NAMES_KEPT)
 def _header(variable: str) -> str:
     if variable.endswith("TRACEPARENT"):
         return "traceparent"
@@ -80,7 +84,7 @@ def open_session(proxy: ForwardProxy) -> ClientSession:
     return ClientSession(
         connector=TCPConnector(limit=0, force_close=True, socket_factory=open_socket),
         cookie_jar=DummyCookieJar(),
-        middlewares=(through(proxy),),
+        middlewares=(through(proxy),) if proxy.is_involved else (),
         max_line_size=HTTP_HEADER_BYTES_MAX,
         max_field_size=HTTP_HEADER_BYTES_MAX,
         max_headers=HTTP_HEADERS_MAX,

@@ -41,7 +41,7 @@ class Spawner:
 
         `streams` are the descriptors of its standard input, output and error.
         """
-        if any("=" in name for name in environment):
+        if "=" in "".join(environment):
             raise ValueError("the name of a variable contains =")
         variables = _strings([f"{name}={value}" for name, value in environment.items()])
         pid, actions = ctypes.c_int(), ctypes.create_string_buffer(_OBJECT_BYTES)
@@ -62,8 +62,8 @@ def _check(code: int) -> None:
 
 
 def _strings(texts: Sequence[str]) -> ctypes.Array[ctypes.c_char_p]:
-    encoded = [os.fsencode(text) for text in texts]
-    if any(b"\0" in text for text in encoded):
+    encoded = os.fsencode("\0".join(texts)).split(b"\0") if texts else []
+    if len(encoded) != len(texts):
         raise ValueError("an argument or a variable contains a zero byte")
     return (ctypes.c_char_p * (len(encoded) + 1))(*encoded, None)
 

@@ -434,7 +434,8 @@ class Supervisor:
             self._pass_extension(*key)
             return
         # The reason may quote a job's exception or a server's answer, which can contain invalid Unicode.
-        result = replace(result, reason=without_surrogates(result.reason))
+        if not result.reason.isascii():
+            result = replace(result, reason=without_surrogates(result.reason))
         asyncio.get_running_loop().call_soon(self._finish, result)
 
     def _finish(self, result: AttemptResult) -> None:

@@ -19,6 +19,7 @@ from peercron.execution.constants import LINE_BYTES_MAX
 #: Version of the messages between a node and the guardian of an earlier start. A node kills a guardian with a version
 #: that it does not know. So a release that raises the number must still speak the one before.
 ADOPTION_VERSION = 1
+_ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
 
 
 class Options(TypedDict, total=False):
@@ -206,7 +207,7 @@ def encode(message: object) -> bytes:
     >>> encode({"do": "close"})
     b'{"do":"close"}\n'
     """
-    return json.dumps(message, separators=(",", ":")).encode() + b"\n"
+    return _ENCODER.encode(message).encode() + b"\n"
 
 
 def decode(line: bytes) -> dict[str, Any]:

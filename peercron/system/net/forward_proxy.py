@@ -27,6 +27,11 @@ class ForwardProxy:
     #: Scheme of a call -> the variable that names a proxy which the node does not use, because `--proxy` is not set.
     unused: Mapping[str, str] = field(default_factory=dict, hash=False)
 
+    @property
+    def is_involved(self) -> bool:
+        """Whether any call can get a proxy or a hint."""
+        return bool(self.urls or self.unused)
+
     def for_url(self, url: str) -> str | None:
         """Return the URL of the proxy for a call, or None if the call is direct.
 
@@ -46,6 +51,8 @@ class ForwardProxy:
         return ""
 
     def _scheme_unless_direct(self, url: str) -> str:
+        if not self.is_involved:
+            return ""
         try:
             parts = urlsplit(url)
             host, port = (parts.hostname or "").rstrip("."), parts.port or (443 if parts.scheme == "https" else 80)

@@ -59,7 +59,12 @@ class JobLineFormatter:
 
 def log_time(time_ms: int) -> str:
     """Return the time of a log line. It always has milliseconds, so that lines sort by time as text."""
-    return format_instant(time_ms) if time_ms % 1_000 else format_instant(time_ms)[:-1] + ".000Z"
+    return f"{_second(time_ms // 1_000)}.{time_ms % 1_000:03}Z"
+
+
+@lru_cache(maxsize=1)
+def _second(time_s: int) -> str:
+    return format_instant(time_s * 1_000).removesuffix("Z")
 
 
 _TAB: Final = "\t"

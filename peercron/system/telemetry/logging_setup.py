@@ -11,8 +11,8 @@ from __future__ import annotations
 import atexit
 import json
 import logging
+import re
 import sys
-from collections.abc import Iterator
 from typing import Any, TextIO
 
 from peercron.clock import Clock, SystemClock
@@ -44,6 +44,7 @@ _REPEATING = (
     "peercron.daemon.http.outputs.of_members",
     "peercron.daemon.http.connection_limits",
 )
+_NEEDS_QUOTES = re.compile('[ "=\n]')
 
 
 class _LineFormatter(logging.Formatter):
@@ -51,32 +52,35 @@ class _LineFormatter(logging.Formatter):
         super().__init__()
         self.node = node
 
-    def fields(self, record: logging.LogRecord) -> Iterator[tuple[str, Any]]:
-        """Yield name and value of each field of a log line, in order."""
-        yield "time", log_time(int(record.created * 1_000))
-        yield "level", record.levelname.lower()
-        yield "node", self.node
-        yield "event", record.getMessage()
-        yield from extra_fields(record).items()
+    def fields(self, record: logging.LogRecord) -> dict[str, Any]:
+        """Return the fields of a log line, in order."""
+        fields = {
+            "time": log_time(int(record.created * 1_000)),
+            "level": record.levelname.lower(),
+            "node": self.node,
+            "event": record.getMessage(),
+            **extra_fields(record),
+        }
         if record.exc_info and record.exc_info[0] is not None:
-            yield "exception", self.formatException(record.exc_info)
+            fields["exception"] = self.formatException(record.exc_info)
+        return fields
 
 
 class JsonFormatter(_LineFormatter):
     """Writes one JSON object per line. Values that JSON cannot represent become text."""
 
     def format(self, record: logging.LogRecord) -> str:
-        return json.dumps(dict(self.fields(record)), default=str, separators=(",", ":"), ensure_ascii=False)
+        return json.dumps(self.fields(record), default=str, separators=(",", ":"), ensure_ascii=False)
 
 
 class TextFormatter(_LineFormatter):
     """Writes time, level, node and event, then key=value. The traceback of an exception follows on separate lines."""
 
     def format(self, record: logging.LogRecord) -> str:
-        fields = dict(self.fields(record))
-        time, level, node, event = (fields.pop(key) for key in ("time", "level", "node", "event"))
+        fields = self.fields(record)
+        time, level, node, event = map(fields.pop, ("time", "level", "node", "event"))
         exception = fields.pop("exception", "")
-        rest = "".join(f" {key}={_text(value)}" for key, value in fields.items())
+        rest = "".join([f" {key}={_text(value)}" for key, value in fields.items()])
         # Escape control characters, so that logged input cannot forge another line or control a terminal.
         line = printable(f"{time} {level:<7} {node} {event}{rest}")
         return line + printable(f"\n{exception}", keep="\n") if exception else line
@@ -84,7 +88,7 @@ class TextFormatter(_LineFormatter):
 
 def _text(value: object) -> str:
     text = str(value)
-    return json.dumps(text, ensure_ascii=False) if not text or any(c in text for c in ' "=\n') else text
+    return json.dumps(text, ensure_ascii=False) if not text or _NEEDS_QUOTES.search(text) else text
 
 
 class RepeatFilter(logging.Filter):
