@@ -111,8 +111,43 @@ Long lists have pages: while a response has `next`, send the request again with 
   answer and is not applied again. If the first answer is no longer kept, the reply is `unknown_outcome`, and nothing is
   applied. The Python clients always send a key, and the command line does if it knows several addresses.
   `member remove`, `member transfer` and `channel test` send no key, and are sent only once.
+  An answer shows a job, a run or a worker as it is now. If that is gone, the status is 404, and `detail` begins with
+  "the request was carried out".
 - **Errors** are `application/problem+json`. `code` is for programs. If `retryable` is true, nothing has changed, and
   the same request may succeed later.
+
+## Generated clients
+
+TypeScript, after `npm install openapi-fetch openapi-typescript`:
+
+```sh
+npx openapi-typescript http://127.0.0.1:8400/openapi.json -o peercron.d.ts
+```
+
+```ts
+import createClient from "openapi-fetch";
+import type { paths } from "./peercron.js";
+
+const client = createClient<paths>({ baseUrl: "http://127.0.0.1:8400" });
+const { data, error } = await client.PUT("/v1/jobs/{name}", {
+  params: { path: { name: "greet" } },
+  body: { every: "1h", shell: "echo hello" },
+});
+console.log(error ? error.detail : data.key);
+```
+
+Go, as a package of your module, with [OpenAPI Generator](https://openapi-generator.tech):
+
+```sh
+openapi-generator-cli generate -g go -i http://127.0.0.1:8400/openapi.json \\
+  -o peercron -p packageName=peercron,withGoMod=false \\
+  -p disallowAdditionalPropertiesIfNotPresent=false
+```
+
+The last option lets the client ignore fields that an upgrade adds. Set `Servers[0].URL` of its configuration to a node.
+
+A generated client does not try other nodes, and renews no lock.
+The document has its defaults under `x-default`, so these clients send only the fields that you set.
 """
 
 #: Query parameters that many routes have with one meaning. The page explains them once.
@@ -162,7 +197,7 @@ def option_rows(option: click.Parameter, context: click.Context) -> Iterator[tup
 
 def command_rows(command: click.Command, context: click.Context) -> Iterator[tuple[str, str]]:
     """Yield a row for a command and one for each option. The full set of node settings has a single row."""
-    arguments = [param.make_metavar(context) for param in command.params if isinstance(param, click.Argument)]
+    arguments = [piece for param in command.params for piece in param.get_usage_pieces(context)]
     name = " ".join([context.command_path.removeprefix("peercron "), *arguments])
     yield f"**`{name}`**", command.get_short_help_str(1_000)
     flags = {flag for param in command.params for flag in param.opts}
@@ -249,7 +284,7 @@ def _values(schema: dict[str, Any], *, is_required: bool) -> str:
     parts = ["required" if is_required else ""]
     if "enum" in schema:
         parts.append(f"one of {code(*map(str, schema['enum']))}")
-    if (default := schema.get("default")) not in (None, "", False, [], {}):
+    if (default := schema.get("x-default")) not in (None, "", False, [], {}):
         parts.append(f"default: {code(default if isinstance(default, str) else json.dumps(default))}")
     return "; ".join(filter(None, parts))
 

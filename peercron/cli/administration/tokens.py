@@ -140,7 +140,7 @@ def create(
         # proves to the cluster that the caller has the token.
         caller = replace(options, token=with_pin(secret, pin_in(options.access_token())))
     secret = with_pin(secret, next(iter(authorities_of(options.connection())), ""))
-    body = api.NewTokenBody(name, list(scopes), expires, digest_of(secret).hex(), group, namespace)
+    body = api.AddTokenBody(name, list(scopes), expires, digest_of(secret).hex(), group, namespace)
     advice = f"choose another name, or revoke the old token: peercron token revoke {name}"
     try:
         with _written_to(out, secret), conflict_advice(advice), _upgrade_advice(scopes):

@@ -51,7 +51,7 @@ _Digest = Annotated[
 ]
 
 
-class NewTokenBody(JsonObject):
+class AddTokenBody(JsonObject):
     """A new access token. The first token of a cluster needs scope admin.
 
     scopes: like read in the whole cluster, or like jobs@shop in one namespace
@@ -134,7 +134,7 @@ class RevokeQuery(Query):
 LIST: Final = Endpoint[NoQuery, TokenList](
     "listTokens", "GET", "/v1/tokens", Scope.READ, Access.CLUSTER, reads=Reads.ONCE
 )
-CREATE: Final = Endpoint[NewTokenBody, TokenMade](
+CREATE: Final = Endpoint[AddTokenBody, TokenMade](
     "createToken", "POST", "/v1/tokens", Scope.ADMIN, Access.CLUSTER, status=201
 )
 CREATE_PERSONAL: Final = Endpoint[NoQuery, PersonalTokenMade](

@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -19,7 +20,7 @@ from peercron.formats.api.endpoint import JSON
 from peercron.formats.api.jobs import VIEW_FIELDS
 from peercron.formats.jobspec import schema as tables
 from tests.daemon.http.conftest import Site
-from tests.daemon.http.openapi_check import DOCUMENT, check_example
+from tests.daemon.http.openapi_check import DOCUMENT, check_example, check_schema
 from tests.style.project_tools import ROOT
 
 
@@ -43,6 +44,47 @@ def test_every_declared_endpoint_has_one_handler() -> None:
 
 def test_the_document_is_valid_openapi() -> None:
     validate(DOCUMENT)
+
+
+def keywords(part: Any) -> Iterator[dict[str, Any]]:
+    """Yield each object of the document from which a generator makes code."""
+    if isinstance(part, dict):
+        yield part
+        inner = [value for key, value in part.items() if key not in ("properties", "example", "then", "not")]
+        part = [*inner, *part.get("properties", {}).values()]
+    for each in part if isinstance(part, list) else ():
+        yield from keywords(each)
+
+
+def test_the_document_has_no_form_that_breaks_a_generated_client() -> None:
+    for each in keywords(DOCUMENT):
+        assert not {"default", "oneOf"} & each.keys(), each
+        assert each.get("type") not in ("integer", "number") or each["format"] in ("int64", "double"), each
+        assert not any("anyOf" in branch for branch in each.get("anyOf", ())), each
+        assert not any(field.get("type") == "null" for field in each.get("properties", {}).values()), each
+
+
+def test_the_types_constructors_and_constants_of_a_go_client_have_different_names() -> None:
+    schemas = DOCUMENT["components"]["schemas"]
+    names = Counter(prefix + name for name in schemas for prefix in ("", "New", "Nullable"))
+    names.update(name for each in schemas.values() if "enum" in each for name in each["x-enum-varnames"])
+    assert [name for name, count in names.items() if count > 1] == []
+
+
+@pytest.mark.parametrize(
+    ("shape", "value"),
+    [
+        ("RunId", {"id": "1/m2", "unknown": 1}),
+        ("JobPut", {}),
+        ("JobPut", {"shell": "true", "command": ["true"]}),
+        ("JobPut", {"shell": "true", "env_file": {"file": "a", "env": "B"}}),
+        ("JobPut", {"shell": "true", "params": {"a": []}}),
+        ("ItemBody", {"payload": 1, "payload_base64": ""}),
+    ],
+)
+def test_the_document_refuses_what_the_types_of_a_generated_client_may_allow(shape: str, value: Any) -> None:
+    with pytest.raises(AssertionError, match="does not match"):
+        check_schema(shape, value)
 
 
 def test_every_operation_has_a_unique_id_and_a_summary() -> None:

@@ -18,6 +18,7 @@ from peercron.daemon.http.openapi.docstrings import field_descriptions, sentence
 from peercron.daemon.http.openapi.errors import STATUSES, ProblemDetails, refusals_of, response_of
 from peercron.daemon.http.openapi.job_schemas import complete_job_view, show_references_apart
 from peercron.daemon.http.openapi.operation import body_of, query_of, responses_of
+from peercron.daemon.http.openapi.portable_schemas import portable, portable_component
 from peercron.daemon.http.openapi.request_headers import HEADERS, WRITE_HEADERS
 from peercron.daemon.http.request_parameters import Route
 from peercron.formats.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoint
@@ -92,10 +93,12 @@ class _DocumentWriter:
         parts["Problem"] = parts.pop(ProblemDetails.__name__) | {"title": "Problem"}
         references = dict(zip(types, schemas, strict=True)) | {ProblemDetails: {"$ref": "#/components/schemas/Problem"}}
         for part in parts.values():
-            if "properties" in part:  # a TypedDict cannot say this itself
-                part.setdefault("additionalProperties", False)
+            # A TypedDict cannot say this itself. With additionalProperties, a generated Go client would always refuse
+            # the fields that a later release adds.
+            if "properties" in part and "additionalProperties" not in part:
+                part["unevaluatedProperties"] = False
         for name in ("BatchedResponse", "EventView"):
-            del parts[name]["additionalProperties"]
+            del parts[name]["unevaluatedProperties"]
         complete_job_view(parts)
         for name, refine in tags.REFINED.items():
             refine(parts[name])
@@ -103,7 +106,7 @@ class _DocumentWriter:
         return cls(
             routes,
             references,
-            {name: _with_field_descriptions(part) for name, part in sorted(parts.items())},
+            {name: portable_component(name, _with_field_descriptions(part)) for name, part in sorted(parts.items())},
         )
 
     def paths(self) -> dict[str, Schema]:
@@ -117,7 +120,7 @@ class _DocumentWriter:
         return {
             "schemas": self.named_schemas,
             "headers": {
-                name: {"schema": {"type": kind}, "description": description, "required": True}
+                name: {"schema": portable({"type": kind}), "description": description, "required": True}
                 for name, (kind, description) in (_COMMON_HEADERS | _MORE_HEADERS).items()
             },
             "parameters": {
@@ -147,7 +150,7 @@ class _DocumentWriter:
         return {key: value for key, value in entry.items() if value}
 
     def _content(self, content: Content) -> Schema:
-        entry = {kind: {"schema": self._schema(json_type)} for kind, json_type in content.types.items()}
+        entry = {kind: {"schema": portable(self._schema(json_type))} for kind, json_type in content.types.items()}
         if content.example is not None:
             entry[JSON]["example"] = content.example
         return entry
@@ -245,4 +248,4 @@ def _parameters(endpoint: Endpoint[Any, Any]) -> Iterator[Schema]:
 def _parameter(name: str, place: str, schema: Mapping[str, Any]) -> Schema:
     rules = {key: value for key, value in schema.items() if key not in ("name", "description", "required")}
     required = {"required": True} if schema.get("required") else {}
-    return {"name": name, "in": place, "description": schema["description"], "schema": rules} | required
+    return {"name": name, "in": place, "description": schema["description"], "schema": portable(rules)} | required

@@ -41,7 +41,7 @@ async def list_tokens(request: web.Request, _: NoQuery) -> api.TokenList:
 
 
 @serves(api.CREATE)
-async def create_token(request: web.Request, body: api.NewTokenBody) -> api.TokenMade:
+async def create_token(request: web.Request, body: api.AddTokenBody) -> api.TokenMade:
     """Create an access token. The cluster stores only the token's digest, so no later response has the token.
 
     To keep the token out of this response too, create it yourself (pcr_ and 40 random hexadecimal digits) and send its
