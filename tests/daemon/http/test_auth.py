@@ -15,6 +15,7 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from peercron.clock import ManualClock
+from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.runs import RunJob
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.tokens import CreateToken, RevokeToken
@@ -31,6 +32,7 @@ from peercron.formats.api.credentials import ROOT_MS, digest_of, fresh_token, ro
 from tests.core.builders import done, only_run, place, put
 from tests.daemon.http.conftest import NOW_MS, Answer, Site, StartSite
 from tests.daemon.http.openapi_check import DOCUMENT
+from tests.polling import until
 
 STATE = "/v1/state/default/k"
 #: Scope -> the routes that require it. "": public routes, and routes whose handlers check access.
@@ -313,6 +315,36 @@ async def test_a_stream_ends_when_its_token_is_revoked(site: Site) -> None:
         *_, last = (await answer.content.read()).splitlines()
     assert json.loads(last)["error"]["code"] == "unauthenticated"
     assert b"what comes then" not in last
+
+
+async def revoke_during(site: Site, path: str, **body: Any) -> asyncio.Task[Answer]:
+    """Start a request, and revoke its token once it waits."""
+    await create_token(site)
+    mine = with_token(await create_token(site, Scope.DATA, name="mine"))
+    site.node.waiting.clear()
+    waiting = asyncio.create_task(site.ask("POST", path, {"wait": "30s", **body}, **mine))
+    await site.node.waiting.wait()
+    await site.node.do(RevokeToken("mine"))
+    return waiting
+
+
+async def test_a_waiting_receiver_gets_no_item_after_its_token_is_revoked(site: Site) -> None:
+    waiting = await revoke_during(site, "/v1/queues/default/q:receive")
+    await site.node.do(PutItem("default", "q", b"1"))
+    assert ((await waiting).status, site.node.state.deliveries) == (401, {})
+
+
+@pytest.mark.usefixtures("idle_time")
+@pytest.mark.parametrize("is_released", [True, False])
+async def test_a_waiter_gets_no_lock_after_its_token_is_revoked(site: Site, is_released: bool) -> None:
+    path, state = "/v1/locks/default/l", site.node.state
+    held = (await site.ask("POST", f"{path}:acquire", {"owner": "first"})).json
+    other = with_token(await create_token(site, name="other"))
+    waiting = await revoke_during(site, f"{path}:acquire", owner="second")
+    if is_released:
+        await site.ask("POST", f"{path}:release", {"token": held["token"]}, **other)
+    assert (await waiting).status == 401
+    await until(lambda: not state.lock_waiters and bool(state.lock_grants) != is_released)
 
 
 async def run_of(site: Site) -> tuple[str, int, dict[str, Any]]:

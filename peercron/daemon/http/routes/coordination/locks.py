@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-from functools import partial
 from itertools import islice
 
 from aiohttp import web
@@ -16,7 +15,7 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import authenticate_attempt, caller_of
 from peercron.daemon.http.commit import idempotency_key, once_of
-from peercron.daemon.http.disconnects import is_disconnected
+from peercron.daemon.http.disconnects import watch_caller
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.interfaces import LOCK_WAITERS, node_of
 from peercron.daemon.http.lease_access import check_client_session, check_lease
@@ -36,6 +35,7 @@ from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.api.field_types import millis
 from peercron.node.commit import TIMEOUT_S, propose
 from peercron.node.cooperative_iteration import list_cooperatively
+from peercron.node.disconnects import IsAbandoned
 from peercron.node.lock_waiters import LockRequest
 from peercron.node.port import NodePort
 from peercron.views import json_rows
@@ -128,14 +128,15 @@ async def acquire(request: web.Request, body: api.AcquireBody) -> Reply[api.Gran
     same `request` again to find out.
     """
     await check_client_session(request, body.client)
-    wanted = _lock_request(request, body)
-    held = await request.app[LOCK_WAITERS].acquire(wanted)
+    with watch_caller(request) as is_abandoned:
+        wanted = _lock_request(request, body, is_abandoned)
+        held = await request.app[LOCK_WAITERS].acquire(wanted)
     expires_in = held.left_ms / 1_000 if held.left_ms else None
     granted: api.Granted = {"lock": wanted.key, "token": held.token, "expires_in": expires_in}
     return Reply(granted, headers={"Peercron-Index": str(held.token)})
 
 
-def _lock_request(request: web.Request, body: api.AcquireBody) -> LockRequest:
+def _lock_request(request: web.Request, body: api.AcquireBody, is_abandoned: IsAbandoned) -> LockRequest:
     default_kind = LockKind.RW if body.shared else LockKind.SEMAPHORE if body.permits > 1 else LockKind.MUTEX
     kind, wait_ms = LockKind(body.kind or default_kind), min(WAIT_MS_MAX, millis(body.wait))
     chosen_name = body.request or idempotency_key(request)
@@ -157,7 +158,7 @@ def _lock_request(request: web.Request, body: api.AcquireBody) -> LockRequest:
         command,
         wait_ms / 1_000,
         is_repeatable=bool(chosen_name),
-        is_abandoned=partial(is_disconnected, request),
+        is_abandoned=is_abandoned,
         by=caller_of(request),
     )
 

@@ -38,7 +38,7 @@ from peercron.core.queries.calls import consumer_of
 from peercron.core.queries.queue_item_runs import queue_index
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit, was_committed_before
-from peercron.daemon.http.disconnects import is_disconnected
+from peercron.daemon.http.disconnects import watch_caller
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
@@ -135,10 +135,10 @@ async def put_queue(request: web.Request, body: api.QueueBody) -> Reply[api.Queu
         body.dead_letters or "",
         await revision_to_replace(request, lambda state: state.queues[key].revision if key in state.queues else 0),
     )
-    done = await commit(request, command)
-    state = node_of(request).state
-    view = queue_view(state, _find_queue(state, key))
-    return Reply(view, headers=revision_etag(int(done.value or 0)))
+    revision = int((await commit(request, command)).value or 0)
+    state, settings = node_of(request).state, (command.visibility_ms, command.max_attempts, command.dead_letters)
+    queue = state.queues.get(key) or Queue(command.namespace, command.name, *settings, revision)  # it may be deleted
+    return Reply(queue_view(state, queue), headers=revision_etag(revision))
 
 
 @serves(api.DELETE)
@@ -308,20 +308,22 @@ async def receive(request: web.Request, body: api.ReceiveBody) -> api.Received:
     )
     wait_ms = min(WAIT_MS_MAX, millis(body.wait))
     is_repeated = await was_committed_before(request)
-    wanted = ReceiveRequest(
-        command,
-        wait_ms / 1_000,
-        commit=partial(commit, request),
-        was_committed_before=partial(was_committed_before, request),
-        is_abandoned=partial(is_disconnected, request),
-    )
-    token = await receive_items(request.app[QUEUE_WAITERS], wanted)
+    with watch_caller(request) as is_abandoned:
+        wanted = ReceiveRequest(
+            command,
+            wait_ms / 1_000,
+            commit=partial(commit, request),
+            was_committed_before=partial(was_committed_before, request),
+            is_abandoned=is_abandoned,
+        )
+        token = await receive_items(request.app[QUEUE_WAITERS], wanted)
     node = node_of(request)
-    delivery = node.state.deliveries.get(token) if token is not None else None
-    if token is None or delivery is None:
+    if token is None or token not in node.state.deliveries:
         return {"token": None, "items": []}
     # A retry gets the same delivery as the first try. Restart the visibility timeout, which has run since that try.
     left_ms = await node.renew(token, TIMEOUT_S) if is_repeated else node.state.leases[token].ttl_ms
+    if (delivery := node.state.deliveries.get(token)) is None:  # it has ended during the renewal
+        return {"token": None, "items": []}
     items = [item_view(node.state.items[delivery.queue][id_]) for id_ in delivery.items]
     return {"token": token, "expires_in": left_ms / 1_000, "items": items}
 

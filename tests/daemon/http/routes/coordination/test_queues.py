@@ -273,7 +273,7 @@ async def test_items_for_a_client_that_disconnected_meanwhile_are_returned_and_c
 ) -> None:
     item = await put(site)
     asked = iter((False, False, True))
-    monkeypatch.setattr("peercron.daemon.http.routes.coordination.queues.is_disconnected", lambda _: next(asked, True))
+    monkeypatch.setattr("peercron.daemon.http.disconnects.is_disconnected", lambda _: next(asked, True))
     assert (await receive(site)) == {"token": None, "items": []}
     row = site.node.state.items["default/mail"][item]
     assert (row.token, row.attempts) == (0, 0)
