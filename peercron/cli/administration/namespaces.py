@@ -9,7 +9,7 @@ import click
 from peercron.cli.administration.completion import named
 from peercron.cli.named_row_commands import table_group
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, print_record
+from peercron.cli.output import Column, print_line, print_record
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import NAMESPACE_SCOPES
 
@@ -72,6 +72,8 @@ def set_namespace(
     )
     row = options.call(api.PUT, body, {"namespace": checked_name("namespace", name)})
     print_record(options, row, [("namespace", name), *_texts(row).items()])
+    for note in row.get("notes", ()):
+        print_line(f"note: {note}", err=True)
 
 
 def _entries(given: tuple[str, ...]) -> list[str] | None:

@@ -46,7 +46,9 @@ _prune = click.option(
     "--prune", is_flag=True, help="Also delete jobs that are in no file but have the `owner` of one of the files."
 )
 _take_over = click.option(
-    "--take-over", is_flag=True, help="Also replace jobs, calendars, pools and channels that have another `owner`."
+    "--take-over",
+    is_flag=True,
+    help="Also replace what has another `owner`, and prune teams of which the files have no job.",
 )
 
 

@@ -16,6 +16,7 @@ from peercron.core.commands.calendars import SetCalendar
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.alerts import Channel
 from peercron.core.model.jobs import Job
+from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
 from peercron.core.model.tokens import Scope, scope_text
 from peercron.core.queries.owners import new_resource_owners
@@ -23,6 +24,7 @@ from peercron.core.queries.resources import owner_of, present_resource
 from peercron.core.row_copies import replace
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.rights import lacks, require, rights_of
+from peercron.daemon.http.routes.administration.namespaces import notes_on_namespace
 from peercron.daemon.http.routes.jobs.calendars import notes_on_calendar
 from peercron.daemon.http.visible_node import visible_node
 from peercron.errors import Refused
@@ -101,7 +103,7 @@ async def resource_changes(
     """Return how a file changes each of its resources."""
     changes = await list_cooperatively(_difference(present_resource(state, each), each) for each in resources)
     new_owners = new_resource_owners(state, command)
-    previews = 0
+    previews, planned = 0, PlannedResources(resources).added_to(state)
     async for resource, change in iterate_cooperatively(zip(resources, changes, strict=True)):
         notes: list[str] = []
         if change["action"] == "update" and isinstance(resource, DeclaredCalendar):
@@ -113,6 +115,8 @@ async def resource_changes(
                 if is_examined
                 else ["its slots were not examined"]
             )
+        if change["action"] != "unchanged" and isinstance(resource, Namespace) and not rights_of(request).confined:
+            notes += notes_on_namespace(planned, resource)
         if change["action"] != "unchanged" and (scope := _lacking_scope(rights_of(request), resource)):
             notes.append(f"only a token with scope {scope} can apply this")
         if (owner := owner_of(state, resource)) and resource_key(type(resource), resource.name) in new_owners:
@@ -148,6 +152,7 @@ class PlannedResources:
     def __init__(self, resources: Sequence[Resource]) -> None:
         self._calendars = {each.name: each.rules for each in resources if isinstance(each, DeclaredCalendar)}
         self._pools = {each.name: each.size for each in resources if isinstance(each, DeclaredPool)}
+        self._rates = {each.name: each.rate for each in resources if isinstance(each, DeclaredPool)}
         self._channels = {each.name: Channel(each.kind) for each in resources if isinstance(each, DeclaredChannel)}
 
     def added_to(self, state: ClusterState) -> ClusterState:
@@ -156,6 +161,7 @@ class PlannedResources:
             return state
         planned = copy.copy(state)
         planned.calendars, planned.pools = state.calendars | self._calendars, state.pools | self._pools
+        planned.pool_rates = {name: rate for name, rate in (state.pool_rates | self._rates).items() if rate}
         planned.channels = self._channels | state.channels
         return planned
 

@@ -150,6 +150,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
         yield f'overlap: {event} that comes during a run starts no run; with overlap = "queue_all" it waits'
     yield from _notes_on_lock_per(definition)
     yield from _notes_on_rolling(definition)
+    yield from _notes_on_barrier(state, definition)
     yield from _notes_on_gaps(state, definition, now_ms)
     yield from _notes_on_flows(state, definition)
     if isinstance(task, CommandTask) and len(task.argv) == 1 and " " in task.argv[0].strip():
@@ -189,6 +190,19 @@ def _notes_on_rolling(definition: Definition) -> Iterator[str]:
     rolls = rolls or bool(definition.workers)
     if definition.mode is Mode.PARALLEL and rolls and not definition.timeout_ms:
         yield "timeout: without one, a shard that hangs on one node can hold up the other nodes and later slots; set it"
+
+
+def _notes_on_barrier(state: ClusterState, definition: Definition) -> Iterator[str]:
+    """Yield a note if the pool of a job with `sync` cannot start all parts of a run together."""
+    if not definition.sync or (pool := definition.pool) not in state.pools:
+        return
+    nodes = sum(is_candidate(state, definition, member) for member in state.members.values())
+    parts, rate = definition.count or nodes, state.pool_rates.get(pool)
+    if (most := min(state.pools[pool], rate.count if rate else parts)) < parts:
+        yield (
+            f"sync: pool {pool} starts only {most} of {parts} parts together, so the barrier times out; "
+            "give the pool a larger size or rate, or the job a smaller `count`"
+        )
 
 
 def _notes_on_channels(state: ClusterState, definition: Definition) -> Iterator[str]:

@@ -163,7 +163,7 @@ class PruneQuery(Query):
     """How a file is applied.
 
     prune: also delete jobs that have the file's `owner`, but are not in the file
-    take_over: also replace jobs, calendars, pools and channels that have another owner
+    take_over: also replace what has another owner, and prune teams of which the file has no job
     """
 
     prune: bool = False
@@ -180,7 +180,7 @@ class PlanQuery(PruneQuery):
     """How a file is planned.
 
     prune: also delete jobs that have the file's `owner`, but are not in the file
-    take_over: also replace jobs, calendars, pools and channels that have another owner
+    take_over: also replace what has another owner, and prune teams of which the file has no job
     draft: the file is the draft of one job in an editor, which needs more details
     replaces: with `draft`: the job that is being edited; default: the draft is a new job
     timezone: with `draft`: the time zone of `day`; default: that of the schedule

@@ -1,6 +1,6 @@
 """Namespaces of teams: the workers, pools and channels that their jobs may use, and the groups that may sign in."""
 
-from typing import Annotated, Any, Final, TypedDict
+from typing import Annotated, Any, Final, NotRequired, TypedDict
 
 from msgspec import Meta
 
@@ -43,13 +43,17 @@ class NamespaceBody(JsonObject, omit_defaults=True):
 
 
 class NamespaceSettings(TypedDict):
-    """The settings of a team's namespace."""
+    """The settings of a team's namespace.
+
+    notes: after a change, the pools and channels that do not exist
+    """
 
     name: str
     workers: _Names
     pools: _Names
     channels: _Names
     allow: _Allow
+    notes: NotRequired[list[str]]
 
 
 class NamespaceSettingsList(TypedDict):

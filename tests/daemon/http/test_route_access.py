@@ -130,7 +130,7 @@ async def test_no_refusal_names_the_foreign_job_that_uses_a_teams_own(by):
     for route, body in {
         f"DELETE {LOAD}": None,
         f"POST {LOAD}:move": {"namespace": "shop", "name": "x"},
-        "POST /v1/plan?prune=1": {"owner": "git"},
+        "POST /v1/plan?prune=1&take_over=1": {"owner": "git"},
         "DELETE /v1/pools/shop.db": None,
         "DELETE /v1/calendars/shop.days": None,
     }.items():

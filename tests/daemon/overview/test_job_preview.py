@@ -1,9 +1,12 @@
-"""`plan` tells of flows whose later steps a burst of calls would skip."""
+"""`plan` tells of flows whose later steps a burst of calls would skip, and of barriers that cannot open."""
 
 import pytest
 
-from peercron.core.model.policies import Concurrency, FlowPolicy, Overlap
+from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap
+from peercron.core.model.rates import Rate
+from peercron.core.model.resources import DeclaredPool
 from peercron.core.model.triggers import ManualTrigger
+from peercron.daemon.http.job_file_resources import PlannedResources
 from peercron.daemon.overview.job_preview import preview
 from tests.core.builders import NOW, cluster, definition, put
 
@@ -27,3 +30,13 @@ def test_the_note_appears_whichever_of_the_two_jobs_changes(keys, expected):
     assert has_note(state, step) is expected
     put(state, "b", **STEP)
     assert has_note(state, first) is expected
+
+
+@pytest.mark.parametrize(
+    ("size", "rate", "count", "has_one"),
+    [(2, None, 0, True), (3, None, 0, False), (2, None, 2, False), (3, Rate(2, 1_000), 0, True)],
+)
+def test_a_pool_that_is_too_small_for_a_barrier_gets_a_note(size, rate, count, has_one):
+    state = PlannedResources([DeclaredPool("db", size, rate=rate)]).added_to(cluster("a", "b", "c"))
+    job = definition(mode=Mode.PARALLEL, sync=True, pool="db", count=count)
+    assert ("barrier" in str(preview(state, job, NOW, "", new=True))) is has_one

@@ -7,6 +7,7 @@ from typing import cast
 from aiohttp import web
 
 from peercron.core.apply.namespaces import changed_namespace
+from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.namespaces import DeleteNamespace, SetNamespace
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.tokens import Scope
@@ -22,6 +23,7 @@ from peercron.errors import Refused
 from peercron.formats.api import namespaces as api
 from peercron.formats.api.endpoint import NoQuery
 from peercron.formats.jobspec.resources import render_namespace
+from peercron.views.name_lists import first_names
 
 
 @serves(api.LIST)
@@ -59,7 +61,19 @@ async def put_namespace(request: web.Request, body: api.NamespaceBody) -> api.Na
         raise Refused("invalid", words(flaw))
     refuse_newer_keys(await fresh_state(request), command)
     await commit(request, command)
-    return _view(changed_namespace(node_of(request).state, command))
+    state = node_of(request).state
+    row = changed_namespace(state, command)
+    return _view(row) | {"notes": notes} if (notes := notes_on_namespace(state, row)) else _view(row)
+
+
+def notes_on_namespace(state: ClusterState, row: Namespace) -> list[str]:
+    """Return notes on the pools and channels that the settings name, and the cluster lacks."""
+    notes = []
+    if pools := [name for name in row.pools if name not in state.pools]:
+        notes.append(f"there is no pool {first_names(pools)}; create it: peercron pool set {pools[0]} SIZE")
+    if names := [name for name in row.channels if name not in state.channels]:
+        notes.append(f"there is no channel {first_names(names)}; create it: peercron channel set {names[0]} …")
+    return notes
 
 
 @serves(api.DELETE)

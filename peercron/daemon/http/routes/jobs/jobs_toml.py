@@ -73,6 +73,7 @@ from peercron.formats.jobspec.resources import by_section, render_resource
 from peercron.formats.jobspec.statuses import render_status
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively, list_cooperatively
 from peercron.units import counted
+from peercron.views.name_lists import first_names
 from peercron.views.sight import sight_of
 from peercron.views.visible_state import visible_state
 
@@ -296,8 +297,27 @@ async def _read_cooperatively(body: object) -> JobsDocument:
 
 
 async def _owned_jobs(state: ClusterState, command: ApplyJobs) -> list[Job]:
-    """Return the jobs that are deleted unless the file has them."""
-    return [] if command.prune_owner is None else await filter_cooperatively(pruning(command), state.jobs.values())
+    """Return the jobs that are deleted unless the file has them. Raises Refused."""
+    if command.prune_owner is None:
+        return []
+    owned = await filter_cooperatively(pruning(command), state.jobs.values())
+    await _refuse_absent_teams(state, command, owned)
+    return owned
+
+
+async def _refuse_absent_teams(state: ClusterState, command: ApplyJobs, owned: list[Job]) -> None:
+    """Refuse to prune a team of which the file has no job. Two teams can choose one owner, and never see that."""
+    if command.take_over or command.prune_namespaces is not None:
+        return
+    absent, moved = state.namespaces.keys() - {each.namespace for each in command.definitions}, dict(command.moves)
+    hit = await filter_cooperatively(lambda job: job.definition.namespace in absent and job.key not in moved, owned)
+    if hit:
+        teams = first_names(sorted({job.definition.namespace for job in hit}))
+        raise Refused(
+            "conflict",
+            f"--prune would delete {first_names([job.key for job in hit])}: the owner is the same, but the files have "
+            f"no job in {teams}; give each team its own owner, or add --take-over to delete these jobs",
+        )
 
 
 def _pruned_owners(document: JobsDocument, prune: bool) -> set[str]:

@@ -211,3 +211,30 @@ async def test_level_5_takes_an_exported_pause_by_hand_and_exports_it_as_before(
     await change(site, "apply", exported)
     assert (await site.ask("PUT", "/v1/jobs/copy", exported | {"name": "copy"})).json["paused"]
     assert (await site.get("/v1/export?name=bill")).json["jobs"] == [BILL | {"paused": True}]
+
+
+@pytest.mark.parametrize("action", ["plan", "apply"])
+async def test_an_administrator_prunes_a_team_that_the_file_lacks_only_on_request(site: Site, action: str) -> None:
+    shop, bank = BILL | {"namespace": "shop"}, BILL | {"namespace": "bank"}
+    for team in ("shop", "bank"):
+        await site.ask("PUT", f"/v1/namespaces/{team}", {})
+    await change(site, "apply", shop, bank)
+    for jobs in ([shop], []):
+        refused = await send(site, f"{action}?prune=1", *jobs)
+        assert (refused.status, "bank/bill" in refused.text, len(site.node.state.jobs)) == (409, True, 2)
+    assert "delete" in (await send(site, f"{action}?prune=1&take_over=1", shop)).json["changes"][1].values()
+
+
+async def test_an_administrator_prunes_the_teams_of_the_file_and_plain_namespaces(site: Site) -> None:
+    for team in ("shop", "bank"):
+        await site.ask("PUT", f"/v1/namespaces/{team}", {})
+    await change(site, "apply", *(BILL | {"namespace": each} for each in ("shop", "bank", "plain")))
+    await change(site, "apply?prune=1", BILL | {"namespace": "shop", "name": "new", "moved_from": "bank/bill"})
+    assert list(site.node.state.job_uids) == ["shop/new"]
+
+
+async def test_a_namespace_gets_a_note_for_a_pool_that_neither_the_file_nor_the_cluster_has(site: Site) -> None:
+    tables = {"namespaces": [{"name": "shop", "pools": ["db", "bd"]}], "pools": [{"name": "db", "size": 1}]}
+    rows = (await send(site, "plan", **tables)).json["resource_changes"]
+    (note,) = [note for row in rows for note in row.get("notes", ())]
+    assert "peercron pool set bd " in note
