@@ -12,7 +12,7 @@ from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejec
 from peercron.alerts.mail import Letter, mail_settings
 from peercron.alerts.message import Message
 from peercron.alerts.output_mail import Tried, try_mail
-from peercron.alerts.senders import Delivery, NoticeId, Outbox, deliver
+from peercron.alerts.senders import Delivery, NoticeId, Outbox, deliver, send
 from peercron.alerts.smtp import Receipt
 from peercron.core.model.alerts import Channel, ChannelKind, PingSignal
 from peercron.core.model.secrets import Ciphertext, is_stored
@@ -54,6 +54,8 @@ class Outcome(msgspec.Struct):
     receipt: Receipt | None = None
     #: For the output of a run.
     tried: Tried | None = None
+    #: The member that has sent it, if it is not the asking node.
+    through: str = ""
 
     @property
     def allows_another_try(self) -> bool:
@@ -89,6 +91,8 @@ class Alert(_Errand):
     message: Message
     accepted: tuple[NoticeId | str, ...] = ()
     receipt: Receipt | None = None
+    #: True: a person waits for the answer, so no plain notice follows a rejection.
+    is_test: bool = False
 
     @property
     def is_mail(self) -> bool:
@@ -102,7 +106,8 @@ class Alert(_Errand):
     async def carry_out(self, settings: Settings, outbox: Outbox) -> Outcome:
         delivery = Delivery(self.channel, self.message, set(self.accepted), self.receipt)
         try:
-            outcome = Outcome(Result.SENT, await deliver(outbox, delivery))
+            sending = send(outbox, self.channel, self.message) if self.is_test else deliver(outbox, delivery)
+            outcome = Outcome(Result.SENT, await sending)
         except NotSent as error:
             outcome = _outcome_of(error)
         outcome.accepted, outcome.receipt = tuple(delivery.accepted), delivery.receipt

@@ -96,6 +96,7 @@ class Relay:
             if member is not None and outcome.result is not Result.SENT:
                 outcome.text = f"through {member.info.name}: {outcome.text}"
             elif member is not None:
+                outcome.through = member.info.name
                 log.debug("relayed", extra={"errand": type(errand).__name__, "member": member.info.name})
             return outcome
         return None

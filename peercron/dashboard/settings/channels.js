@@ -15,7 +15,7 @@ import { CREATE, deleteNamed, settings, smallButton } from "./frame.js";
 
 /** @type {Api.ChannelKind[]} */
 const KINDS = ["mail", "slack", "teams", "discord", "ntfy", "pagerduty", "webhook", "command"];
-const TEST_MS = 30000;
+const TEST_MS = 150000;
 
 /** @returns {import("../lib/live.js").View<[Api.ChannelList, Api.AlertList]>} */
 export function channelsView() {

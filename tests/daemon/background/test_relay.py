@@ -66,6 +66,23 @@ async def test_one_member_with_a_mail_server_sends_the_alert(cluster, serve, mon
     assert ([each.mail_from for each in server.got], leader.node.state.notices) == (["n3@example.org"], {})
 
 
+@pytest.mark.parametrize("sendmail", [(), ("true",)])
+async def test_a_test_message_takes_the_way_of_an_alert(cluster, serve, monkeypatch, sendmail):
+    monkeypatch.setattr(mail, "SENDMAIL", sendmail)
+    asked, _ = await cluster({}, smtp(server := serve()))
+    await asked.ask("PUT", "/v1/channels/ops", {"target": "ops@example.org"})
+    answer = (await asked.ask("POST", "/v1/channels/ops:test")).json
+    assert (answer["sent"], answer["node"], len(server.got)) == (True, "n2", 1)
+
+
+async def test_no_notice_follows_a_rejected_test_message(cluster, receiver):
+    asked, _ = await cluster({}, {})
+    receiver.status = 400
+    await asked.ask("PUT", "/v1/channels/ops", {"kind": "webhook", "target": receiver.url})
+    answer = (await asked.ask("POST", "/v1/channels/ops:test")).json
+    assert (answer["sent"], answer["node"], len(receiver.got)) == (False, "n1", 1)
+
+
 async def test_the_error_names_each_different_cause(cluster):
     leader, *_ = await cluster({}, {}, {"smtp": f"127.0.0.1:{(port := free_port())}"})
     error = (await alert(leader)).error

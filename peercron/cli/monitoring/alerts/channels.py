@@ -16,8 +16,8 @@ from peercron.core.model.alerts import ChannelKind
 if TYPE_CHECKING:
     from peercron.formats.api.alerts import ChannelView
 
-#: Extra timeout for `channel test`. The node answers only after it has sent the message, which can take about 20 s.
-ANSWER_S = 30.0
+#: Extra timeout for `channel test`. Several members may try in turn, and each can take about 20 s.
+ANSWER_S = 150.0
 
 
 def _problem_of(row: ChannelView) -> str:

@@ -7,9 +7,7 @@ from collections.abc import Container
 from aiohttp import web
 
 from peercron import errors
-from peercron.alerts.failures import NotSent
 from peercron.alerts.message import example
-from peercron.alerts.senders import send
 from peercron.core.access import need_of_silence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
@@ -17,6 +15,7 @@ from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, OpenAle
 from peercron.core.queries.late_founders import real_problems
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
+from peercron.daemon.background.errands import Alert, Result
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import BACKGROUND, CLOCK, node_of
@@ -103,7 +102,7 @@ async def route_alerts(request: web.Request, body: api.ChannelNamesBody) -> api.
 async def list_channels(request: web.Request, _: NoQuery) -> api.ChannelList:
     """List the channels, and whether they work."""
     state = await fresh_visible_state(request)
-    return {"channels": [_channel_view(state, name) for name in sorted(state.channels)]}
+    return {"channels": [_channel_view(state, name, state.channels[name]) for name in sorted(state.channels)]}
 
 
 @serves(api.PUT_CHANNEL)
@@ -120,7 +119,11 @@ async def put_channel(request: web.Request, body: api.ChannelBody) -> api.Channe
         raise errors.ConfigError(flaws)
     settings = (body.target, body.file, body.digest, body.quiet, body.timezone, token)
     await commit(request, SetChannel(name, kind, *settings, expected_existence(request, "channel")))
-    return _channel_view(node_of(request).state, name)
+    state = node_of(request).state
+    channel = state.channels.get(name) or Channel(  # it may be deleted
+        kind, body.target, body.file, digest=body.digest, quiet=body.quiet, timezone=body.timezone, token=token
+    )
+    return _channel_view(state, name, channel)
 
 
 @serves(api.DELETE_CHANNEL)
@@ -133,17 +136,15 @@ async def delete_channel(request: web.Request, _: NoQuery) -> api.ChannelDeleted
 
 @serves(api.TEST_CHANNEL)
 async def send_test_message(request: web.Request, _: NoQuery) -> api.ChannelTested:
-    """Send a test message from this node, and return the answer of the mail server, web service or command."""
+    """Send a test message as an alert is sent, and return the answer of the mail server, web service or command."""
     node, name = node_of(request), request.match_info["name"]
     channel = (await fresh_state(request)).channels.get(name)
     if channel is None:
         raise errors.Refused("not_found", f"there is no channel {name}")
     message = example(node.settings.cluster, name, request.app[CLOCK].wall_ms(), node.settings.dashboard_url)
-    try:
-        answer, sent = await send(request.app[BACKGROUND].outbox, channel, message), True
-    except NotSent as error:
-        answer, sent = str(error), False
-    return {"channel": name, "node": node.name, "sent": sent, "answer": answer}
+    outcome = await request.app[BACKGROUND].relay.carry_out(Alert(channel, message, is_test=True))
+    is_sent = outcome.result is Result.SENT
+    return {"channel": name, "node": outcome.through or node.name, "sent": is_sent, "answer": outcome.text}
 
 
 def _alert_view(
@@ -194,8 +195,7 @@ def _problem_view(state: ClusterState, problem: ListedProblem, since_ms: int) ->
     return view
 
 
-def _channel_view(state: ClusterState, name: str) -> api.ChannelView:
-    channel: Channel = state.channels[name]
+def _channel_view(state: ClusterState, name: str, channel: Channel) -> api.ChannelView:
     waiting, sight = state.notices.get(name, {}).values(), sight_of(state)
     if not sight.is_whole:  # an error may quote the target
         why = "an administrator sees why in `peercron channel list`"
