@@ -236,6 +236,8 @@ REWINDS: Final = from_level(6)
 SCRIPT_NAMES: Final = from_level(6)
 #: A run with many shards records which attempts were silent, and hosts tell whether a live output is whole.
 SILENT_ATTEMPTS: Final = from_level(6)
+#: In mode slice, a member that does not match the job's `where` owns no slices.
+SLICES_FOLLOW_WHERE: Final = from_level(6)
 #: The members compare their states.
 STATE_COMPARISONS: Final = from_level(6)
 #: The leader reports calls that no job takes, and calls that keep losing their process.

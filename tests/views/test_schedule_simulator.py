@@ -205,7 +205,7 @@ def test_slots_without_an_owner_are_omitted() -> None:
 def test_where_excludes_nodes_in_mode_slice() -> None:
     elsewhere = definition("own", trigger=EveryTrigger(2_000), mode=Mode.SLICE, slice_ms=10_000, where='name == "b"')
     found = [row for row in hours(site(elsewhere), 1) if "guard band" not in row.reason]
-    assert {(row.node, row.reason) for row in found} == {("b", ""), ("", "node a does not match the job's `where`")}
+    assert {(row.node, row.reason) for row in found} == {("b", "")}
 
 
 def test_simulate_slices_omits_jobs_that_the_leader_fires() -> None:

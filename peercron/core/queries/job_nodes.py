@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
+from peercron.core.expressions.node_filter import matches
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.members import Role
 from peercron.core.model.policies import Mode
@@ -19,11 +21,13 @@ def slice_nodes(state: ClusterState, definition: Definition) -> tuple[str, ...]:
     """Return the nodes that own the slices of a job. Call this only if `is_leaderless` is true for the job.
 
     These are the nodes of the job's roster, including nodes that have not joined yet. Nodes that were removed from the
-    cluster are left out. But if the whole roster was removed, all its nodes are returned, so that the ledger still
+    cluster or do not match `where` are left out. If that leaves none, all are returned, so that the ledger still
     records why each slot did not run.
     """
     names = roster(state, definition)
     gone = set(state.former_names.values()) - {seat.name for seat in state.seats.values()}
+    if definition.where and state.level in rules.SLICES_FOLLOW_WHERE:
+        gone |= {member.info.name for member in state.members.values() if not matches(definition.where, member.info)}
     return tuple([name for name in names if name not in gone]) or names
 
 

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import pytest
+
 from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.members import OpenSession
 from peercron.core.commands.slice_mode import RecordSlices
 from peercron.core.limits import SLICE_MS_MIN
 from peercron.core.model.event_statistics import Statistics
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run, RunState
 from peercron.core.model.slice_mode import SliceEntry
+from peercron.core.planner.slice_mode import SlicePlanner
 from peercron.core.reasons import coded
-from tests.core.builders import NOW, SECOND, cluster, done, entries, put, run_row
+from tests.core.builders import NOW, SECOND, cluster, done, entries, info, put, run_row
 
 SLOT, LATER = NOW + SECOND, NOW + 9 * SECOND
 FAILED = SliceEntry(SLOT, RunState.FAILED, "exit code 2", SLOT + 5, SLOT + 9, 2, "said")
@@ -60,3 +64,23 @@ def test_a_reported_slot_is_counted() -> None:
     numbers = state.statistics = Statistics()
     done(state, RecordSlices("a", uid, (FAILED,), SLOT), LATER)
     assert (dict(numbers.attempts), numbers.lateness_ms.sum, numbers.duration_ms.sum) == ({"failed": 1}, 5, 4)
+
+
+@pytest.mark.parametrize(
+    ("where", "nodes", "owners"), [('name != "b"', "", "ac"), ('name != "b"', "cbx", "cx"), ('name == "x"', "", "abc")]
+)
+def test_the_nodes_that_match_where_share_all_slices(where: str, nodes: str, owners: str) -> None:
+    state = cluster("a", "b", "c")
+    uid = put(state, mode=Mode.SLICE, slice_ms=SLICE_MS_MIN, where=where, nodes=tuple(nodes)).uid
+    assert state.slices[uid].shares[-1].nodes == tuple(owners)
+
+
+def test_the_slices_follow_an_edit_of_where_and_a_change_of_tags() -> None:
+    state = cluster("a", "b")
+    for where in ("", 'name == "a" or tag.gpu == "yes"'):
+        uid = put(state, mode=Mode.SLICE, slice_ms=SLICE_MS_MIN, where=where).uid
+    assert state.slices[uid].shares[-1].nodes == ("a",)
+    done(state, OpenSession(info("b", tags=(("gpu", "yes"),)), 2))
+    for command in SlicePlanner(state).plan(NOW):
+        done(state, command)
+    assert state.slices[uid].shares[-1].nodes == ("a", "b")
