@@ -18,7 +18,7 @@ from peercron.client import own_cluster
 from peercron.client.application import Application, ApplicationUrls, set_application
 from peercron.client.launcher.node_enabled import VARIABLE, log_once, why_not_attached
 from peercron.client.launcher.node_process import NodeStarter
-from peercron.client.launcher.node_spec import NodeSpec, node_spec
+from peercron.client.launcher.node_spec import NodeSpec, node_spec, variable_of
 from peercron.client.launcher.server_processes import as_user_of_workers
 from peercron.client.node_directory import DEFAULT_FOLDER, read_record
 from peercron.client.release_folders import lasting_path
@@ -198,6 +198,7 @@ class Node:
         jobs = ApplicationJobs(self._modules, main=name, in_process=self._in_process or runs_all, runs_all=runs_all)
         attachment = self._attachment(jobs)
         self._compare_with_other_nodes(undo)
+        self._warn_of_unused_variables()
         await jobs.start()
         # These run in reverse order. The client releases its locks while the node still answers.
         undo.push_async_callback(attachment.close)
@@ -229,6 +230,22 @@ class Node:
             )
         _attached[self] = asked
         undo.callback(_attached.pop, self)
+
+    def _warn_of_unused_variables(self) -> None:
+        """Name each variable of `peercron node` that this node does not inherit, unless an argument replaces it."""
+        given = {option.partition("=")[0] for option in self._options}
+        flags = ["--name"] if self._is_worker else ["--name", "--http", "--self"]
+        instead = {variable_of(flag): f'options=["{flag}", …]' for flag in flags if flag not in given}
+        folder = self._application.folder
+        if (
+            folder.name == DEFAULT_FOLDER
+            and Path(os.environ.get("PEERCRON_DATA_DIR", "")).resolve() != folder.resolve()
+        ):
+            instead["PEERCRON_DATA_DIR"] = "data_dir=…"
+        if not (self._is_worker or self._peers.is_given):
+            instead["PEERCRON_JOIN"] = "peers=…"
+        for name in filter(os.environ.get, instead):
+            log.warning("%s has no effect on the node of an application: give the argument %s", name, instead[name])
 
     async def _close_client(self) -> None:
         if self._client is not None:

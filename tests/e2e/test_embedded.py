@@ -266,6 +266,12 @@ def test_a_scheduler_shares_the_node_that_its_program_has(app, tmp_path) -> None
     assert "another Node" not in app.log
 
 
+def test_a_variable_that_the_node_does_not_get_is_a_warning(app) -> None:
+    program = "import peercron; from tests.e2e.embedded_app import arguments as a; peercron.start_in_thread(**a())"
+    assert app.start(sys.executable, "-c", program, PEERCRON_NAME="web").wait(PATIENCE_S) == 0
+    assert app.log.count("PEERCRON_NAME has no effect") == 1
+
+
 def test_a_second_node_with_other_arguments_is_a_warning(app) -> None:
     program = "import peercron; from tests.e2e.embedded_app import arguments as a; peercron.start_in_thread(**a())"
     program += "; peercron.start_in_thread(**a() | {'options': ['--log-level', 'error']}).ready(60)"

@@ -9,7 +9,7 @@ import click
 
 from peercron.cli.errors import FAILED, OK
 from peercron.cli.options import common, options_of
-from peercron.cli.output import Column, print_record, print_rows
+from peercron.cli.output import Column, print_line, print_record, print_rows
 
 if TYPE_CHECKING:
     from peercron.formats.api.module_reload import ReloadedModule, ReloadedNode
@@ -48,6 +48,8 @@ def reload_modules(node: str | None) -> int:
         print_rows(options, rows, COLUMNS, name="node")
     else:
         print_record(options, answer, ())
+    for note in answer.get("notes", ()):
+        print_line(f"note: {note}", err=True)
     return FAILED if any(row["problem"] for row in rows) else OK
 
 

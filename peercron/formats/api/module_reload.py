@@ -1,6 +1,6 @@
 """Python modules with jobs: import them again after a change of their code."""
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import Access, Endpoint
@@ -43,9 +43,13 @@ class ReloadedNode(TypedDict):
 
 
 class Reloaded(TypedDict):
-    """The results of the import, one for each node."""
+    """The results of the import, one for each node.
+
+    notes: the workers with Python jobs, which import nothing on request
+    """
 
     nodes: list[ReloadedNode]
+    notes: NotRequired[list[str]]
 
 
 RELOAD: Final = Endpoint[ReloadBody, Reloaded](

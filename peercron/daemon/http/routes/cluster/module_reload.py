@@ -11,6 +11,7 @@ from aiohttp import web
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.queries.late_founders import joined_members
 from peercron.core.queries.workers import worker_named
 from peercron.daemon.background.outgoing_session import url_of
@@ -23,7 +24,9 @@ from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.routes.cluster.members import require_member
 from peercron.errors import Refused
 from peercron.formats.api import module_reload as api
+from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
+from peercron.views.name_lists import first_names
 
 #: How long a node may take to import its modules and to apply their jobs.
 RELOAD_S: Final = 90.0
@@ -51,7 +54,22 @@ async def reload_modules(request: web.Request, body: api.ReloadBody) -> api.Relo
     ]
     answers = await asyncio.gather(*results)
     await record_change(request, "reload_modules", wanted or "")
-    return {"nodes": answers}
+    notes = [] if wanted else await _notes_on_workers(state)
+    return {"nodes": answers, "notes": notes} if notes else {"nodes": answers}
+
+
+async def _notes_on_workers(state: ClusterState) -> list[str]:
+    """Return a note if Python jobs run on workers, which the request does not reach."""
+    groups: set[str] = set()
+    async for job in iterate_cooperatively(list(state.jobs.values())):
+        if isinstance(job.definition.task, ClassTask):
+            groups.update(job.definition.workers)
+    advice = "on their hosts, run `systemctl reload peercron-worker`, or restart their application"
+    return (
+        [f"the workers of {first_names(sorted(groups))} keep the code that they have imported; {advice}"]
+        if groups
+        else []
+    )
 
 
 def _members(state: ClusterState) -> list[Member]:

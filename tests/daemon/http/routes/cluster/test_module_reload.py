@@ -7,8 +7,10 @@ import asyncio
 import pytest
 
 from peercron.core.commands.members import ExpireSession
+from peercron.core.model.task_kinds import ClassTask
 from peercron.daemon.http.routes.cluster import module_reload
 from peercron.node.jobs_from_modules import ModuleResult
+from tests.core.builders import put
 from tests.daemon.http.conftest import StartSite
 
 pytestmark = pytest.mark.usefixtures("idle_time")
@@ -50,3 +52,13 @@ async def test_an_unknown_node_is_refused(start_site: StartSite) -> None:
     answer = await one.ask("POST", PATH, {"node": "n7"})
     assert (answer.status, "the members are n1" in answer.json["detail"]) == (404, True)
     assert (await one.ask("POST", PATH, {"node": 7})).status == 422
+
+
+async def test_the_groups_of_workers_that_keep_their_old_code_are_named(start_site: StartSite) -> None:
+    one = await start_site("n1")
+    put(one.node.state, "command", workers=("db",))
+    assert "notes" not in (await one.ask("POST", PATH)).json
+    put(one.node.state, workers=("web",), task=ClassTask("shop:Load"))
+    (note,) = (await one.ask("POST", PATH)).json["notes"]
+    assert "of web keep" in note
+    assert "notes" not in (await one.ask("POST", PATH, {"node": "n1"})).json
