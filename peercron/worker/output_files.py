@@ -1,4 +1,4 @@
-"""Reads the output files of a worker for its voter, and removes those that are beyond the worker's limits."""
+"""Reads the output files of a worker for its voter, and removes those that are beyond a limit."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Final
 
 from peercron.clock import Clock
-from peercron.core.model.policies import KEEP_AS_NODE
 from peercron.execution.constants import OUTPUT_FILES_MAX
 from peercron.execution.interfaces import Executor
 from peercron.execution.outputs.checksums import check_end, checked
@@ -26,6 +25,7 @@ from peercron.formats.outputs.pieces import TIME_RECORD, Piece
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, OutputPiece, ReadOutput
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.retention_clock import RetentionClock
+from peercron.worker.output_limits import OutputLimits
 
 log = logging.getLogger(__name__)
 
@@ -84,8 +84,10 @@ def _trusted(path: Path, piece: Piece) -> Piece:
     return Piece(piece.offset, b"")
 
 
-async def keep_removing(folder: Path, settings: WorkerSettings, executor: Executor, clock: Clock) -> None:
-    """Apply --keep-output and --output-max until the task is cancelled. Outputs of running attempts stay."""
+async def keep_removing(
+    folder: Path, settings: WorkerSettings, executor: Executor, clock: Clock, limits: OutputLimits
+) -> None:
+    """Apply the limits of the worker and of its jobs until the task is cancelled. Outputs of running attempts stay."""
     age = RetentionClock(folder.with_name("output-time"), clock.wall_ms(), clock.monotonic())
     while True:
         await asyncio.sleep(REMOVE_EVERY_S)
@@ -93,12 +95,13 @@ async def keep_removing(folder: Path, settings: WorkerSettings, executor: Execut
             continue
         live = {f"{file_stem(*key)}.log" for key in executor.running}
         try:
+            await limits.forget_unused(folder, live)
             now_ms = await asyncio.to_thread(age.now_ms, clock.wall_ms(), clock.monotonic())
-            await asyncio.to_thread(_remove_old, folder, settings, live, now_ms)
+            await asyncio.to_thread(_remove_old, folder, settings, live, now_ms, limits)
         except OSError as error:
             log.warning("outputs_not_removed", extra={"reason": str(error)})
 
 
-def _remove_old(folder: Path, settings: WorkerSettings, live: set[str], now_ms: int) -> None:
-    remove_expired(folder, keep=live, now_ms=now_ms, keep_ms=settings.keep_output_ms, limits_of=lambda _: KEEP_AS_NODE)
+def _remove_old(folder: Path, settings: WorkerSettings, live: set[str], now_ms: int, limits: OutputLimits) -> None:
+    remove_expired(folder, keep=live, now_ms=now_ms, keep_ms=settings.keep_output_ms, limits_of=limits.of)
     prune(folder, keep=live, files_max=OUTPUT_FILES_MAX, bytes_max=settings.output_bytes_max)

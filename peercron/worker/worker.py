@@ -31,6 +31,7 @@ from peercron.worker.identity import IdentityFile
 from peercron.worker.injected_dependencies import WorkerDependencies
 from peercron.worker.last_report import send_last_report
 from peercron.worker.output_deliveries import OutputDeliveries
+from peercron.worker.output_limits import OutputLimits
 from peercron.worker.received_assignments import ReceivedAssignments
 from peercron.worker.session import ForOwner, WorkerSession
 from peercron.worker.start_reports import start_report_delay_s
@@ -92,6 +93,7 @@ class Worker:
         self._addresses = VoterAddresses(settings.addresses, dependencies.rng, insecure=settings.insecure)
         self.session = WorkerSession(self, self._file, self._connector, self._addresses, clock, dependencies.rng)
         self._assignments = ReceivedAssignments(clock, self._attempt_launching)
+        self._output_limits = OutputLimits(self._data_dir.path)
         self._deliveries = OutputDeliveries(
             settings, self._data_dir.path, self.supervisor, self.session, self._assignments.has_ended, dependencies.rng
         )
@@ -146,6 +148,7 @@ class Worker:
             raise
         self._reconciler.inherit()
         self._deliveries.load()
+        self._output_limits.load()
         loops = (self._keep_session, self._answer_reads, self._remove_old_outputs, *self._deliveries.loops)
         for loop in (*loops, self._faults.run):
             self._tasks.start(loop())
@@ -238,6 +241,7 @@ class Worker:
 
     def _attempt_launching(self, message: wire.Spec) -> None:
         self._deliveries.launching(message)
+        self._output_limits.launching(message)
 
     def _open_session(self) -> int:
         return 0 if self._assignments.newest is None else self._file.identity.session
@@ -248,7 +252,8 @@ class Worker:
             self.session.send(await output_files.read_piece(self.supervisor, self._data_dir.path / "output", request))
 
     async def _remove_old_outputs(self) -> None:
-        await output_files.keep_removing(self._data_dir.path / "output", self.settings, self.supervisor, self._clock)
+        folder = self._data_dir.path / "output"
+        await output_files.keep_removing(folder, self.settings, self.supervisor, self._clock, self._output_limits)
 
     def _watch_host(self, dependencies: WorkerDependencies) -> HostFaults:
         def disk() -> str:

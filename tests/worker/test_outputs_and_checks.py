@@ -21,6 +21,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.execution.outputs.checksums import add_checksums
 from peercron.execution.outputs.output import Output
 from peercron.execution.probes.single_probe import Result
+from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.packing import has_known_end
 from peercron.formats.wire import worker_messages as wire
 from peercron.worker.output_files import REMOVE_EVERY_S
@@ -206,6 +207,33 @@ async def test_outputs_beyond_the_limit_are_removed(tmp_path):
         (tmp_path / "output" / f"{token}-job.log").write_bytes(b"x" * 100)
     await asyncio.sleep(REMOVE_EVERY_S + 1)
     assert sorted(os.listdir(tmp_path / "output")) == ["2-job.log", "3-job.log"]
+    await stage.worker.stop()
+
+
+@pytest.mark.parametrize("limit", [{"keep_output_ms": 60_000}, {"keep_output_bytes": 150}])
+@pytest.mark.parametrize("then", ["nothing", "restart", "no limit"])
+@in_manual_time
+async def test_the_limits_of_a_job_hold_as_its_last_attempt_had_them(tmp_path, limit, then):
+    stage = await Keeping(tmp_path, limit).started()
+    run_id, _ = key = await stage.write()
+    stage.processes.finish(key)
+    await asyncio.sleep(10)
+    if then == "no limit":
+        stage.worker._attempt_launching(Stage.spec(stage, key))
+    elif then == "restart":
+        await stage.worker.stop()
+        stage = await Keeping(tmp_path).started()
+    (folder := tmp_path / "output").mkdir(exist_ok=True)
+    files = [folder / f"{file_stem(run + '/1', token)}.log" for token, run in enumerate(["other", run_id, run_id], 900)]
+    for file in files:
+        file.write_bytes(b"x" * 100)
+        os.utime(file, (LoopClock().wall_ms() / 1000,) * 2)
+    await asyncio.sleep(REMOVE_EVERY_S + 1)
+    assert [file.exists() for file in files[:2]] == [True, then == "no limit"]
+    for file in folder.iterdir():
+        file.unlink()
+    await asyncio.sleep(REMOVE_EVERY_S)
+    assert os.listdir(tmp_path / "output-limits") == []
     await stage.worker.stop()
 
 

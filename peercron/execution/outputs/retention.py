@@ -128,12 +128,12 @@ def _jobs(files: dict[str, _Files], keep: Collection[str]) -> dict[str, _Job]:
     outputs = [(name, _Output(segments)) for name, segments in found.items()]
     jobs: defaultdict[str, _Job] = defaultdict(_Job)
     for name, output in sorted(outputs, key=lambda each: each[1].ends):
-        job = jobs[_job_of(name)]
+        job = jobs[job_of(name)]
         (job.live if name in keep else job.ended).append(output)
     return jobs
 
 
-def _job_of(name: str) -> str:
+def job_of(name: str) -> str:
     """Return the job's uid from the name of an output file; see `process_attempts.file_stem`."""
     return name.partition("-")[2].partition("%2F")[0]
 
@@ -162,7 +162,7 @@ def _remove(folder: Path, removed: Collection[_Files]) -> int:
                 os.unlink(path)
         name = os.path.basename(files.paths[0])
         if name.endswith((".log", ".log.gz")) and (token := name.partition("-")[0]).isdecimal():
-            outputs.append((_job_of(name), Removal(files.written_ns // 1_000_000, int(token))))
+            outputs.append((job_of(name), Removal(files.written_ns // 1_000_000, int(token))))
     if outputs:
         record_removals(folder, outputs)
     return len(removed)

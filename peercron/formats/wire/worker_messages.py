@@ -27,6 +27,7 @@ from peercron.core.model.task_kinds import Task
 from peercron.core.queries.capacity import room_on
 from peercron.core.reconciler.assignments import Assignment, AttemptTerms, assignments, attempt_terms, is_stopping
 from peercron.core.reconciler.attempt_specs import AttemptSpec
+from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
 from peercron.formats.wire.codec import UnknownRow, encoder
 from peercron.formats.wire.strict_rows import strict_decoder
@@ -283,6 +284,9 @@ class Spec:
     mailfrom: str = ""
     #: True: the worker uploads the output when the attempt has ended. False: only if it has not succeeded.
     upload: bool = True
+    #: The job's `keep.output` and `keep.output_max`. 0: it has none.
+    keep_output_ms: int = since(6, default=0)
+    keep_output_bytes: int = since(6, default=0)
 
 
 @as_struct

@@ -157,7 +157,14 @@ class Updates:
             spec = replace(spec, params=tuple([pair for pair in spec.params if pair[0] not in inherited]))
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
         upload = not is_one_of_many(state.runs[run_id])
-        return Spec(replace(spec, env=env), rows.definition.mailto, rows.definition.mailfrom, upload)
+        return Spec(
+            replace(spec, env=env),
+            rows.definition.mailto,
+            rows.definition.mailfrom,
+            upload,
+            keep_output_ms=rows.definition.keep.output_ms,
+            keep_output_bytes=rows.definition.keep.output_bytes_max,
+        )
 
     def _fits(self, size: int) -> bool:
         return not self._bytes_in_flight or self._bytes_in_flight + size <= SPEC_BYTES_IN_FLIGHT_MAX

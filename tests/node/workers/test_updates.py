@@ -118,6 +118,12 @@ def test_only_a_worker_that_can_read_it_gets_the_limit_of_the_output(single, lev
     assert (message.spec.output_bytes_max, len(to_plain(AttemptSpec, message.spec))) == (sent, fields)
 
 
+def test_a_worker_learns_the_limits_of_a_jobs_outputs(single) -> None:
+    line = single.join("w")
+    single.assign(line, job_of(keep=Keep(output_ms=86_400_000, output_bytes_max=1 << 30)))
+    assert [(each.keep_output_ms, each.keep_output_bytes) for each in line.all(Spec)] == [(86_400_000, 1 << 30)]
+
+
 @pytest.mark.parametrize("level", [5, 6])
 def test_only_a_worker_that_can_read_it_learns_that_a_rate_waits_for_the_real_start(single, level) -> None:
     line = single.join("w", info=replace(hello_of("w").info, level=level))
