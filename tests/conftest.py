@@ -16,9 +16,12 @@ import pytest
 
 from peercron.client import application
 from tests.idle_time import idle_time, loop_of_test  # noqa: F401 - fixtures
+from tests.old_click import separate_the_streams
 from tests.open_resources import AFTER_TEST
 
 TESTS = Path(__file__).parent
+
+separate_the_streams()
 
 # Each run tries the same examples. A single example has no time limit, because the machine may be busy.
 hypothesis.settings.register_profile("repeatable", deadline=None, derandomize=True)

@@ -50,7 +50,7 @@ class GivenTime:
         return instant_text(self.period(zone).last)
 
 
-class Time(click.ParamType[GivenTime]):
+class Time(click.ParamType):  # type: ignore[type-arg]  # generic only since click 8.4
     """The type of each option for an instant. `is_future`: a duration or a time of day lies ahead."""
 
     name = "time"

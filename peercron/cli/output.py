@@ -266,7 +266,7 @@ def _print_colored_table(
         grid.add_column(title, no_wrap=True, min_width=width)
     for row in rows:
         grid.add_row(*(Text(text, style=style_of(text)) for text in row))
-    console = Console(highlight=False)
+    console = Console(highlight=False, no_color=bool(os.environ.get("NO_COLOR")))  # rich 13 also obeys an empty one
     # Print each row as one line even if the terminal is narrower. The terminal wraps it, and `grep` finds the whole
     # row.
     console.width = max(console.width, console.measure(grid, options=console.options.update(width=10_000)).maximum)

@@ -1,13 +1,14 @@
 """The gate has a pinned version of each package, and each dependency has a lowest version to test."""
 
 import re
+from itertools import pairwise
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tests.gate.lowest_versions import PROJECT, lowest, lowest_versions
-from tests.style.project_tools import ROOT
+from tests.style.project_tools import ROOT, run
 
 PINS = [line for line in (ROOT / ".ci/constraints.txt").read_text().splitlines() if not line.startswith("#")]
 
@@ -37,3 +38,20 @@ def test_the_lowest_version_is_the_lower_bound():
 def test_the_oldest_python_of_the_classifiers_is_the_required_one():
     versions = re.findall(r"Python :: (3\.\d+)", " ".join(PROJECT["classifiers"]))
     assert PROJECT["requires-python"] == f">={versions[0]}"
+
+
+def test_each_cap_has_its_reason():
+    lines = (ROOT / "pyproject.toml").read_text().partition("\nbench = [")[0].splitlines()
+    above_caps = {line: above for above, line in pairwise(lines) if re.match(r' +"[^"]*(<|==|~=)', line)}
+    assert above_caps
+    assert [line for line, above in above_caps.items() if "# Cap: " not in above] == []
+
+
+@pytest.mark.processes
+@pytest.mark.exhaustive
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("other", ["litellm[proxy]==1.108.22", "gTTS==2.5.4"])
+def test_pip_can_install_peercron_beside_packages_that_need_an_older_rich_or_click(other, monkeypatch):
+    monkeypatch.delenv("PIP_CONSTRAINT", raising=False)
+    result = run("pip", "install", "--dry-run", "--ignore-installed", "--quiet", ".[apscheduler,ics]", other)
+    assert result.returncode == 0, result.stderr

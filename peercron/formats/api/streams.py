@@ -56,7 +56,7 @@ class KeyChange(KeyValue):
 
     key: str
     revision: Number
-    deleted: NotRequired[Literal[True]]
+    deleted: NotRequired[Annotated[bool, Meta(extra_json_schema={"enum": [True]})]]  # a Literal needs msgspec 0.22
 
 
 class StreamPlace(TypedDict):

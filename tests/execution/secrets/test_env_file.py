@@ -28,6 +28,11 @@ def test_a_file_means_what_python_dotenv_says_however_it_was_saved(encoding, lin
     assert parse_env_file("f", data, {}) == dotenv_values(stream=io.StringIO(TEXT))
 
 
+def test_a_comment_is_no_value_and_a_value_may_end_in_a_backslash():
+    """The lowest allowed python-dotenv is the first that gets both right."""
+    assert parse_env_file("f", b'A= # unset\nB="x\\\\"\nC="y"', {}) == {"A": "", "B": "x\\", "C": "y"}
+
+
 def test_text_in_single_quotes_stays():
     assert parse_env_file("f", b"A='${B}'\nPATH=${PATH}:/opt", {"PATH": "/bin"}) == {"A": "${B}", "PATH": "/bin:/opt"}
 

@@ -1,12 +1,15 @@
 """The digests of a state depend on each row, and on nothing else."""
 
 from copy import deepcopy
+from dataclasses import fields
 
+import msgpack
 import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.triggers import EventTrigger, QueueTrigger
 from peercron.core.row_copies import replace
+from peercron.formats.wire import state_digests
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot, replicated_fields
 from peercron.formats.wire.state_digests import fill_digests
 from tests.formats.wire.random_rows import DEFINITION
@@ -29,6 +32,15 @@ def test_snapshots_order_and_empty_inner_tables_change_nothing(seed):
     state.results["nobody"] = {}
     turned = ClusterState(**{name: backwards(getattr(state, name)) for name, _ in replicated_fields()})
     assert digests_of(state) == digests_of(turned) == digests_of(read_snapshot(blocks(freeze(state))))
+
+
+def test_the_digests_do_not_depend_on_the_version_of_msgspec(monkeypatch):
+    """Members may have different versions. Each must write plain MessagePack, with the fields in their order."""
+    states = golden_state(), some_state(0, 300)
+    by_msgspec = list(map(digests_of, states))
+    packer = msgpack.Packer(default=lambda row: {field.name: getattr(row, field.name) for field in fields(row)})
+    monkeypatch.setattr(state_digests, "_pack", packer.pack)
+    assert list(map(digests_of, states)) == by_msgspec
 
 
 def test_a_change_of_any_table_or_number_changes_its_digest_alone():

@@ -157,7 +157,7 @@ def _with_exrules_as_dates(event: Event, last: date) -> Event:
         excluded += [at.replace(tzinfo=zone) if isinstance(start, datetime) else at.date() for at in times]
     copy = icalendar.Event(event)
     if excluded:
-        copy["EXDATE"] = [*_listed(event, "EXDATE"), icalendar.vDDDLists(excluded)]
+        copy["EXDATE"] = [*_listed(event, "EXDATE"), icalendar.prop.vDDDLists(excluded)]
     return copy
 
 

@@ -191,7 +191,8 @@ def _show_live(options: Options, source: OverviewSource, every_s: float) -> None
     from peercron.cli.monitoring.top.job_list import View, acting_namespaces
     from peercron.cli.monitoring.top.screen import draw_view
 
-    poller, console, view = _Poller(source, every_s), Console(highlight=False), View()
+    poller, view = _Poller(source, every_s), View()
+    console = Console(highlight=False, no_color=bool(os.environ.get("NO_COLOR")))  # rich 13 also obeys an empty one
     with _interrupts() as interrupted, _single_keys(), Live(console=console, screen=True, auto_refresh=False) as live:
         poller.start()
         try:
