@@ -63,7 +63,7 @@ class Story:
         holidays = request("putCalendar", {"days": ["2027-12-25"]}, name="holidays")
         plays.step("", lambda cluster: cluster.run(cluster.http("n1", holidays, ADMIN.headers)).status)
         for team in self._teams:
-            _admit(team)
+            admit(team)
 
     def prepare(self, case: str) -> None:
         self._plays.rest()
@@ -86,7 +86,7 @@ class Story:
         self._plays.compare_rows()
 
 
-def _admit(t: Team) -> None:
+def admit(t: Team) -> None:
     """Do what an administrator does for a new team. The proxy has a group for each scope."""
     t.command(CreateToken(t.group, digest_of(t.group), (Scope.WORKER,), 0, t.group))
     t.command(opening(t.worker, group=t.group, tags=((t.tag, "yes"),)))

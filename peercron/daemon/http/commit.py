@@ -28,6 +28,8 @@ from peercron.node.commit import TIMEOUT_S, log_change, propose, wait_applied
 IDEMPOTENCY_KEY_MAX = NAME_LENGTH_MAX - 8
 #: How many commands a request with an Idempotency-Key has proposed so far.
 COMMITS: web.RequestKey[int] = web.RequestKey("commits", int)
+#: Whether the last command of the request was carried out. Missing: the request has not proposed one.
+_IS_DONE: web.RequestKey[bool] = web.RequestKey("is_done", bool)
 
 
 async def record_change(request: web.Request, what: str, name: str) -> None:
@@ -56,9 +58,16 @@ async def commit(request: web.Request, command: Command) -> Done:
         if (earlier := await earlier_result(request)) is not None:  # it may have changed what the command would do now
             return earlier
         command = authorize_edit(request, state, command)
+    request[_IS_DONE] = False
     done = await propose(node, command, await once_of(request), caller_of(request))
+    request[_IS_DONE] = True
     await wait_applied(node, done)
     return done
+
+
+async def was_carried_out(request: web.Request) -> bool:
+    """Return whether this try of the request or an earlier one has carried out its command."""
+    return request[_IS_DONE] if _IS_DONE in request else await earlier_result(request) is not None
 
 
 async def was_committed_before(request: web.Request) -> bool:

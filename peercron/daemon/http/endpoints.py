@@ -9,13 +9,16 @@ from typing import Any, Generic, TypeVar
 
 from aiohttp import web
 
+from peercron.daemon.http.commit import was_carried_out
 from peercron.daemon.http.preconditions import refuse_revision
 from peercron.daemon.http.request_parameters import Route
 from peercron.daemon.http.request_parser import RequestParser
 from peercron.daemon.http.response import blocking_response, json_response
+from peercron.errors import PeercronError, Refused
 from peercron.formats.api.endpoint import Endpoint, In, Out, Reads
 
 Body_co = TypeVar("Body_co", covariant=True)
+_OF_CHANGED_OBJECT = ("not_found", "invalid")
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +74,15 @@ def serves_response(
         async def handle(request: web.Request) -> web.StreamResponse:
             if is_plain_deletion:
                 refuse_revision(request)
-            return await handler(request, await parser.parse(request))
+            given = await parser.parse(request)
+            try:
+                return await handler(request, given)
+            except PeercronError as error:
+                # A handler reads its object before or after its command. Another request may have come between.
+                if endpoint.method != "GET" and error.code in _OF_CHANGED_OBJECT and await was_carried_out(request):
+                    detail = f"the request was carried out, but the cluster has changed since: {error.message}"
+                    raise Refused(error.code, detail) from error
+                raise
 
         parameters = frozenset((*endpoint.reads.parameters, *parser.query_names))
         return Route(endpoint, handle, parameters)

@@ -495,6 +495,7 @@ CREATE: Final = Endpoint[NoQuery, JobView](
     Access.BODY,
     responses={201: _CREATED},
     body=Content(kinds={JSON: JobTable, TOML: TEXT}, example={"name": "nightly-report"} | _REPORT),
+    extra_errors=(404,),
 )
 GET: Final = Endpoint[NoQuery, JobView](
     "getJob",

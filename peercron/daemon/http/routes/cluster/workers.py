@@ -129,10 +129,13 @@ async def remove_worker(request: web.Request, _: NoQuery) -> api.WorkerRemoved:
 
     Its host can join again as a new worker, with a valid token and an empty data directory.
     """
-    worker = _require_worker(await fresh_state(request), request.match_info["name"])
-    await commit(request, RemoveWorker(worker.info.id))
-    running = len(node_of(request).state.live_attempts.get(worker.info.id, ()))
-    return {"removed": worker.info.name, "id": worker.info.id, "running": running}
+    state, word = await fresh_state(request), request.match_info["name"]
+    removed = [id_ for id_, name in state.removed_workers.items() if word in (id_, name)]
+    is_repeated = removed and await was_committed_before(request)
+    worker_id = removed[-1] if is_repeated else _require_worker(state, word).info.id
+    done = await commit(request, RemoveWorker(worker_id))
+    running = len(node_of(request).state.live_attempts.get(worker_id, ()))
+    return {"removed": str(done.value), "id": worker_id, "running": running}
 
 
 @serves(api.REMOVE_OFFLINE)

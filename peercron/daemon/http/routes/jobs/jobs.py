@@ -31,7 +31,7 @@ from peercron.core.schedule.moved_slots import origins_of
 from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.body_fields import json_body
-from peercron.daemon.http.commit import commit
+from peercron.daemon.http.commit import commit, earlier_result
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import CLOCK, node_of
@@ -206,6 +206,8 @@ async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     """Change some keys of a job with a JSON merge patch (RFC 7396). null removes a key."""
     patch = await json_body(request)
     job = find_job(await fresh_state(request), job_key(request))
+    if await earlier_result(request) is not None:  # the patch may no longer fit the job
+        return await _saved_job(request, job.key, new=False, status=200, located=False)
     revision = expected_revision(request)
     present = render_job(job.definition)
     if isinstance(patch, dict) and "declared_params" in patch:
@@ -276,7 +278,9 @@ async def _put_job(
     elif not uid:
         notes = notes_on_namesake(spec.definition, owners_of_deleted_jobs(state, now_ms, spec.key))
     spec = status_for_level(state, spec, spec.key, now_ms)
-    await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
+    done = await commit(request, PutJob(spec.definition, revision, spec.paused, spec.status, minds_owner))
+    if uid == f"{done.index:x}":  # an earlier try of this request has created the job
+        status = 201
     reply = await _saved_job(request, spec.key, new=not uid, status=status, located=status == 201)
     if notes:
         reply.body["notes"] = [*notes, *reply.body.get("notes", ())]

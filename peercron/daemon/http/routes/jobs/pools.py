@@ -7,7 +7,7 @@ from aiohttp import web
 from peercron.core.access import Rights, sees_pool
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.pools import DeletePool, SetPool
-from peercron.core.model.rates import format_rate, parse_rate
+from peercron.core.model.rates import NO_RATE, format_rate, parse_rate
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.capacity import pool_use
 from peercron.core.queries.namespaces import namespace_of_uid
@@ -62,8 +62,11 @@ async def put_pool(request: web.Request, body: api.PoolBody) -> api.Pool:
     command = SetPool(name, body.size or 0, expected_existence(request, "pool"), rate, keeps_size=body.size is None)
     if rate is not None:
         refuse_newer_keys(await fresh_state(request), command)
-    await commit(request, command)
-    return pool_view(node_of(request).state, name, rights_of(request))
+    done = await commit(request, command)
+    if name in (state := node_of(request).state).pools:
+        return pool_view(state, name, rights_of(request))
+    deleted: api.Pool = {"name": name, "size": int(done.value or 0), "used": 0, "waiting": []}
+    return deleted if rate is None or rate == NO_RATE else deleted | {"rate": format_rate(rate)}
 
 
 @serves(api.DELETE_POOL)

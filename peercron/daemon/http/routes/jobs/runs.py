@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import cast
 
 import msgspec
 from aiohttp import web
@@ -27,7 +26,7 @@ from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.queue_item_runs import queue_of_ended_run
 from peercron.daemon.http.auth import authenticate_attempt, catch_up_for_attempt
 from peercron.daemon.http.body_fields import read_fields
-from peercron.daemon.http.commit import commit
+from peercron.daemon.http.commit import commit, earlier_result
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
@@ -189,8 +188,10 @@ def started_run(state: ClusterState, run_id: str) -> api.StartedRun:
 
 
 def _changed_run(state: ClusterState, run_id: str) -> api.RunView:
-    """Return the run that a request has changed. It is null if a repeated request finds the run dropped."""
-    return cast("api.RunView", json_rows.find_run_view(state, run_id))
+    """Return the run that a request has changed. Raises RunNotFound if the cluster has dropped it since."""
+    if (view := json_rows.find_run_view(state, run_id)) is None:
+        raise RunNotFound(run_id)
+    return view
 
 
 async def _run_to_retry(node: NodePort, run_id: str) -> api.RunView:
@@ -238,6 +239,8 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
     outcome. In a flow, the steps after this run follow, unless `alone` is set. If another run has succeeded for the
     slot, the new run is skipped.
     """
+    if (earlier := await earlier_result(request)) is not None:  # the cluster may have dropped the retried run
+        return _changed_run(visible_node(request).state, str(earlier.value))
     state, run_id = node_of(request).state, request.match_info["id"]
     run = await _run_to_retry(node_of(request), run_id)
     job = state.jobs.get(state.job_uids.get(run["job"], ""))
