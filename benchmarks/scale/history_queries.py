@@ -148,10 +148,8 @@ async def measure(folder: Path, runs: int, jobs: int) -> list[str]:
     await cluster.end_runs(runs - first)
     rate = (runs - first) / (time.monotonic() - begun_s)
     counts = await cluster.history.ask(lambda file: count_outcomes(file, 0, 1 << 60))
-    found, size = sum(counts.values()), cluster.file.path.stat().st_size
-    print(
-        f"{found:,} ended runs of {jobs} jobs; {size / found:.0f} bytes each in the file; {rate:,.0f} applied a second"
-    )
+    found = sum(counts.values())
+    print(f"{found:,} ended runs of {jobs} jobs; {rate:,.0f} applied a second")
     wrong = [f"{found:,} runs are in the history, not {runs:,}"] if found != runs else []
     for name, query in queries(cluster).items():
         begun_s = time.monotonic()
@@ -166,7 +164,8 @@ async def measure(folder: Path, runs: int, jobs: int) -> list[str]:
         wrong.append(f"the memory has grown by {grown >> 20} MiB")
     if now > snapshot * (1 + GROWTH_SHARE_MAX):
         wrong.append("the snapshot has grown")
-    await cluster.history.close()
+    await cluster.history.close()  # only now does the file have what was in its write-ahead log
+    print(f"{cluster.file.path.stat().st_size / found:.0f} bytes for each run in the file")
     return wrong
 
 
@@ -175,6 +174,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--runs", type=int, default=1_000_000, help="number of ended runs (default: a million)")
     parser.add_argument("--jobs", type=int, default=500, help="number of jobs that have these runs (default: 500)")
     given = parser.parse_args(arguments)
+    if given.runs < (least := 2 * max(RECENT_RUNS_KEPT, given.jobs * LEDGER_KEPT_PER_JOB)):
+        parser.error(f"--runs must be at least {least}, so that the first half fills the state to its limits")
     with tempfile.TemporaryDirectory() as folder:
         wrong = asyncio.run(measure(Path(folder), given.runs, given.jobs))
     print("\n".join(wrong) or "all checks passed")

@@ -30,7 +30,7 @@ TROUBLES: Final = {
 LOADS: Final = {
     "http-put": "puts over HTTP",
     "client-put": "puts of the Python client",
-    "client-lock": "its lock and unlock",
+    "client-lock": "lock and unlock of the Python client",
 }
 #: The figures of `benchmarks.scale.workers` that the page has.
 WORKER_ROWS: Final = {
@@ -191,6 +191,7 @@ def _release(figures: Figures, *, before: str, this: str) -> Iterator[str]:
     yield (
         "Both releases run at the same time, and take turns in failures. Their bursts begin at the same instant and"
         " compete for the cores; the ratio is the median of these pairs. Below 1, this release needs less."
+        " A run with defaults waits for its [`lost_after`](guarantees.md#when-a-host-dies), in case its node returns."
     )
     rows = []
     for part in ("http", "burst", "failover", "death", "idle"):

@@ -20,7 +20,7 @@ import time
 from collections import Counter
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Any, Final
 
 from benchmarks.support.cluster import (
     BenchmarkFailed,
@@ -106,6 +106,9 @@ async def attempts_when_done(node: Node, jobs: int) -> dict[str, int]:
     while time.monotonic() < deadline:
         await asyncio.sleep(POLL_S)
         try:
+            # The metrics cost the node ten times as much as its status, which would count as work of the runs.
+            if any(member["running"] for member in (await _status(node)).get("members", ())):
+                continue
             text = await read_metrics(node)
         except (OSError, TimeoutError):
             continue
@@ -128,7 +131,7 @@ async def burst(
     counter, leader = CallCounter(), await wait_until_ready(cluster)
     server = await asyncio.start_server(counter.serve, "127.0.0.1", 0, backlog=4_096)
     try:
-        port, term = server.sockets[0].getsockname()[1], await _term(leader)
+        port, term = server.sockets[0].getsockname()[1], (await _status(leader))["term"]
         await create_jobs(leader, jobs, kind, port, datetime.fromtimestamp(due_s, UTC), prints=prints)
         if time.time() > due_s - AHEAD_S:
             raise BenchmarkFailed("creating the jobs took too long")
@@ -145,14 +148,14 @@ async def burst(
             later_cpu_ms=(cpu_seconds(roots) - before_s) / jobs * 1e3,
             lost=attempts.get("lost", 0),
             twice=sum(count > 1 for count in counter.calls.values()),
-            elections=await _term(leader) - term,
+            elections=(await _status(leader))["term"] - term,
         )
     finally:
         server.close()
 
 
-async def _term(node: Node) -> int:
-    return int((await call_api(node.http, "GET", "/v1/status?consistency=stale", timeout=30.0))[1]["term"])
+async def _status(node: Node) -> dict[str, Any]:
+    return dict((await call_api(node.http, "GET", "/v1/status?consistency=stale", timeout=30.0))[1])
 
 
 async def measure(jobs: int, kind: str) -> Burst:

@@ -58,7 +58,7 @@ async def rate(operation: Operation, workers: int, seconds: float) -> float:
 
     async def repeat(number: int) -> None:
         nonlocal finished
-        while time.perf_counter() < end_s:
+        while not finished or time.perf_counter() < end_s:  # a rate of 0 would have no ratio
             await operation(number)
             finished += 1
 

@@ -79,8 +79,8 @@ async def measure(rate: int, seconds: int, kind: str) -> str:
             roots = [node.process.pid for node in cluster.nodes if node.process]
             before, cpu_s, began_s = await lateness_counts(leader), cpu_seconds(roots), time.monotonic()
             await asyncio.sleep(seconds)
-            cpu_s, passed_s = cpu_seconds(roots) - cpu_s, time.monotonic() - began_s
             after = await lateness_counts(leader)
+            cpu_s, passed_s = cpu_seconds(roots) - cpu_s, time.monotonic() - began_s
             changes = (await cluster.status(leader))["term"] - term
         finally:
             await stop_nodes(cluster)
