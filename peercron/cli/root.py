@@ -151,6 +151,9 @@ class RootGroup(LazyGroup):
         name, command, rest = super().resolve_command(ctx, args)
         if command is not None and not ctx.resilient_parsing:
             check_repeated_options(ctx, command, args)
+            if command.no_args_is_help and not rest and not hasattr(command, "default_command"):
+                click.echo(click.Context(command, ctx, name).get_help(), err=True)
+                ctx.exit(USAGE)  # click 8.1 would report success
         return name, command, rest
 
     def _end_of_own_options(self, ctx: click.Context, args: Sequence[str]) -> int:

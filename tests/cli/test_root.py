@@ -312,3 +312,9 @@ def test_a_file_without_a_token_is_reported(tmp_path: Path) -> None:
 def test_a_flag_and_a_command_print_the_version(args: tuple[str, ...]) -> None:
     result = CliRunner().invoke(cli, args)
     assert (result.exit_code, result.stdout.split()[-1]) == (0, __version__)
+
+
+@pytest.mark.parametrize("group", ["job", "run", "pool"])
+def test_a_group_without_a_command_is_wrong_usage_and_shows_its_help(group: str) -> None:
+    result = CliRunner().invoke(cli, [group])
+    assert (result.exit_code, result.stdout, result.stderr) == (2, "", CliRunner().invoke(cli, [group, "-h"]).stdout)
