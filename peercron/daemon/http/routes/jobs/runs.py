@@ -239,8 +239,12 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
     outcome. In a flow, the steps after this run follow, unless `alone` is set. If another run has succeeded for the
     slot, the new run is skipped.
     """
-    if (earlier := await earlier_result(request)) is not None:  # the cluster may have dropped the retried run
-        return _changed_run(visible_node(request).state, str(earlier.value))
+    # For a repeated request, the cluster may have dropped the retried run.
+    done = await earlier_result(request) or await commit(request, await _retry_command(request, body))
+    return _changed_run(visible_node(request).state, str(done.value))
+
+
+async def _retry_command(request: web.Request, body: api.RunRetryBody) -> RunJob:
     state, run_id = node_of(request).state, request.match_info["id"]
     run = await _run_to_retry(node_of(request), run_id)
     job = state.jobs.get(state.job_uids.get(run["job"], ""))
@@ -252,8 +256,7 @@ async def retry_run(request: web.Request, body: api.RunRetryBody) -> api.RunView
         )
     if job is not None and run["finished_at"] and not (repair := retry_of(state, run_id)).is_forced:
         await prepare_retry(node_of(request), job, run["slot"], repair.origin)
-    done = await commit(request, RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed))
-    return _changed_run(visible_node(request).state, str(done.value))
+    return RunJob(run["job"], again=run_id, alone=body.alone, failed_only=body.failed)
 
 
 @serves(api.REPORT_DEFAULTS)
