@@ -27,6 +27,8 @@ def portable(schema: Schema) -> Schema:
                 inner[keyword] = [portable(each) for each in value]
             case "items" | "additionalProperties" | "contentSchema", dict():
                 inner[keyword] = portable(value)
+            case _:
+                pass
     return _with_exact_type(_with_choice_as_condition(_with_default_in_words(schema | inner)))
 
 
