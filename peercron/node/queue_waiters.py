@@ -205,7 +205,7 @@ async def receive_items(queues: WaitersByQueue, request: ReceiveRequest) -> int 
     waiters = queues.acquire(key)
     try:
         # If the client is retrying this request, an earlier try may have received items already. Return those.
-        while await request.was_committed_before():
+        while await request.was_committed_before() and not request.is_abandoned():
             waiters.reserve(command.most)
             if token := (await _receive(node, request, waiters)).token:
                 return token
@@ -236,7 +236,7 @@ async def _receive_at_timeout(node: NodePort, request: ReceiveRequest, waiters: 
     tries to receive the items too.
     """
     await node.read_barrier(TIMEOUT_S)
-    if not waiters.has_item():
+    if request.is_abandoned() or not waiters.has_item():
         return None
     waiters.reserve(request.command.most)
     received = await _receive(node, request, waiters)

@@ -335,6 +335,12 @@ async def test_a_waiting_receiver_gets_no_item_after_its_token_is_revoked(site: 
 
 
 @pytest.mark.usefixtures("idle_time")
+async def test_a_waiting_receiver_of_an_empty_queue_learns_that_its_token_is_revoked(site: Site) -> None:
+    waiting = await revoke_during(site, "/v1/queues/default/q:receive", wait="1s")
+    assert (await waiting).status == 401
+
+
+@pytest.mark.usefixtures("idle_time")
 @pytest.mark.parametrize("is_released", [True, False])
 async def test_a_waiter_gets_no_lock_after_its_token_is_revoked(site: Site, is_released: bool) -> None:
     path, state = "/v1/locks/default/l", site.node.state

@@ -279,6 +279,20 @@ async def test_items_for_a_client_that_disconnected_meanwhile_are_returned_and_c
     assert (row.token, row.attempts) == (0, 0)
 
 
+async def test_a_repeated_receive_ends_if_its_client_has_disconnected(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def ask() -> Any:
+        return (await site.ask("POST", f"{MAIL}:receive", {}, headers={"Idempotency-Key": "abc"})).json
+
+    await put(site)
+    first, asked = await ask(), iter([True] * 100)  # a loop without an end would freeze the node, and this test
+    with monkeypatch.context() as patch:
+        patch.setattr("peercron.daemon.http.disconnects.is_disconnected", lambda _: next(asked, False))
+        assert await ask() == {"token": None, "items": []}
+    assert (await ask())["token"] == first["token"]
+
+
 async def test_a_receiver_that_was_woken_for_nothing_keeps_waiting(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     (waiting,) = await start_receivers(site, 1)
     take = site.node.propose
