@@ -157,13 +157,15 @@ class Updates:
             spec = replace(spec, params=tuple([pair for pair in spec.params if pair[0] not in inherited]))
         env = {**spec.env, "PEERCRON_ADDR": ",".join(self.voters or (self._url,))}
         upload = not is_one_of_many(state.runs[run_id])
+        job = state.jobs.get(rows.run.job_uid)  # the run may be older than an edit, and the limits hit all outputs
+        keep = (rows.definition if job is None else job.definition).keep
         return Spec(
             replace(spec, env=env),
             rows.definition.mailto,
             rows.definition.mailfrom,
             upload,
-            keep_output_ms=rows.definition.keep.output_ms,
-            keep_output_bytes=rows.definition.keep.output_bytes_max,
+            keep_output_ms=keep.output_ms,
+            keep_output_bytes=keep.output_bytes_max,
         )
 
     def _fits(self, size: int) -> bool:

@@ -9,7 +9,7 @@ import pytest
 from peercron.core.command_result import Done
 from peercron.core.commands.pools import SetPool
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, CancelRun
-from peercron.core.model.policies import Guarantee, Keep
+from peercron.core.model.policies import Guarantee, Keep, Retry
 from peercron.core.model.rates import Rate
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
@@ -122,6 +122,15 @@ def test_a_worker_learns_the_limits_of_a_jobs_outputs(single) -> None:
     line = single.join("w")
     single.assign(line, job_of(keep=Keep(output_ms=86_400_000, output_bytes_max=1 << 30)))
     assert [(each.keep_output_ms, each.keep_output_bytes) for each in line.all(Spec)] == [(86_400_000, 1 << 30)]
+
+
+def test_the_retry_of_an_older_run_brings_the_limits_that_the_job_has_now(single) -> None:
+    line, job = single.join("w"), job_of(keep=Keep(output_ms=3_600_000), retry=Retry(1, base_ms=1_000))
+    key = single.assign(line, job)
+    single.put_job(replace(job, keep=Keep(output_ms=86_400_000)))
+    single.verdict(line, AttemptFinished(*key, AttemptState.FAILED, single.state.now_ms, 1))
+    single.until(lambda: len(line.all(Spec)) == 2)
+    assert line.all(Spec)[-1].keep_output_ms == 86_400_000
 
 
 @pytest.mark.parametrize("level", [5, 6])
