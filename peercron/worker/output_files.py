@@ -26,6 +26,7 @@ from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Output
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.retention_clock import RetentionClock
 from peercron.worker.output_limits import OutputLimits
+from peercron.worker.unsent_outputs import UnsentOutputs
 
 log = logging.getLogger(__name__)
 
@@ -85,23 +86,32 @@ def _trusted(path: Path, piece: Piece) -> Piece:
 
 
 async def keep_removing(
-    folder: Path, settings: WorkerSettings, executor: Executor, clock: Clock, limits: OutputLimits
+    folder: Path,
+    settings: WorkerSettings,
+    executor: Executor,
+    clock: Clock,
+    limits: OutputLimits,
+    unsent: UnsentOutputs,
 ) -> None:
-    """Apply the limits of the worker and of its jobs until the task is cancelled. Outputs of running attempts stay."""
+    """Apply the limits of the worker and of its jobs until the task is cancelled.
+
+    Outputs of running attempts stay. One whose mail is still due gives way only to --output-max.
+    """
     age = RetentionClock(folder.with_name("output-time"), clock.wall_ms(), clock.monotonic())
     while True:
         await asyncio.sleep(REMOVE_EVERY_S)
         if not os.path.isdir(folder):  # noqa: ASYNC240 - a worker without outputs needs no thread
             continue
         live = {f"{file_stem(*key)}.log" for key in executor.running}
+        needed = live | {f"{file_stem(*key)}.log" for key, each in unsent.all.items() if each.mailto}
         try:
             await limits.forget_unused(folder, live)
             now_ms = await asyncio.to_thread(age.now_ms, clock.wall_ms(), clock.monotonic())
-            await asyncio.to_thread(_remove_old, folder, settings, live, now_ms, limits)
+            await asyncio.to_thread(
+                remove_expired, folder, keep=needed, now_ms=now_ms, keep_ms=settings.keep_output_ms, limits_of=limits.of
+            )
+            await asyncio.to_thread(
+                prune, folder, keep=live, files_max=OUTPUT_FILES_MAX, bytes_max=settings.output_bytes_max
+            )
         except OSError as error:
             log.warning("outputs_not_removed", extra={"reason": str(error)})
-
-
-def _remove_old(folder: Path, settings: WorkerSettings, live: set[str], now_ms: int, limits: OutputLimits) -> None:
-    remove_expired(folder, keep=live, now_ms=now_ms, keep_ms=settings.keep_output_ms, limits_of=limits.of)
-    prune(folder, keep=live, files_max=OUTPUT_FILES_MAX, bytes_max=settings.output_bytes_max)

@@ -253,7 +253,9 @@ class Worker:
 
     async def _remove_old_outputs(self) -> None:
         folder = self._data_dir.path / "output"
-        await output_files.keep_removing(folder, self.settings, self.supervisor, self._clock, self._output_limits)
+        await output_files.keep_removing(
+            folder, self.settings, self.supervisor, self._clock, self._output_limits, self._deliveries.unsent
+        )
 
     def _watch_host(self, dependencies: WorkerDependencies) -> HostFaults:
         def disk() -> str:

@@ -237,6 +237,28 @@ async def test_the_limits_of_a_job_hold_as_its_last_attempt_had_them(tmp_path, l
     await stage.worker.stop()
 
 
+@in_manual_time
+async def test_the_limits_of_a_job_spare_an_output_until_it_is_mailed(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise ConnectionRefusedError("down")
+
+    monkeypatch.setattr(output_mail, "send_mail", refuse)
+    stage = await Keeping(tmp_path, {"mailto": "a@x", "keep_output_bytes": 150}).started()
+    (folder := tmp_path / "output").mkdir(exist_ok=True)
+    for run_id in ("job/1", "job/2"):
+        key = await stage.assign(run_id)
+        file = stage.processes.outputs[key] = folder / f"{file_stem(*key)}.log"
+        file.write_bytes(b"x" * 100)
+        os.utime(file, (LoopClock().wall_ms() / 1000,) * 2)
+        stage.processes.finish(key)
+    await asyncio.sleep(REMOVE_EVERY_S + 1)
+    assert len(os.listdir(folder)) == 2
+    monkeypatch.setattr(output_mail, "send_mail", lambda *_: Receipt("250"))
+    await asyncio.sleep(2 * REMOVE_EVERY_S)
+    assert os.listdir(folder) == [file.name]
+    await stage.worker.stop()
+
+
 @pytest.mark.parametrize("is_broken", [False, True])
 @in_manual_time
 async def test_a_jump_of_the_clock_removes_no_output(tmp_path, monkeypatch, is_broken):

@@ -19,7 +19,7 @@ from peercron.daemon.background.output_mailer import OutputMailer
 from peercron.daemon.background.output_replicator import CHECKSUM_S_MAX, RECENT_S, RETRY_S_MAX, OutputReplicator
 from peercron.daemon.background.relay import Relay
 from peercron.execution.outputs.checksums import text_to_mail
-from peercron.execution.outputs.copies import archive_path, check_copy, store_copy
+from peercron.execution.outputs.copies import NAME, archive_path, check_copy, store_copy
 from peercron.execution.outputs.holdings import Holdings
 from peercron.execution.outputs.search import attempt_of
 from peercron.formats.outputs.losses import Incomplete
@@ -84,6 +84,12 @@ class OutputSender:
         """Make the missing copies of the outputs of ended attempts. A copy that fails is tried again after a pause."""
         await self.replicator.replicate()
         await self._archive_and_mail()
+
+    def may_need_mail(self, name: str) -> bool:
+        """Return whether the mail of an own output is still due, or the output is too new to tell."""
+        if name not in (self._known or ()):
+            return NAME.fullmatch(name) is not None
+        return (unsent := self._unsent.get(name)) is not None and Copy.MAIL in unsent.copies
 
     async def hand_over(self) -> int:
         """Return how many ended outputs only this member has, among those that stay. Each call copies more of them."""

@@ -59,7 +59,9 @@ class BackgroundTasks:
         """Start the tasks. Each one pauses before its first action."""
         node, clock, certificates = self._node, self._clock, self._certificates
         node.keep_worker_outputs(WorkerOutputs(node, self.output_sender, self.output_copies).keep)
-        retention = output_retention.OutputRetention(node, clock, self.output_copies.folder)
+        retention = output_retention.OutputRetention(
+            node, clock, self.output_copies.folder, self.output_sender.may_need_mail
+        )
         alerts = alert_sender.AlertSender(node, clock, self.outbox, certificates)
         problems = problem_watcher.ProblemWatcher(node, clock, certificates)
         pings = dead_mans_switch.WatcherPings(node, clock, self._outside, certificates)

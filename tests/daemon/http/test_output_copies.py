@@ -65,6 +65,10 @@ def sender_of(site: Site) -> OutputSender:
     return OutputSender(site.node, site.clock, site.session, None)
 
 
+def retention_of(site: Site, sender: OutputSender) -> OutputRetention:
+    return OutputRetention(site.node, site.clock, site.app[OUTPUT_COPIES].folder, sender.may_need_mail)
+
+
 def copies(folder: Path) -> list[bytes]:
     return [gzip.decompress(path.read_bytes()) for path in folder.glob("data?/output-copies/*")]
 
@@ -313,10 +317,10 @@ async def test_outputs_and_their_copies_are_removed_after_the_time_that_their_jo
 ) -> None:
     owner, other = await two_sites(start_site, tmp_path)
     log = await ended_attempt(owner, OUTPUT, keep={"output": "2h"})
-    await sender_of(owner).send_new()
+    await (sender := sender_of(owner)).send_new()
     for copy in (tmp_path / "data2" / "output-copies").iterdir():
         os.utime(copy, (NOW_MS / 1_000, NOW_MS / 1_000))
-    sites = [(site, OutputRetention(site.node, site.clock, site.app[OUTPUT_COPIES].folder)) for site in (owner, other)]
+    sites = [(site, retention_of(site, sender)) for site in (owner, other)]
     for is_kept in (True, False):
         for site, retention in sites:
             site.clock.advance(90 * 60)
@@ -325,6 +329,25 @@ async def test_outputs_and_their_copies_are_removed_after_the_time_that_their_jo
             site.clock.step_wall(-jump_ms)
         assert ((await other.get(log)).body == OUTPUT) == is_kept
         assert len(copies(tmp_path)) == is_kept
+
+
+async def test_the_limits_of_a_job_spare_an_output_until_it_is_mailed(
+    start_site: StartSite, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> Receipt:
+        raise ConnectionRefusedError
+
+    owner, _ = await two_sites(start_site, tmp_path)
+    await ended_attempt(owner, OUTPUT, mailto="ops", keep={"output": "1h"})
+    retention = retention_of(owner, sender := sender_of(owner))
+    for send in (refuse, lambda *_: Receipt("250 ok")):
+        owner.clock.advance(2 * 3_600 if send is not refuse else 0)
+        await retention.remove_old()
+        assert os.listdir(tmp_path / "data1" / "output")
+        monkeypatch.setattr(output_mail, "send_mail", send)
+        await sender.send_new()
+    await retention.remove_old()
+    assert not os.listdir(tmp_path / "data1" / "output")
 
 
 async def test_outputs_that_age_by_the_wall_clock_are_found(start_site: StartSite, tmp_path: Path) -> None:
