@@ -27,13 +27,14 @@ from peercron.core.commands.snapshot_restore import StopAwaitingWorkers
 from peercron.core.feature_level import SINCE
 from peercron.core.limits import UNCLAIMED_JOB_KEPT_MS
 from peercron.core.model.members import Configuration
-from tests.core import builders
+from tests.core import builders, random_level_6
 from tests.core.cluster_at_limits import BusyCluster, lower_limits
 from tests.core.random_alerts import some_alert_command
 from tests.core.random_application_jobs import some_command_with_applications
 from tests.core.random_commands import some_command, some_command_with_files
 from tests.core.random_joins import some_command_with_joins
 from tests.core.random_long_runs import some_command_with_long_runs
+from tests.core.random_pools import some_pool_command
 from tests.core.random_revisions import some_command_with_revisions
 from tests.core.random_schedules import some_command_with_schedules
 from tests.core.random_workers import some_command_with_workers
@@ -81,8 +82,16 @@ GENERATORS_OF_5 = GENERATORS_OF_4 | {
     "files.txt": ((some_command_with_files,), range(3)),
     "recoveries.txt": ((*[some_command_with_workers] * 5, _recovery_or_end_of_its_wait), range(3)),
 }
+GENERATORS_OF_6 = GENERATORS_OF_5 | {
+    "backfills.txt": ((random_level_6.some_command_with_backfills,), range(2)),
+    "calls.txt": ((random_level_6.some_command_with_calls,), range(2)),
+    "parts.txt": ((random_level_6.some_command_with_parts,), range(2)),
+    "pools.txt": ((some_pool_command,), range(3)),
+    "rewinds.txt": ((*[some_command_with_schedules] * 9, random_level_6.some_rewind), range(3)),
+    "teams.txt": ((random_level_6.some_command_with_teams,), range(2)),
+}
 #: Feature level -> its generators.
-GENERATORS = {4: GENERATORS_OF_4, 5: GENERATORS_OF_5}
+GENERATORS = {4: GENERATORS_OF_4, 5: GENERATORS_OF_5, 6: GENERATORS_OF_6}
 #: The senders of these commands. A revision stores its author.
 SENDERS = ("", "root", "token ops", "token deploy")
 
