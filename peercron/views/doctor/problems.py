@@ -66,7 +66,8 @@ def _what(state: ClusterState, problem: ListedProblem, now_ms: int) -> str:
         )  # as in "timed out after 5 s"
     if problem.kind == ProblemKind.MISSED:
         slots = "1 slot was" if times == 1 else f"{times:,} slots were"
-        return f"{slots} missed, the first {ago} ago; the last one: {reason}"
+        has_earlier = problem.alert is not None and times > problem.alert.count  # a success came between
+        return f"{slots} missed" + f", the first {ago} ago" * (not has_earlier) + f"; the last one: {reason}"
     if problem.alert is None or not problem.is_of_job:
         return reason
     step = f"the flow failed in {short_name(problem.alert.step)}: " if problem.alert.step else ""

@@ -12,9 +12,10 @@ from peercron.core.model.policies import Misfire
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState
 from peercron.views.doctor.finding import Severity
+from peercron.views.doctor.problems import finding_of
 from peercron.views.problems.problem import ListedProblem
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, only_run, put
-from tests.views.listed_problems import findings, run_slots, troubles_of
+from tests.views.listed_problems import findings, listed, run_slots, troubles_of
 
 
 def alerted(kind: ProblemKind, subject: str = "default/job", **more):
@@ -63,6 +64,15 @@ def test_all_slots_that_were_missed_since_the_last_success_are_counted() -> None
     fired(state, NOW + 2 * SECOND, now_ms=NOW + 2 * HOUR)
     (finding,) = findings(state, NOW + 2 * HOUR)
     assert (finding.check, finding.what[:40]) == ("slots_missed", "2 slots were missed, the first 1h 0m ago")
+
+
+def test_the_age_of_an_alert_is_not_given_for_slots_that_were_missed_before_it() -> None:
+    state = cluster("a")
+    put(state, misfire=Misfire(window_ms=SECOND))
+    fired(state, NOW + SECOND, now_ms=NOW + HOUR)
+    (problem,) = listed(state, NOW + HOUR)
+    finding = finding_of(state, problem._replace(times=2), 0, NOW + HOUR)  # the history knows of an earlier slot
+    assert finding.what.startswith("2 slots were missed; the last one")
 
 
 @pytest.mark.parametrize("times", [GAP_SLOTS_MAX, GAP_SLOTS_MAX + 1])
