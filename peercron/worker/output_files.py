@@ -95,7 +95,7 @@ async def keep_removing(
 ) -> None:
     """Apply the limits of the worker and of its jobs until the task is cancelled.
 
-    Outputs of running attempts stay. One whose mail is still due gives way only to --output-max.
+    Outputs of running attempts stay. One whose mail or upload is still due gives way only to --output-max.
     """
     age = RetentionClock(folder.with_name("output-time"), clock.wall_ms(), clock.monotonic())
     while True:
@@ -103,7 +103,7 @@ async def keep_removing(
         if not os.path.isdir(folder):  # noqa: ASYNC240 - a worker without outputs needs no thread
             continue
         live = {f"{file_stem(*key)}.log" for key in executor.running}
-        needed = live | {f"{file_stem(*key)}.log" for key, each in unsent.all.items() if each.mailto}
+        needed = live | {f"{file_stem(*key)}.log" for key in unsent.all}
         try:
             await limits.forget_unused(folder, live)
             now_ms = await asyncio.to_thread(age.now_ms, clock.wall_ms(), clock.monotonic())

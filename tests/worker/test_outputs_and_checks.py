@@ -237,13 +237,15 @@ async def test_the_limits_of_a_job_hold_as_its_last_attempt_had_them(tmp_path, l
     await stage.worker.stop()
 
 
+@pytest.mark.parametrize("mailto", ["a@x", ""], ids=["mail", "upload"])
 @in_manual_time
-async def test_the_limits_of_a_job_spare_an_output_until_it_is_mailed(tmp_path, monkeypatch):
+async def test_the_limits_of_a_job_spare_an_output_until_it_is_sent(tmp_path, monkeypatch, mailto):
     def refuse(*_):
         raise ConnectionRefusedError("down")
 
     monkeypatch.setattr(output_mail, "send_mail", refuse)
-    stage = await Keeping(tmp_path, {"mailto": "a@x", "keep_output_bytes": 150}).started()
+    stage = await Keeping(tmp_path, {"mailto": mailto, "keep_output_bytes": 150}).started()
+    stage.is_storing = bool(mailto)
     (folder := tmp_path / "output").mkdir(exist_ok=True)
     for run_id in ("job/1", "job/2"):
         key = await stage.assign(run_id)
@@ -253,6 +255,7 @@ async def test_the_limits_of_a_job_spare_an_output_until_it_is_mailed(tmp_path, 
         stage.processes.finish(key)
     await asyncio.sleep(REMOVE_EVERY_S + 1)
     assert len(os.listdir(folder)) == 2
+    stage.is_storing = True
     monkeypatch.setattr(output_mail, "send_mail", lambda *_: Receipt("250"))
     await asyncio.sleep(2 * REMOVE_EVERY_S)
     assert os.listdir(folder) == [file.name]

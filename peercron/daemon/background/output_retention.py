@@ -24,8 +24,8 @@ REMOVE_EVERY_S: Final = 600.0
 class OutputRetention:
     """Removes outputs that are over a limit: the node's own outputs, and the copies that it keeps for other nodes."""
 
-    def __init__(self, node: NodePort, clock: Clock, copies: Path, may_need_mail: Callable[[str], bool]) -> None:
-        self._node, self._clock, self._may_need_mail = node, clock, may_need_mail
+    def __init__(self, node: NodePort, clock: Clock, copies: Path, may_be_unsent: Callable[[str], bool]) -> None:
+        self._node, self._clock, self._may_be_unsent = node, clock, may_be_unsent
         self._folders = (node.settings.data_dir / "output", copies)
         self._age = RetentionClock(node.settings.data_dir / "output-time", clock.wall_ms(), clock.monotonic())
 
@@ -38,7 +38,7 @@ class OutputRetention:
         settings = self._node.settings
         names = os.listdir(folder)
         live = set(filter(self._is_live, names))
-        needed = live.union(filter(self._may_need_mail, names))
+        needed = live.union(filter(self._may_be_unsent, names))
         now_ms, keep_ms = self._age.now_ms(self._clock.wall_ms(), self._clock.monotonic()), settings.keep_output_ms
         remove_expired(folder, keep=needed, now_ms=now_ms, keep_ms=keep_ms, limits_of=self._limits_of)
         prune(folder, keep=live, files_max=OUTPUT_FILES_MAX, bytes_max=settings.output_bytes_max)

@@ -85,11 +85,11 @@ class OutputSender:
         await self.replicator.replicate()
         await self._archive_and_mail()
 
-    def may_need_mail(self, name: str) -> bool:
-        """Return whether the mail of an own output is still due, or the output is too new to tell."""
+    def may_be_unsent(self, name: str) -> bool:
+        """Return whether an own output still waits for its mail or the archive, or is too new to tell."""
         if name not in (self._known or ()):
             return NAME.fullmatch(name) is not None
-        return (unsent := self._unsent.get(name)) is not None and Copy.MAIL in unsent.copies
+        return name in self._unsent
 
     async def hand_over(self) -> int:
         """Return how many ended outputs only this member has, among those that stay. Each call copies more of them."""

@@ -60,7 +60,7 @@ class BackgroundTasks:
         node, clock, certificates = self._node, self._clock, self._certificates
         node.keep_worker_outputs(WorkerOutputs(node, self.output_sender, self.output_copies).keep)
         retention = output_retention.OutputRetention(
-            node, clock, self.output_copies.folder, self.output_sender.may_need_mail
+            node, clock, self.output_copies.folder, self.output_sender.may_be_unsent
         )
         alerts = alert_sender.AlertSender(node, clock, self.outbox, certificates)
         problems = problem_watcher.ProblemWatcher(node, clock, certificates)

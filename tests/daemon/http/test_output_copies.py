@@ -66,7 +66,7 @@ def sender_of(site: Site) -> OutputSender:
 
 
 def retention_of(site: Site, sender: OutputSender) -> OutputRetention:
-    return OutputRetention(site.node, site.clock, site.app[OUTPUT_COPIES].folder, sender.may_need_mail)
+    return OutputRetention(site.node, site.clock, site.app[OUTPUT_COPIES].folder, sender.may_be_unsent)
 
 
 def copies(folder: Path) -> list[bytes]:
@@ -347,6 +347,21 @@ async def test_the_limits_of_a_job_spare_an_output_until_it_is_mailed(
         monkeypatch.setattr(output_mail, "send_mail", send)
         await sender.send_new()
     await retention.remove_old()
+    assert not os.listdir(tmp_path / "data1" / "output")
+
+
+async def test_the_limits_of_a_job_spare_an_output_until_it_is_archived(start_site: StartSite, tmp_path: Path) -> None:
+    (archive := tmp_path / "archive").touch()  # a file is in the way
+    owner = await start_site("n1", data_dir=str(tmp_path / "data1"), archive=str(archive))
+    await ended_attempt(owner, OUTPUT, keep={"output": "1h"})
+    retention = retention_of(owner, sender := sender_of(owner))
+    await sender.send_new()
+    owner.clock.advance(2 * 3_600)
+    await retention.remove_old()
+    archive.unlink()
+    await sender.send_new()
+    await retention.remove_old()
+    assert [gzip.decompress(path.read_bytes()) for path in archive.rglob("*.gz")] == [OUTPUT]
     assert not os.listdir(tmp_path / "data1" / "output")
 
 
