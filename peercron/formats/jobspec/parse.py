@@ -283,7 +283,11 @@ def _stored_values(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
 
 def _read_defaults(defaults: object, problems: _Problems) -> dict[str, object]:
     """Return the table [defaults], or an empty one if it has problems."""
-    found = unknown_keys(defaults, "defaults", DEFAULT_KEYS)
+    of_one_job = {f"defaults.{key}" for key in JOB_KEYS if key not in DEFAULT_KEYS}
+    found = [
+        Problem(problem.path, "cannot be a default; set it in each job") if problem.path in of_one_job else problem
+        for problem in unknown_keys(defaults, "defaults", DEFAULT_KEYS)
+    ]
     if not found and isinstance(defaults, dict):
         # Check the values here, once. Otherwise each job would report the same problem.
         job = {"name": "x", "schedule": "0 0 * * *", "shell": "x"} | _mode_that_allows(defaults) | defaults

@@ -322,8 +322,12 @@ def test_other_spellings_do_not_change_which_defaults_apply(defaults: dict[str, 
     assert spec.definition.slice_ms == (10_000 if "mode" in job else 0)
 
 
-def test_defaults_cannot_contain_a_name() -> None:
-    assert "defaults.name" in document_problems({"defaults": {"name": "x"}})
+@pytest.mark.parametrize("key", ["name", "schedule", "command", "after", "queue"])
+def test_a_key_of_a_single_job_is_no_default_but_is_not_called_unknown(key: str) -> None:
+    assert document_problems({"defaults": {key: "x", "timeuot": "1s"}}) == {
+        f"defaults.{key}": "cannot be a default; set it in each job",
+        "defaults.timeuot": "unknown key; did you mean timeout?",
+    }
 
 
 def test_a_job_in_mode_slice_is_read() -> None:
