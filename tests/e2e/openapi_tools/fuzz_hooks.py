@@ -137,7 +137,7 @@ def before_call(context, case, kwargs):
 
 def send(adapter, request, _send=requests.adapters.HTTPAdapter.send, **options):
     """Send a request, and hang up if it rightly goes on for long."""
-    waits = any(word in f"{request.url} {request.body}" for word in ("wait=", '"wait"', "follow=", "watch="))
+    waits = any(word in f"{request.url} {request.body}" for word in ("wait=", '"wait"', "index=", "follow=", "watch="))
     if not waits and "/v1/events" not in request.url:
         return _send(adapter, request, **options)
     try:
