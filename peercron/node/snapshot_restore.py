@@ -9,23 +9,26 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import AsyncIterable
+from collections.abc import AsyncIterable, Iterator
+from itertools import islice
 from typing import Final
 
 from peercron.core import rules
 from peercron.core.apply.audit import change_of
+from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
-from peercron.core.queries.disconnected_attempts import attempts_before_restore
+from peercron.core.queries.disconnected_attempts import attempts_before_restore, inherited_tokens
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
+from peercron.formats.wire.snapshot import SnapshotChecker
 from peercron.formats.wire.snapshot_file import DIGEST_BYTES, Header, SnapshotFileReader
 from peercron.formats.wire.snapshot_parts_reader import snapshot_check
 from peercron.node.commit import TIMEOUT_S, log_change
 from peercron.node.port import NodePort
 from peercron.units import counted
-from peercron.views.disconnected_attempts import member_notes
+from peercron.views.disconnected_attempts import confirm_down_advice, member_disconnection
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +40,8 @@ RETRY_S: Final = 30.0
 RETRY_PAUSE_S: Final = 0.1
 #: How long a forced restore waits for live attempts to end.
 END_RUNS_S: Final = 60.0
+#: Its refusal names at most this many unreachable nodes.
+NODES_NAMED_MAX: Final = 10
 
 
 @as_struct
@@ -51,6 +56,10 @@ class SnapshotUpload:
     level: int
     #: Digest of each of its access tokens -> name.
     tokens: dict[bytes, str]
+    #: The run id and the fencing token of each of its live attempts.
+    attempts: frozenset[tuple[str, int]]
+    #: See `SnapshotChecker.jobs`.
+    jobs: frozenset[tuple[str, int]]
 
     @property
     def restore_id(self) -> str:
@@ -64,7 +73,8 @@ async def receive_snapshot(pieces: AsyncIterable[bytes]) -> SnapshotUpload:
         SnapshotDamaged: the file is damaged, or is not a snapshot.
         SnapshotTooNew: a newer release has written the file.
     """
-    reader, content, flaw = SnapshotFileReader(), snapshot_check(), None
+    checker = SnapshotChecker()
+    reader, content, flaw = SnapshotFileReader(), snapshot_check(checker), None
     parts: list[bytes] = []
     digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
     async for piece in pieces:
@@ -84,7 +94,8 @@ async def receive_snapshot(pieces: AsyncIterable[bytes]) -> SnapshotUpload:
     header = reader.finish()  # check the checksum first, because errors in the content of a damaged file mean nothing
     state = content.finish()
     tokens = {token_digest: token.name for token_digest, token in state.tokens.items()}
-    return SnapshotUpload(header, tuple(parts), digest.digest(), state.level, tokens)
+    attempts = frozenset(each for held in state.live_attempts.values() for each in held.items())
+    return SnapshotUpload(header, tuple(parts), digest.digest(), state.level, tokens, attempts, frozenset(checker.jobs))
 
 
 async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: bool, by: str = "") -> Done:
@@ -106,7 +117,7 @@ async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: boo
             await _propose_with_retries(node, StageSnapshot(restore_id, number, part))
         await node.outlast_member_leases()  # the cluster of the snapshot may have ended just now
         if force:
-            await _end_runs(node, restore_id)
+            await _end_runs(node, upload)
         done = await _adopt(node, AdoptSnapshot(restore_id, len(parts), upload.digest, force), by)
     except Refused:
         await _abandon(node, restore_id)
@@ -115,24 +126,45 @@ async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: boo
     return done
 
 
-async def _end_runs(node: NodePort, restore_id: str) -> None:
+async def _end_runs(node: NodePort, upload: SnapshotUpload) -> None:
     """End all live attempts, and wait until they have ended.
 
     The snapshot may contain a run that is live now. Unless its attempt ends first, the work would be done twice.
     """
+    restore_id = upload.restore_id
     if node.state.level in rules.RESTORE_ENDS_IN_BATCHES:
         for _ in range(len(node.state.runs) // RUNS_ENDED_AT_ONCE):
             await _propose_with_retries(node, EndRuns(restore_id, RUNS_ENDED_AT_ONCE))
     await _propose_with_retries(node, EndRuns(restore_id))
     try:
         async with asyncio.timeout(END_RUNS_S):
-            while attempts_before_restore(node.state):
+            while _attempts_left(node.state, upload):
                 await node.wait_changed(node.state.index, END_RUNS_S)
     except TimeoutError:
-        left = attempts_before_restore(node.state)
-        advice = "; ".join(member_notes(node.state)) or "see `peercron doctor`, and try again when they have ended"
+        left = _attempts_left(node.state, upload)
+        notes = islice(_notes_on_unreachable(node.state), NODES_NAMED_MAX)
+        advice = "; ".join(notes) or "see `peercron doctor`, and try again when they have ended"
         detail = f"still running after {END_RUNS_S:g} s: {counted(left, 'attempt')}; {advice}"
         raise Refused("not_ready", detail) from None
+
+
+def _attempts_left(state: ClusterState, upload: SnapshotUpload) -> int:
+    """Return how many attempts must still end. One from an earlier restore must too, if this one would forget it.
+
+    A snapshot without any of the present jobs cannot repeat their runs. So a wrong file is corrected at once.
+    """
+    left = attempts_before_restore(state)
+    inherited = inherited_tokens(state)
+    if inherited and any((job.uid, job.created_ms) in upload.jobs for job in state.jobs.values()):
+        live = {each for held in state.live_attempts.values() for each in held.items()}
+        left += sum(token in inherited for _, token in live - upload.attempts)
+    return left
+
+
+def _notes_on_unreachable(state: ClusterState) -> Iterator[str]:
+    for node_id in state.live_attempts:
+        if what := member_disconnection(state, node_id):
+            yield f"{what}; {confirm_down_advice(state, node_id)}"
 
 
 async def _adopt(node: NodePort, command: AdoptSnapshot, by: str) -> Done:

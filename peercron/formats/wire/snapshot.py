@@ -164,11 +164,18 @@ class SnapshotReader:
 
 
 class SnapshotChecker(SnapshotReader):
-    """Reads a snapshot to find out whether it is readable. Keeps only its feature level and its tokens."""
+    """Reads a snapshot to find out whether it is readable. Keeps only its feature level, tokens and live attempts."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        #: The uid and the time of creation of each job. Other clusters use the same uids.
+        self.jobs: set[tuple[str, int]] = set()
 
     def _take(self, name: str, *rest: Any) -> None:
         super()._take(name, *rest)
-        self._state = ClusterState(level=self._state.level, tokens=self._state.tokens)
+        read = self._state
+        self.jobs.update((job.uid, job.created_ms) for job in read.jobs.values())
+        self._state = ClusterState(level=read.level, tokens=read.tokens, live_attempts=read.live_attempts)
 
 
 def _check_format(first: tuple[Any, ...] | None) -> None:

@@ -65,9 +65,9 @@ class PartsReader:
         return None
 
 
-def snapshot_check() -> PartsReader:
-    """Return a reader that only checks whether a snapshot is readable. It discards all data but the feature level."""
-    return PartsReader(SnapshotChecker())
+def snapshot_check(checker: SnapshotChecker | None = None) -> PartsReader:
+    """Return a reader that only checks whether a snapshot is readable. It discards nearly all data."""
+    return PartsReader(checker or SnapshotChecker())
 
 
 class Staging:

@@ -190,8 +190,8 @@ def test_a_snapshot_that_is_too_new_raises_only_when_it_is_taken() -> None:
         reader.take(state)
 
 
-def test_a_snapshot_check_keeps_only_the_feature_level() -> None:
+def test_a_snapshot_check_keeps_only_the_feature_level_and_the_live_attempts() -> None:
     checker = snapshot_check()
     for part in parts_of(large_state()):
         checker.feed(part)
-    assert checker.finish() == ClusterState(level=LEVEL)
+    assert checker.finish() == ClusterState(level=LEVEL, live_attempts=large_state().live_attempts)

@@ -7,6 +7,7 @@ import copy
 import logging
 import random
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 from unittest.mock import ANY
 
 import aiohttp
@@ -17,6 +18,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.members import ConfirmDown
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.snapshot_restore import AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
 from peercron.core.model.idempotency import Once
@@ -28,6 +30,8 @@ from peercron.errors import NoLeader, OutcomeUnknown, PeercronError, Refused
 from peercron.formats.wire.snapshot import read_snapshot
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader, SnapshotFileWriter, decompress_chunk
 from peercron.node import snapshot_restore
+from tests.core.apply.test_snapshot_restore import running
+from tests.core.apply.workers.test_sessions_of_workers import long_run
 from tests.core.state_digest import digest
 from tests.daemon.http.conftest import NOW_MS, Site
 from tests.formats.wire.test_snapshot import some_state
@@ -352,3 +356,30 @@ async def test_a_restore_does_not_replace_jobs_that_were_created_meanwhile(site:
     assert (answer.status, answer.json["code"]) == (409, "conflict")
     assert [job.key for job in site.node.state.jobs.values()] == ["default/j"]
     assert site.node.state.stage is None
+
+
+@pytest.mark.parametrize("host", ["member", "worker"])
+async def test_a_further_restore_waits_for_the_old_attempts_that_its_snapshot_lacks(
+    site: Site, monkeypatch: pytest.MonkeyPatch, host: str
+) -> None:
+    monkeypatch.setattr(snapshot_restore, "END_RUNS_S", 0.01)
+    old = running() if host == "member" else long_run("p")[0]
+    earlier = file_of(ClusterState(jobs=old.jobs, job_uids=old.job_uids, cursors=old.cursors), HEADER)
+    old.tokens = {}
+    for _ in range(2):  # a snapshot that has the attempt need not wait
+        old.index += 1
+        assert (await site.ask("PUT", "/v1/snapshot?force=1", file_of(old, HEADER))).status == 200
+    answer = await site.ask("PUT", "/v1/snapshot?force=1", earlier)
+    assert (answer.status, "confirm-down" in answer.text) == (409, True)
+    await site.node.do(ConfirmDown(*old.live_attempts))
+    assert (await site.ask("PUT", "/v1/snapshot?force=1", earlier)).status == 200
+
+
+async def test_the_snapshot_of_an_unrelated_cluster_replaces_a_restored_one_at_once(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshot_restore, "END_RUNS_S", 0.01)
+    old = running()
+    jobs = {uid: replace(job, created_ms=1) for uid, job in old.jobs.items()}
+    for state in (old, ClusterState(jobs=jobs, job_uids=old.job_uids, cursors=old.cursors)):
+        assert (await site.ask("PUT", "/v1/snapshot?force=1", file_of(state, HEADER))).status == 200
