@@ -242,3 +242,7 @@ SLICES_FOLLOW_WHERE: Final = from_level(6)
 STATE_COMPARISONS: Final = from_level(6)
 #: The leader reports calls that no job takes, and calls that keep losing their process.
 STUCK_CALLS: Final = from_level(6)
+#: An attempt of an old cluster is awaited with the `lost_after` that a restart of its node may have given it.
+UNKNOWN_RESTARTS: Final = from_level(6)
+#: The stored reason of a run names no lock holder of another namespace.
+UNNAMED_HOLDERS: Final = from_level(6)

@@ -51,9 +51,8 @@ def read(path: Path) -> ClusterState:
 
 
 def add_work(cluster: Cluster, folder: Path) -> None:
-    cluster.add_job(
-        {"name": "beat", "every": "500ms", "command": recorder_command(folder, 0.05), "misfire": {"policy": "skip"}}
-    )
+    beat = {"name": "beat", "every": "500ms", "command": recorder_command(folder, 0.05), "misfire": {"policy": "skip"}}
+    cluster.add_job(beat | {"lost_after": "0s"})  # or a run in the snapshot would hold up the job for over a minute
     cluster.add_job({"name": "nightly", "schedule": "17 3 1 1 *", "timezone": "Europe/Berlin", "shell": "true"})
     cluster.add_job({"name": "waits", "every": "1s", "shell": "true", "paused": True})
     # With the default `lost_after`, so young a run would be lost seconds after the restore, before a slow test sees it.

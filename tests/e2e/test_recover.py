@@ -9,7 +9,8 @@ from pathlib import Path
 
 from tests.e2e.processes import Cluster, Node, running, wait_for
 
-BEAT = {"name": "beat", "every": "500ms", "shell": "echo $PEERCRON_FENCING_TOKEN"}
+#: With the default `lost_after`, a run that is live at the loss would hold up the job for over a minute.
+BEAT = {"name": "beat", "every": "500ms", "shell": "echo $PEERCRON_FENCING_TOKEN", "lost_after": "0s"}
 GENERATION = 1 << 40
 
 

@@ -118,8 +118,9 @@ def lose_or_disconnect(state: ClusterState, ended: Member, reason: str, *, succe
 
 def possible_lost_after_ms(state: ClusterState, run: Run) -> int:
     """Return the `lost_after` that the run's live attempt may have got by now, in writes that this cluster lacks."""
-    attempt = run.attempts[-1]
-    return max(attempt.lost_after_ms, lost_after_range(state, run).wanted_ms(state.now_ms - attempt.assigned_ms))
+    attempt, restarts = run.attempts[-1], state.level in rules.UNKNOWN_RESTARTS
+    wanted_ms = lost_after_range(state, run).wanted_ms(state.now_ms - attempt.assigned_ms, restarts=restarts)
+    return max(attempt.lost_after_ms, wanted_ms)
 
 
 def _is_worth_a_wait(state: ClusterState, run: Run) -> bool:

@@ -117,9 +117,9 @@ def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
     held = [grant.claim for grant in state.lock_grants[key].values() if not grant.free_ms]
     if not held:
         return coded("lock_delayed", key)
-    # The run stores this reason, and its team reads it in many places.
+    # The run stores this reason, and its team reads it in many places. The team may get its token only later.
     namespace = job.definition.namespace
-    is_foreign = namespace in state.namespaces and namespace_of_claim(state, key, held[-1]) != namespace
+    is_foreign = state.level in rules.UNNAMED_HOLDERS and namespace_of_claim(state, key, held[-1]) != namespace
     return coded("lock_held", key, FOREIGN_HOLDER if is_foreign else held[-1].owner)
 
 
@@ -173,5 +173,10 @@ def blocks_free_lock(state: ClusterState, job: Job, run: Run) -> bool:
 def holder_in_refusal(state: ClusterState, key: str, claim: Claim) -> str:
     """Return the name of a lock's holder for a client. The lock of a team names no run of another namespace."""
     namespace = key.partition("/")[0]
-    is_foreign = namespace in state.namespaces and namespace_of_claim(state, key, claim) != namespace
-    return FOREIGN_HOLDER if is_foreign else claim.owner
+    is_foreign = namespace_of_claim(state, key, claim) != namespace
+    return FOREIGN_HOLDER if is_foreign and _has_team(state, namespace) else claim.owner
+
+
+def _has_team(state: ClusterState, namespace: str) -> bool:
+    confined = (name for token in state.tokens.values() for _, name in token.confined)
+    return namespace in state.namespaces or namespace in confined

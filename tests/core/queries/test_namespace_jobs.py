@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import pytest
+
 from peercron.core.commands.jobs import DeleteJob, MoveJob
+from peercron.core.commands.tokens import CreateToken
+from peercron.core.model.tokens import Scope
+from peercron.core.queries.locks import claim_of, holder_in_refusal
 from peercron.core.queries.namespace_jobs import uids_in
 from peercron.core.queries.runs import places_of_job
 from peercron.core.reasons import words
-from tests.core.builders import done
+from tests.core.builders import cluster, done
 from tests.core.two_teams import define, end, start, two_teams
+from tests.core.worker_builders import digest_of
 
 
 def test_the_index_follows_new_moved_and_deleted_jobs_without_being_built_again():
@@ -38,3 +44,20 @@ def test_the_stored_reason_of_a_run_names_only_a_holder_of_its_team():
     waiting = [start(state, f"shop/{name}", lock=f"shop/{name}") for name in ("one", "two")]
     holders = [words(state.runs[each].reason).partition("held by ")[2] for each in waiting]
     assert holders == ["another namespace", f"run {own}"]
+
+
+@pytest.mark.parametrize("level", [5, 6])
+def test_no_foreign_holder_is_stored_even_without_a_team(level):
+    state = cluster("a")
+    state.level = level
+    holder, waiting = (start(state, key, lock="shop/l", workers=()) for key in ("bank/a", "shop/a"))
+    assert (holder in state.runs[waiting].reason) == (level == 5)
+
+
+def test_a_refusal_names_no_foreign_holder_once_a_token_is_confined_to_the_lock():
+    state = cluster("a")
+    claim = claim_of(state.runs[start(state, "bank/a", lock="shop/l", workers=())])
+    done(state, CreateToken("admin", digest_of("admin"), (Scope.ADMIN,)))
+    assert holder_in_refusal(state, "shop/l", claim) == claim.owner
+    done(state, CreateToken("shop", digest_of("shop"), (), confined=((Scope.DATA, "shop"),)))
+    assert holder_in_refusal(state, "shop/l", claim) == "another namespace"

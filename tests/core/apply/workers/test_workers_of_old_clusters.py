@@ -65,7 +65,7 @@ def test_an_old_worker_whose_name_is_taken_stays_under_another_name_for_its_atte
     assert (new.workers["p.1"].info.name, new.workers["p.1"].removed, violations(new)) == ("p-removed-1", True, [])
 
 
-def test_the_attempts_that_a_restore_has_brought_do_not_hold_up_the_next_one():
+def test_an_old_member_is_forgotten_with_the_attempts_that_the_next_restore_replaces():
     new = cluster("z")
     configure(new, Configuration((Seat("id-z", "z", "z:7400"),)))
     restored(running(), new)
@@ -94,3 +94,17 @@ def test_only_the_leader_of_this_generation_ends_the_wait_for_the_workers():
     for generation, is_done in ((new.generation - 1, False), (new.generation, True), (new.generation, False)):
         assert isinstance(apply(new, StopAwaitingWorkers(generation), new.now_ms), Done) == is_done
     assert not new.awaited_grace_ms
+
+
+@pytest.mark.parametrize(("level", "lost_after_ms"), [(5, 10_000), (6, 60_000)])
+@pytest.mark.parametrize("how", ["recover", "restore"])
+def test_a_known_attempt_is_awaited_as_if_its_node_was_restarting(how, level, lost_after_ms):
+    (old, run), new = long_run("p"), cluster("z")
+    old.runs[run.id] = replace(run, attempts=(replace(attempt_of(run), lost_after_ms=10_000),))
+    old.level = new.level = level
+    old.members["id-a"] = replace(old.members["id-a"], info=info("a", level=level))
+    if how == "recover":
+        done(new := recovered(old), expiry(old, "p.1"))
+    else:
+        restored(old, new)
+    assert attempt_of(new.runs[run.id]).lost_after_ms == lost_after_ms

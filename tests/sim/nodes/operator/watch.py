@@ -16,11 +16,9 @@ LOOK_EVERY_S = 2.0
 #: A node must not call the cluster healthy for this long in total between two planned slots.
 HEALTHY_WITHOUT_SLOT_S = 60.0
 #: The limits under which an attempt may be alive beside a later one.
-CONFIRMED_DOWN, UNKNOWN_AND_AWAY, UNKNOWN_RESTART = "confirmed_down", "unknown_and_away", "unknown_restart"
+CONFIRMED_DOWN, UNKNOWN_AND_AWAY = "confirmed_down", "unknown_and_away"
 #: A new cluster waits this many leases for a missing worker.
 AWAITED_LEASES = 3
-#: The `lost_after` to which a restart raises the attempts of its node.
-RESTART_MS = 60_000
 
 
 class OperatorWatch:
@@ -32,8 +30,8 @@ class OperatorWatch:
         self._alive: list[AttemptRecord] = []
         #: Token -> the index of the entry that has granted the attempt.
         self._granted: dict[int, int] = {}
-        #: Token -> the `lost_after` of the attempt in the log, and the index of the entry that has raised it last.
-        self._extended: dict[int, tuple[int, int]] = {}
+        #: The tokens of the attempts that have a `lost_after` in the log.
+        self._extended: set[int] = set()
         #: Token -> the limit of the promise under which this attempt may be alive beside later ones.
         self._limits: dict[int, str] = {}
         #: The generation of the cluster, and when it has begun.
@@ -64,25 +62,23 @@ class OperatorWatch:
 
     def log_ends_at(self, index: int) -> None:
         """Apply docs/reference/recovery-rules.md#attempts-of-the-old-cluster. The new data end at `index`."""
-        for token, (lost_after_ms, raised_index) in self._extended.items():
+        for token in self._extended:
             if self._granted[token] > index:  # "An unknown attempt has a `lost_after`"; see also `_on_confirmed`
                 self._limits.setdefault(token, UNKNOWN_AND_AWAY)
-            elif raised_index > index and lost_after_ms == RESTART_MS:  # "A node was being restarted"
-                self._limits.setdefault(token, UNKNOWN_RESTART)
         self._granted.clear()
         self._extended.clear()
         self._cluster.alive.clear()  # the new log may lack any of them, so only `_on_begin` checks them from now on
         self._cursor, self._generation_s = None, -math.inf
 
     def _on_confirmed(self, process: WorkerProcess, _session: object, sent_s: float) -> None:
-        """Withdraw these limits from the attempts of a worker that is back within the wait of the new cluster."""
+        """Withdraw this limit from the attempts of a worker that is back within the wait of the new cluster."""
         if (
             self._generation_s <= sent_s
             and self._time.now_s < self._generation_s + AWAITED_LEASES * self._fleet.lease_s
         ):
             for guardian in process.host.guardians:
                 for attempt in guardian.attempts.values():
-                    if self._limits.get(attempt.ran.token) in (UNKNOWN_AND_AWAY, UNKNOWN_RESTART):
+                    if self._limits.get(attempt.ran.token) == UNKNOWN_AND_AWAY:
                         del self._limits[attempt.ran.token]
 
     # The checks.
@@ -107,9 +103,8 @@ class OperatorWatch:
         for tokens in state.live_attempts.values():
             for run_id, token in tokens.items():
                 self._granted.setdefault(token, self._cluster.commit_index)
-                lost_after_ms = state.runs[run_id].attempts[-1].lost_after_ms
-                if lost_after_ms > self._extended.get(token, (0, 0))[0]:
-                    self._extended[token] = lost_after_ms, self._cluster.commit_index
+                if state.runs[run_id].attempts[-1].lost_after_ms:
+                    self._extended.add(token)
         cursor = state.cursors.get(state.job_uids.get(TICK, ""))
         if cursor != self._cursor:
             self._cursor, self.planned_s = cursor, self._time.now_s
