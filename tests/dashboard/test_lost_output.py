@@ -1,10 +1,11 @@
-"""The page of a run whose node was killed while it ran says that the end of its log is unknown."""
+"""The page of a run says which part of its log is lost or unknown."""
 
 from urllib.parse import quote
 
 from tests.dashboard.browser import browser
 from tests.dashboard.steps import IN_A_BROWSER, go, open_on
 from tests.e2e.processes import cluster_in, wait_for
+from tests.e2e.test_damaged_outputs import damage_the_middle
 
 pytestmark = IN_A_BROWSER
 
@@ -30,3 +31,13 @@ async def test_an_unknown_end_is_not_called_the_end_of_the_output(tmp_path):
             await page.says("main", "was not found, but not all was searched")
             await page.says("main", "its end is unknown")
             assert page.wrong == []
+
+
+async def test_the_lines_around_damage_are_shown(tmp_path):
+    with cluster_in(tmp_path, size=1) as cluster:
+        run_id = damage_the_middle(cluster)
+        async with browser() as page:
+            await open_on(page, cluster["n1"], f"#/run/{quote(run_id, safe='')}?line=165668")
+            await page.says(".log", "Lost here: 1")
+            await page.says(".log", "the output is damaged on node n1")
+            assert ("315470" in await page.text(".log"), page.wrong) == (True, [])

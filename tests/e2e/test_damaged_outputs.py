@@ -6,15 +6,16 @@ import sys
 
 import pytest
 
+from peercron.execution.outputs.checksums import lacks_checksum
 from tests.e2e.processes import cluster_in, wait_for
 
 NUMBERS = "".join(f"{n}\n" for n in range(1, 5_001)).encode()
 WAN = ("--profile", "wan")
 
 
-def finish(cluster, name):
+def finish(cluster, name, lines=5_000):
     """Run a new job on n1, and return the file of its output."""
-    cluster.add_job({"name": name, "nodes": ["n1"], "shell": "seq 5000"})
+    cluster.add_job({"name": name, "nodes": ["n1"], "shell": f"seq {lines}"})
     cluster.request("POST", f"/v1/jobs/{name}:run", {})
     (run,) = wait_for(lambda: [run for run in cluster.runs(name) if run["state"] == "succeeded"], "the run")
     (path,) = (cluster["n1"].data_dir / "output").glob(f"{run['attempts'][0]['token']}-*.log")
@@ -105,3 +106,26 @@ def test_damage_without_a_copy_is_named(lone, job):
 def test_an_output_that_a_cut_has_taken_during_its_attempt_is_not_printed_as_nothing(lone):
     done = logs(lone, "live")
     assert (done.returncode, done.stdout[:26]) == (5, b"... the output is missing:")
+
+
+def damage_the_middle(cluster):
+    """Return the id of a run that has lost the second of its three MiB: lines 165,670 to 315,465."""
+    finish(cluster, "long", 400_000)
+    (path,) = (cluster["n1"].data_dir / "output").glob("*.log.1")
+    wait_for(lambda: not lacks_checksum(path.with_suffix("")), "the checksums", 60)
+    path.write_bytes(path.read_bytes().replace(b"200000", b"200001"))
+    return cluster.runs("long")[0]["id"]
+
+
+def test_lines_and_grep_read_around_damage_and_name_it(tmp_path):
+    with cluster_in(tmp_path, size=1) as cluster:
+        address = f"{cluster['n1'].host}:{cluster['n1'].http_port}"
+        command = [sys.executable, "-m", "peercron", "run", "logs", damage_the_middle(cluster), "--addr", address]
+        for option, code, text in (
+            ("--lines=7", 0, "7\n"),
+            ("--lines=350000", 0, "350000\n"),
+            ("--lines=200000", 5, ""),
+            ("--grep=350000", 5, "350000:350000\n"),
+        ):
+            done = subprocess.run([*command, option], capture_output=True, text=True, timeout=60, check=False)
+            assert (done.returncode, done.stdout, "is damaged" in done.stderr) == (code, text, bool(code))

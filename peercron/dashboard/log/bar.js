@@ -47,7 +47,8 @@ export function drawBar(log) {
 /** @param {Log} log */
 function searchField(log) {
   const { search, window } = log.reader;
-  const kept = (window.output?.total ?? 0) - (window.output?.gap?.lines ?? 0);
+  const { total = 0, gap, lost = [] } = window.output ?? {};
+  const kept = [gap, ...lost].reduce((count, part) => count - (part?.lines ?? 0), total);
   /** @param {KeyboardEvent} event */
   const onkeydown = (event) => {
     if (event.key === "Enter" && !event.isComposing) log.submitSearch(event.shiftKey ? -1 : 1);

@@ -22,14 +22,15 @@ const LINES_MIN = PAGE_LINES + 100;
  * @param {Api.LogLines} page
  * @returns {Line[]}
  */
-function parse({ numbers, times, gap, lines, style, total, ended }) {
+function parse({ numbers, times, gap, lost = [], lines, style, total, ended }) {
   const parser = new OutputParser();
   parser.write(style);
   return lines.map((text, index) => {
     const number = numbers[index];
     const mayGrow = !ended && number === total;
     const [spans = parser.openLine()] = parser.write(mayGrow ? text : `${text}\n`);
-    return { number, spans, size: text.length, time: times[index], gap: gap?.line === number ? gap : null };
+    const before = [gap, ...lost].find((each) => each?.line === number) ?? null;
+    return { number, spans, size: text.length, time: times[index], gap: before };
   });
 }
 
@@ -55,6 +56,11 @@ export class LineWindow {
 
   get last() {
     return this.lines.at(-1)?.number ?? 0;
+  }
+
+  /** True: the output has text before what is held. */
+  get hasEarlier() {
+    return this.first - (this.lines[0]?.gap?.lines ?? 0) > 1;
   }
 
   /** True: the output has text after what is held. */

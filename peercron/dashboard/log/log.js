@@ -342,7 +342,7 @@ export class Log {
     const isFarBehind = this.isFollowing && (window.output?.total ?? 0) - window.last > LINES_MAX;
     if (isFarBehind) this.reader.goTo(END);
     else if (window.hasLater && this.#viewport.isNearBottom) this.reader.extend("later");
-    else if (window.first > 1 && this.#viewport.isNearTop) this.reader.extend("earlier");
+    else if (window.hasEarlier && this.#viewport.isNearTop) this.reader.extend("earlier");
   }
 }
 

@@ -39,12 +39,21 @@ export function topNote(log, firstVisible) {
     const text = `Only the end of this log is known: ${missing}`;
     return note("top", text, { sticks: true, sign: icon("warn", "warn"), step: ["Try again", () => log.tryAgain()] });
   }
+  const [lost] = log.reader.window.output?.lost ?? [];
+  if (lost) {
+    const text = `A part of this log is lost: ${lost.why}`;
+    return note("top", text, {
+      sticks: true,
+      sign: icon("warn", "warn"),
+      step: ["Go to start", () => log.goToStart()],
+    });
+  }
   if (firstVisible <= 1) return null;
   return note("top", loadingText(1, firstVisible - 1), { sticks: true, step: ["Go to start", () => log.goToStart()] });
 }
 
 /**
- * Draw the note between two lines, if output was dropped there. The node gives the size only of its whole gap.
+ * Draw the note between two lines, if output was dropped or lost there. The node gives the size only of its whole gap.
  * @param {import("./line_window.js").Line | undefined} previous
  * @param {import("./line_window.js").Line} line
  */
@@ -52,7 +61,8 @@ export function gapNote(previous, { number, gap }) {
   const count = previous ? number - previous.number - 1 : 0;
   if (!previous || (!count && gap?.lines !== 0)) return null;
   const sizes = [gap?.lines === count && sizeText(gap.bytes), count && counted(count, "line")].filter(Boolean);
-  return note(`gap before-${number}`, `Dropped here: ${sizes.join(", ")}`, { sign: icon("warn", "warn") });
+  const what = gap && "why" in gap ? "Lost" : "Dropped";
+  return note(`gap before-${number}`, `${what} here: ${sizes.join(", ")}`, { sign: icon("warn", "warn") });
 }
 
 /** Draw the note below the lines. @param {Log} log @param {number} lastVisible */

@@ -20,7 +20,7 @@ export class LogRequests {
    * @returns {Promise<Api.LogLines>}
    */
   lines(range, signal) {
-    return read(`${this.path}/lines${query({ attempt: this.attempt, gaps: 1, ...range })}`, signal);
+    return read(`${this.path}/lines${query({ attempt: this.attempt, gaps: 1, lost: 1, ...range })}`, signal);
   }
 
   /**
@@ -30,7 +30,7 @@ export class LogRequests {
    * @returns {Promise<Api.LogMatches>}
    */
   matches(text, line, signal) {
-    return read(`${this.path}/matches${query({ attempt: this.attempt, gaps: 1, text, line })}`, signal);
+    return read(`${this.path}/matches${query({ attempt: this.attempt, gaps: 1, lost: 1, text, line })}`, signal);
   }
 
   /** Return the whole output, as it was written. */

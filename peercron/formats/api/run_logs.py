@@ -28,6 +28,12 @@ class LogGap(TypedDict):
     bytes: Number
 
 
+class LostLines(LogGap):
+    """A part of an output that is damaged in every place. It may begin and end inside a line."""
+
+    why: str
+
+
 class LogLines(TypedDict):
     """Consecutive lines of an output. A line feed ends a line, and the first line has number 1.
 
@@ -48,6 +54,7 @@ class LogLines(TypedDict):
     missing: why only the end of the output is known, or nothing of it; the numbers then count the known lines; empty:
         the output is whole
     lost_end: why the output may have had more lines than are known, as after a power cut; else missing
+    lost: with ?lost=1, the damaged parts that were passed over; missing: none
     """
 
     attempt: Count
@@ -64,6 +71,7 @@ class LogLines(TypedDict):
     error_line: Number | None
     missing: str
     lost_end: NotRequired[str]
+    lost: NotRequired[list[LostLines]]
 
 
 class MatchingLine(TypedDict):
@@ -90,6 +98,7 @@ class LogMatches(TypedDict):
     total: number of the last line that was searched
     missing: why only the end of the output was searched, or nothing of it; empty: the output is whole
     lost_end: why the output may have had more lines than are known, as after a power cut; else missing
+    lost: with ?lost=1, the damaged parts that were passed over; missing: none
     """
 
     attempt: Count
@@ -100,6 +109,7 @@ class LogMatches(TypedDict):
     total: Count
     missing: str
     lost_end: NotRequired[str]
+    lost: NotRequired[list[LostLines]]
 
 
 class LinesQuery(Query):
@@ -110,6 +120,7 @@ class LinesQuery(Query):
     before: maximum number of lines before that line
     limit: maximum number of lines from that line on
     gaps: dropped lines count too, so that a line keeps its number; else a line with a note stands for a gap
+    lost: with ?gaps=1, pass over damaged parts; else only the end of a damaged output is known
     """
 
     attempt: int = 0
@@ -117,6 +128,7 @@ class LinesQuery(Query):
     before: Annotated[int, Meta(le=LINES_MAX)] = 0
     limit: Annotated[int, Meta(le=LINES_MAX)] = 100
     gaps: bool = False
+    lost: bool = False
 
 
 class MatchesQuery(Query):
@@ -128,6 +140,7 @@ class MatchesQuery(Query):
     limit: maximum number of listed lines before that line, and also from that line on
     excerpts: also send the text and the time of each listed line
     gaps: number the lines as the route of lines does with ?gaps=1
+    lost: with ?gaps=1, pass over damaged parts; else only the end of a damaged output is known
     onward: search only from that line on, until `limit` lines are found; the counts then cover only this part
     """
 
@@ -137,6 +150,7 @@ class MatchesQuery(Query):
     limit: Annotated[int, Meta(le=LINES_MAX)] = 100
     excerpts: bool = False
     gaps: bool = False
+    lost: bool = False
     onward: bool = False
 
 

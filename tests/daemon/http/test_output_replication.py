@@ -434,3 +434,26 @@ async def test_a_batch_with_an_invalid_copy_is_refused_as_a_whole(members):
     ):
         answer = await members["n1"].ask("POST", KEEP_OUTPUTS.path, {"copies": [good, *more], "holder": "n2"})
         assert (answer.status, list(members.folder.glob("*/output-copies/*"))) == (status, [])
+
+
+@pytest.mark.parametrize("damaged", [[0], [2], [1, 2], [1, 3], [4], [0, 4]], ids=str)
+@pytest.mark.parametrize("reader", ["n1", "n2"])
+async def test_the_lines_around_damage_keep_their_numbers(members, reader, damaged):
+    each = MIB // 1_024
+    log, path = await members.run("n1", b"".join(b"line %-1018d\n" % n for n in range(1, 5 * each + 1)))
+    site, numbers = members[reader], [0]
+    if reader == "n2":
+        await site.get(f"{log}/lines")  # its index is older than the damage
+    for n in damaged:
+        flip(path.with_suffix(f".log.{n}") if n else path)
+    kept = [n + 1 for n in range(5 * each) if n // each not in damaged]
+    found = (await site.get(f"{log}/matches?gaps=1&lost=1&text=line")).json
+    assert (found["count"], found["missing"], "lost_end" in found) == (len(kept), "", 4 in damaged)
+    assert sum(part["lines"] for part in found.get("lost", ())) == kept[-1] - len(kept)
+    for _ in range(len(kept) // 256):
+        where = f"gaps=1&lost=1&line={numbers[-1] + 1}&limit=256"
+        page = (await site.get(f"{log}/lines?{where}")).json
+        found = (await site.get(f"{log}/matches?{where}&text=line&onward=1")).json
+        assert [int(line[5:]) for line in page["lines"]] == page["numbers"] == [m["line"] for m in found["lines"]]
+        numbers += page["numbers"]
+    assert numbers[1:] == kept

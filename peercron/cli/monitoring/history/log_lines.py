@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from itertools import count, repeat
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -14,9 +15,10 @@ from peercron.cli.errors import DEGRADED, NOT_FOUND, OK
 from peercron.cli.options import Options
 from peercron.cli.output import print_data_line, print_line
 from peercron.cli.route_paths import run_path
+from peercron.errors import PeercronError
 
 if TYPE_CHECKING:
-    from peercron.formats.api.run_logs import LogLines, LogMatches
+    from peercron.formats.api.run_logs import LogLines, LogMatches, LostLines
 
 #: The number of lines that one request asks for.
 PAGE_LINES: Final = 1_000
@@ -42,20 +44,22 @@ def line_range(text: str) -> range:
 def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, stamp: Stamp | None = None) -> int:
     """Print these lines as they were written. Return the exit code."""
     line = numbers.start
+    lost: dict[int, LostLines] = {}
     while True:
         limit = min(PAGE_LINES, numbers.stop - line)
-        page: LogLines = options.get(run_path(run_id, "/log/lines"), attempt=attempt, line=line, limit=limit, gaps=1)
+        page: LogLines = _read(options, run_path(run_id, "/log/lines"), attempt=attempt, line=line, limit=limit)
         if page["missing"]:
             print_line(f"the lines cannot be counted: {page['missing']}", err=True)
             return DEGRADED
         if numbers.start > page["total"]:
             print_line(f"the output has no line {numbers.start}: it ends at line {page['total']}", err=True)
             return DEGRADED if _name_lost_end(page) else NOT_FOUND
+        lost |= _lost_among(page, numbers)
         rows, gap = [], page.get("gap")
         # A node of release 0.4 sends no numbers and no times.
         numbered = zip(page.get("numbers", count(line)), page.get("times", repeat(None)), page["lines"], strict=False)
         for number, time_ms, text in numbered:
-            if gap and (number > line or numbers.start < number == gap["line"]):
+            if gap and number == gap["line"] and numbers.start < number:
                 rows.append(f"... {gap['bytes']} bytes dropped ...")
             if number < numbers.stop:
                 rows.append((stamp(time_ms) if stamp else "") + text)
@@ -65,7 +69,8 @@ def print_lines(options: Options, run_id: str, attempt: int, numbers: range, *, 
         sys.stdout.buffer.write("".join(f"{row}\n" for row in rows).encode())
         attempt = page["attempt"]
         if line >= numbers.stop or line > page["total"]:
-            return DEGRADED if line < numbers.stop and _name_lost_end(page) else OK
+            _name_lost(lost.values())
+            return DEGRADED if (line < numbers.stop and _name_lost_end(page)) or lost else OK
 
 
 def print_matches(
@@ -73,10 +78,12 @@ def print_matches(
 ) -> int:
     """Print those of these lines that have the text, each after its number. Return the exit code."""
     line, path = numbers.start, run_path(run_id, "/log/matches")
+    lost: dict[int, LostLines] = {}
     while True:
-        page: LogMatches = options.get(
-            path, attempt=attempt, text=text, line=line, limit=PAGE_LINES, excerpts=1, gaps=1, onward=1
+        page: LogMatches = _read(
+            options, path, attempt=attempt, text=text, line=line, limit=PAGE_LINES, excerpts=1, onward=1
         )
+        lost |= _lost_among(page, numbers)
         matches = [each for each in page["lines"] if line <= each["line"] < numbers.stop]
         for match in matches:
             for row in match.get("text", "").split("\n"):
@@ -87,12 +94,33 @@ def print_matches(
             return DEGRADED
         if len(matches) < PAGE_LINES:
             break
-    if numbers.stop > page["total"] + 1 and _name_lost_end(page):
+    _name_lost(lost.values())
+    if (numbers.stop > page["total"] + 1 and _name_lost_end(page)) or lost:
         return DEGRADED
     if line == numbers.start:
         print_line("no line has this text", err=True)
         return NOT_FOUND
     return OK
+
+
+def _read(options: Options, path: str, **query: Any) -> Any:
+    page = options.get(path, gaps=1, **query)
+    if page["missing"]:
+        with suppress(PeercronError):  # a node of release 0.5 refuses this parameter
+            return options.get(path, gaps=1, lost=1, **query)
+    return page
+
+
+def _lost_among(page: LogLines | LogMatches, numbers: range) -> dict[int, LostLines]:
+    """Return the damaged parts that touch these lines. The lines before and after a part may be cut."""
+    parts = [each for each in page.get("lost", ()) if numbers.start <= each["line"]]
+    return {each["line"]: each for each in parts if each["line"] - each["lines"] <= numbers.stop}
+
+
+def _name_lost(parts: Iterable[LostLines]) -> None:
+    for part in parts:
+        first = max(1, part["line"] - part["lines"] - 1)
+        print_line(f"incomplete: from line {first} to line {part['line']}: {part['why']}", err=True)
 
 
 def _name_lost_end(page: LogLines | LogMatches) -> bool:

@@ -29,12 +29,19 @@ def joined(first: Piece, second: Piece) -> Piece:
 
 
 class LineIndex:
-    """The segments of an output. Old segments are dropped in order, so there is at most one gap: after the first."""
+    """The segments of an output. Old segments are dropped in order, so there is at most one gap: after the first.
+
+    Only damage leaves further ones.
+    """
 
     def __init__(self) -> None:
         self.segments: list[Segment] = []
         #: The newest segments, by their offsets.
         self.held: dict[int, Piece] = {}
+        #: The offset after each damaged part -> why the part is lost.
+        self.losses: dict[int, str] = {}
+        #: Why the part after the last segment is lost. Empty: no damage has taken the end.
+        self.damaged_end = ""
 
     @property
     def size(self) -> int:
@@ -51,7 +58,8 @@ class LineIndex:
         line_feeds, before = piece.data.count(b"\n"), last.line_feeds_before + last.line_feeds if last else 0
         if piece.offset > self.size:
             self.held.clear()
-            self.drop_before(piece.offset)
+            if not self.losses:
+                self.drop_before(piece.offset)
             before = max(before, piece.line_feeds_before_segment or 0)
         elif last is not None and piece.offset % OUTPUT_SEGMENT_BYTES:
             line_feeds, before = line_feeds + last.line_feeds, last.line_feeds_before

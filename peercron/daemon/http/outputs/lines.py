@@ -7,13 +7,14 @@ import codecs
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from peercron.core.error_lines import SEARCHED_BYTES_MAX, find_error_line
 from peercron.daemon.http.outputs.line_index import LineIndex, Segment
 from peercron.execution.outputs.line_blocks import LINE_BYTES_MAX
 from peercron.execution.outputs.pieces import Piece, Times, gap_note
-from peercron.formats.api.run_logs import LogGap
+from peercron.formats.api.run_logs import LogGap, LostLines
 
 #: A page has no further line once it has this many bytes.
 PAGE_BYTES: Final = 256 * 1024
@@ -41,7 +42,7 @@ class Page(NamedTuple):
 
 
 class Stretch(NamedTuple):
-    """The segments before the gap, or those after it, and the numbers of their lines."""
+    """Consecutive segments, and the numbers of their lines."""
 
     segments: Sequence[Segment]
     first: int
@@ -74,13 +75,24 @@ class NumberedLines:
         #: The segment, the count and the position of the line feed that was found last.
         self._cursor = (-1, 0, 0)
         self.size = index.size
-        segments = list(index.segments)
-        has_head = bool(segments) and not segments[0].offset
-        head_end = segments[0].end if has_head else 0
-        after = segments[has_head:]
         self.gap: LogGap | None = None
         #: The line that stands for the gap.
         self.note: Line | None = None
+        self.lost: list[LostLines] = []
+        segments = list(index.segments)
+        cuts = [*(n for n, each in enumerate(segments) if each.offset in index.losses), len(segments)]
+        self._number_until_damage(segments[: cuts[0]], counts_dropped=counts_dropped)
+        for start, end in pairwise(cuts):
+            after, last = segments[start], self.total
+            first, why = max(last, after.line_feeds_before) + 1, index.losses[after.offset]
+            size = after.offset - (segments[start - 1].end if start else 0)
+            self.lost.append({"line": first, "lines": first - last - 1, "bytes": size, "why": why})
+            self.stretches.append(_stretch(segments[start:end], first))
+
+    def _number_until_damage(self, segments: list[Segment], *, counts_dropped: bool) -> None:
+        has_head = bool(segments) and not segments[0].offset
+        head_end = segments[0].end if has_head else 0
+        after = segments[has_head:]
         if not after or after[0].offset == head_end:
             self.stretches = [_stretch(segments, 1)] if segments else []
             return
@@ -120,12 +132,14 @@ class NumberedLines:
 
     def _kept(self, number: int, step: int) -> int:
         """Return the number, or if its line was dropped, that of the next kept line in one direction."""
-        if self.gap is None or not 0 < self.gap["line"] - number <= self.gap["lines"]:
-            return number
-        return self.gap["line"] if step > 0 else self.gap["line"] - self.gap["lines"] - 1
+        for gap in (self.gap, *self.lost):
+            if gap is not None and 0 < gap["line"] - number <= gap["lines"]:
+                return gap["line"] if step > 0 else gap["line"] - gap["lines"] - 1
+        return number
 
-    def _stretch_of(self, number: int) -> Stretch:
-        return self.stretches[0 if number <= self.stretches[0].last else -1]
+    def stretch_of(self, number: int) -> Stretch:
+        """Return the stretch with this line, or else the next one, or else the last."""
+        return next((each for each in self.stretches if number <= each.last), self.stretches[-1])
 
     async def _lines(self, number: int, step: int, count: int, room: int, *, has_ended: bool) -> list[Line]:
         lines: list[Line] = []
@@ -133,7 +147,7 @@ class NumberedLines:
             if self.note is not None and number == self.note.number:
                 lines.append(self.note)
             else:
-                data, time_ms = await self._line(self._stretch_of(number), number)
+                data, time_ms = await self._line(self.stretch_of(number), number)
                 # A growing output may end inside a character. The decoder then leaves these bytes out.
                 is_final = has_ended or number < self.total or data.endswith(b"\n")
                 text = codecs.getincrementaldecoder("utf-8")("replace").decode(data, final=is_final)
@@ -187,7 +201,7 @@ class NumberedLines:
     async def _style_at(self, number: int) -> str:
         if self.note is not None and number == self.note.number:
             return ""
-        stretch = self._stretch_of(number)
+        stretch = self.stretch_of(number)
         end = await self._start_of(stretch, number)
         data = await self._bytes(stretch, end - STYLE_BYTES_MAX, end)
         start = max(0, *(data.rfind(reset) for reset in _RESETS))

@@ -72,7 +72,7 @@ class Matches:
 
     def _begin(self, offset: int) -> None:
         """Go on at the first byte of a segment."""
-        stretch = self._numbering.stretches[-1 if offset else 0]
+        stretch = [each for each in self._numbering.stretches if each.segments[0].offset <= offset][-1]
         if (note := self._numbering.note) is not None and offset and self._number <= note.number:
             self._number, self._time_ms = note.number, None
             self._search([Block(-1, note.text.encode())])
@@ -174,8 +174,7 @@ async def find_in(
     """Search the lines. `pieces` yields the output from an offset on. The search holds `turn` while it computes."""
     matches, start = Matches(lines, query), 0
     if query.onward and lines.stretches:
-        stretch = lines.stretches[-1 if query.line > lines.stretches[0].last else 0]
-        start = stretch.segment_before(query.line).offset
+        start = lines.stretch_of(query.line).segment_before(query.line).offset
     async with aclosing(pieces(start)) as stream:
         async for piece in stream:
             if piece.offset >= lines.size or matches.is_done:

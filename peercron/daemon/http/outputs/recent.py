@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import pairwise
 from typing import Final, TypeVar
 
 import aiohttp
@@ -87,6 +88,8 @@ class _Known:
     is_final: bool = False
     #: Why the output may have been longer. Empty: it was not.
     lost_end: str = ""
+    #: The index of the intact parts, once a read has met damage.
+    intact: LineIndex | None = None
     updating: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -99,7 +102,14 @@ class RecentOutputs:
         #: Searches take turns, because each thread that computes delays the event loop.
         self.searching = asyncio.Lock()
 
-    async def read(self, request: web.Request, wanted: Wanted, reader: Callable[[KeptOutput], Awaitable[T]]) -> T:
+    async def read(
+        self,
+        request: web.Request,
+        wanted: Wanted,
+        reader: Callable[[KeptOutput], Awaitable[T]],
+        *,
+        passes_damage: bool = False,
+    ) -> T:
         """Return what `reader` makes of the output. It is called again if the output changes under it."""
         known = self._known(wanted, request.app[CLOCK].monotonic())
         output = KeptOutput(
@@ -121,6 +131,12 @@ class RecentOutputs:
             known.index.drop_before(known.index.size)
             return await reader(output)
         except _OutOfReach as error:
+            if passes_damage and error.missing.loss is Loss.CERTAIN:
+                if known.is_final:  # its index is older than the damage
+                    self._outputs.pop((wanted.run.id, wanted.token), None)
+                with suppress(_OutOfReach, _Dropped):
+                    return await reader(await _around_damage(request, wanted, known))
+                known.intact = None
             return await reader(_from_tail(wanted, error.missing))
         finally:
             known.used_s = request.app[CLOCK].monotonic()
@@ -188,6 +204,43 @@ async def _pieces(request: web.Request, wanted: Wanted, known: _Known, offset: i
                     yield piece
     except (aiohttp.ClientError, OSError):
         raise _OutOfReach(_BROKEN) from None
+
+
+async def _around_damage(request: web.Request, wanted: Wanted, known: _Known) -> KeptOutput:
+    """Return the intact parts of a damaged output. Raises _OutOfReach."""
+    async with known.updating:
+        index = known.intact = known.intact or await _index_of_intact(request, wanted)
+
+    async def pieces(offset: int) -> AsyncGenerator[Piece, None]:
+        for start, following in pairwise([0, *index.losses, index.size]):
+            end = max((each.end for each in index.segments if each.offset < following), default=0)
+            if offset < end:
+                async with aclosing(_pieces(request, wanted, known, max(start, offset))) as stream:
+                    async for piece in stream:
+                        yield piece
+                        if piece.end >= end:
+                            break
+
+    return KeptOutput(index, pieces, _has_ended(wanted), lost_end=lambda: index.damaged_end)
+
+
+async def _index_of_intact(request: web.Request, wanted: Wanted) -> LineIndex:
+    """Index the parts whose lines can be numbered. The replicated tail is none of them. Raises _OutOfReach."""
+    index = LineIndex()
+    try:
+        async with open_output(request, wanted, 0) as opened:
+            while (part := await asyncio.wait_for(anext(opened.parts, None), CHUNK_S)) is not None:
+                if not isinstance(part, Piece) or part.line_feeds_before_segment is None:
+                    index.damaged_end = opened.missing.cause if opened.missing else "the output is damaged"
+                    continue
+                if index.damaged_end:
+                    index.losses[part.offset], index.damaged_end = index.damaged_end, ""
+                index.add(part)
+    except (aiohttp.ClientError, OSError):
+        raise _OutOfReach(_BROKEN) from None
+    if not index.segments:
+        raise _OutOfReach(_BROKEN)
+    return index
 
 
 def _from_tail(wanted: Wanted, missing: Missing) -> KeptOutput:

@@ -42,6 +42,7 @@ from peercron.daemon.http.request_parameters import fresh_state
 from peercron.errors import Refused, RunNotFound
 from peercron.execution.outputs.copies import SUFFIX
 from peercron.execution.outputs.holdings import attempt_ends_at
+from peercron.execution.outputs.output import split_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.outputs.frames import Note
 from peercron.formats.outputs.losses import Incomplete, Loss
@@ -56,6 +57,8 @@ SEARCH_S: Final = 1.0
 #: After the end of a followed attempt, its node or worker gets this many more tries, if it is online. It may be
 #: restarting, or changing its voter.
 LAST_TRIES: Final = 8
+#: A reader passes over at most this many damaged segments in a row.
+DAMAGED_SEGMENTS_MAX: Final = 16
 
 _BROKE_OFF: Final = Missing("the output broke off while it was read", elsewhere=True)
 
@@ -229,10 +232,15 @@ class Opened:
         """Return the offset and the pieces with which an output goes on after a segment that is lost everywhere."""
         if missing.loss is not Loss.CERTAIN or FORWARDED in self._request.headers:
             return None
-        found = await self._search.find((self._offset // OUTPUT_SEGMENT_BYTES + 1) * OUTPUT_SEGMENT_BYTES)
-        with suppress(_Ended):
-            if not isinstance(found, Missing) and (first := await anext(found, None)) is not None:
-                return first.offset, _chained(first, found)
+        tail_offset = split_tail(self._wanted.attempt.output_tail)[0] if self._wanted.attempt else 0
+        for passed in range(1, DAMAGED_SEGMENTS_MAX + 1):
+            start = (self._offset // OUTPUT_SEGMENT_BYTES + passed) * OUTPUT_SEGMENT_BYTES
+            found = await self._search.find(start)
+            with suppress(_Ended):
+                if not isinstance(found, Missing) and (first := await anext(found, None)) is not None:
+                    return first.offset, _chained(first, found)
+            if start + OUTPUT_SEGMENT_BYTES > tail_offset:
+                break
         return None
 
     async def _followed(self) -> AsyncGenerator[Piece | Note, None]:

@@ -27,13 +27,14 @@ async def read_lines(request: web.Request, query: api.LinesQuery) -> api.LogLine
     To follow an output, ask again from its last line on, until `ended` is true.
     """
     wanted = await find_attempt(request, query.attempt)
-    return await request.app[RECENT_OUTPUTS].read(request, wanted, partial(_lines, wanted, query))
+    reader = partial(_lines, wanted, query)
+    return await request.app[RECENT_OUTPUTS].read(request, wanted, reader, passes_damage=query.gaps and query.lost)
 
 
 async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> api.LogLines:
     lines = NumberedLines(output.index, output.load, counts_dropped=query.gaps)
     is_full = not output.has_ended and output.index.is_frozen
-    error_line = await lines.error_line() if _has_failed(wanted) else None
+    error_line = await lines.error_line() if _has_failed(wanted) and not output.index.damaged_end else None
     line = min(query.line, lines.total + 1) or error_line or max(lines.total, 1)
     page = await lines.page(line, before=query.before, limit=query.limit, has_ended=output.has_ended)
     answer: api.LogLines = {
@@ -53,6 +54,8 @@ async def _lines(wanted: Wanted, query: api.LinesQuery, output: KeptOutput) -> a
     }
     if cause := output.lost_end():
         answer["lost_end"] = cause
+    if lines.lost:
+        answer["lost"] = lines.lost
     return answer
 
 
@@ -64,7 +67,8 @@ async def find_matches(request: web.Request, query: api.MatchesQuery) -> api.Log
     """
     wanted = await find_attempt(request, query.attempt)
     recent = request.app[RECENT_OUTPUTS]
-    return await recent.read(request, wanted, partial(_matches, wanted, query, recent.searching))
+    reader = partial(_matches, wanted, query, recent.searching)
+    return await recent.read(request, wanted, reader, passes_damage=query.gaps and query.lost)
 
 
 async def _matches(wanted: Wanted, query: api.MatchesQuery, turn: asyncio.Lock, output: KeptOutput) -> api.LogMatches:
@@ -81,6 +85,8 @@ async def _matches(wanted: Wanted, query: api.MatchesQuery, turn: asyncio.Lock, 
     }
     if cause := output.lost_end():
         answer["lost_end"] = cause
+    if lines.lost:
+        answer["lost"] = lines.lost
     return answer
 
 
