@@ -118,7 +118,9 @@ export function runsView() {
         page(
           { class: "flush", key: param("after") },
           missing.map(({ why }) => notice("warn", capitalized(inNotation(why)))),
-          runs.length ? list : none,
+          runs.some(({ node_unknown }) => node_unknown) &&
+            notice("warn", `For older runs on more than 32 nodes, it is not known whether ${param("node")} took part`),
+          runs.length || next ? list : none,
           pager(next),
         ),
         foot(

@@ -45,6 +45,7 @@ class EndedRun(TypedDict):
     attempts: number of attempts
     nodes: nodes that ran the attempts; of more than 32, only 32, and those with an unsuccessful attempt first
     more_nodes: number of the nodes that `nodes` leaves out; missing: none
+    node_unknown: with ?node=, true if the run was on that worker's group, but it is no longer known on which workers
     took_ms: from the start of the first attempt to the end of the run, or up to now; null: no start is known
     flow: id of the flow to which it belongs; empty: none
     last_line: the error line of the output, if the run did not succeed
@@ -66,6 +67,7 @@ class EndedRun(TypedDict):
     attempts: Count
     nodes: list[str]
     more_nodes: NotRequired[Count]
+    node_unknown: NotRequired[bool]
     exit_code: int | None
     started_at: Instant | None
     finished_at: Instant | None
@@ -404,8 +406,7 @@ Since = Annotated[
 class HistoryQuery(Query):
     """Which runs to list.
 
-    node: only runs with an attempt on this member or worker; a run on more than 32 workers counts for all workers of
-        their groups
+    node: only runs with an attempt on this member or worker, and those that have `node_unknown`
     spans: also return when and where each attempt ran
     """
 

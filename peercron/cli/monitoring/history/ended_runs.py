@@ -33,6 +33,9 @@ def print_history(options: Options, filters: dict[str, Any], count: int | None) 
     found = pages(options, "/v1/history", "runs", filters, most=count or sys.maxsize, answers=answers)
     print_pages(options, found, history_columns(options), name="id")
     print_missing(answers[0]["missing"], options)
+    if unsure := sum("node_unknown" in row for answer in answers for row in answer["runs"]):
+        why = "the history names only 32 nodes of a run"
+        print_line(f"not known whether {filters['node']} took part in {unsure:,} of these runs (?): {why}", err=True)
 
 
 def history_columns(options: Options) -> tuple[Column[EndedRun], ...]:
@@ -53,8 +56,8 @@ def history_columns(options: Options) -> tuple[Column[EndedRun], ...]:
 
 
 def _nodes(row: EndedRun) -> str:
-    others = row.get("more_nodes")
-    return f"{len(row['nodes']) + others} nodes" if others else ",".join(row["nodes"]) or "–"
+    others, doubt = row.get("more_nodes"), " (?)" if row.get("node_unknown") else ""
+    return f"{len(row['nodes']) + others} nodes{doubt}" if others else ",".join(row["nodes"]) or "–"
 
 
 def why_text(row: EndedRun) -> str:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 import sqlite3
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -91,7 +93,10 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     trusts_state = state.generation > 1 and visible_node(request).leader() is not None
     ended = [row for row in page.rows if not (trusts_state and row.run_id in state.runs)]
     ended_ids = {row.run_id for row in ended}
-    views = (history_view(row, now) for row in (*[row for row in live if row.run_id not in ended_ids], *ended))
+    listed = (*[row for row in live if row.run_id not in ended_ids], *ended)
+    views: Iterable[api.EndedRun] = (history_view(row, now) for row in listed)
+    if node:
+        views = await _on_node(state, views, node)
     rows = await encoded_list((_with_spans(state, view) for view in views) if query.spans else views)
     events: list[api.IncidentView] = [
         {"at": instant(each.at_ms), "kind": each.kind, "what": each.what, "name": each.name} for each in happened
@@ -100,6 +105,20 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     if page.next is not None:
         answer["next"] = _place_text(page.next)
     return answer
+
+
+async def _on_node(state: ClusterState, views: Iterable[api.EndedRun], node: str) -> list[api.EndedRun]:
+    """Check the large runs, which the history finds by their groups. Mark those that the state no longer has."""
+    kept = []
+    async for view in iterate_cooperatively(views):
+        if view.get("more_nodes") and node not in view["nodes"]:
+            await asyncio.sleep(0)  # thousands of shards may be unpacked
+            if (run := find_run(state, view["id"])) is None:
+                view["node_unknown"] = True
+            elif all(name_of(state, attempt.member) != node for attempt in attempts_of(state, run)):
+                continue
+        kept.append(view)
+    return kept
 
 
 def _with_spans(state: ClusterState, view: api.EndedRun) -> api.EndedRun:

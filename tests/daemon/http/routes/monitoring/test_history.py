@@ -6,8 +6,12 @@ from typing import Any
 import pytest
 
 from peercron.core.commands.runs import PlaceRun
+from peercron.core.model.policies import Mode
 from peercron.node.history.history_file import Gap
 from peercron.views.json_rows import instant
+from tests.core.builders import done, finished, place
+from tests.core.two_teams import start, two_teams
+from tests.core.worker_builders import opening
 from tests.daemon.http.conftest import NOW_MS, Site
 from tests.node.history.rows import MONDAY, row
 
@@ -121,3 +125,23 @@ async def test_spans_say_when_and_where_each_attempt_ran(site: Site) -> None:
         ("n1", "started", None),
     ]
     assert "spans" not in (await history(site))["runs"][0]
+
+
+async def test_a_large_run_is_listed_only_for_its_workers_or_with_a_doubt(site: Site) -> None:
+    state = two_teams(site.node.state)
+    for n in range(40):
+        done(state, opening(f"w{n:02}", group="shop-web"))
+    start(state, "shop/all", mode=Mode.PARALLEL)
+    place(state)
+    for part in [run for run in state.runs.values() if run.parent]:
+        await site.node.do(finished(part))
+    done(state, opening("late", group="shop-web"))
+    state.tokens = {}
+
+    async def doubts() -> list[list[bool]]:
+        pages = [await history(site, f"?since=0&node={name}") for name in ("w00", "w39", "late")]
+        return [[run.get("node_unknown", False) for run in page["runs"]] for page in pages]
+
+    assert await doubts() == [[False], [False], []]
+    state.ended_runs.clear()
+    assert await doubts() == [[False], [True], [True]]
