@@ -48,6 +48,9 @@ class DeferredMails:
     def add(self, channel: str, delivery: Delivery) -> None:
         """Take a message that was accepted. Keep it if it is a mail with deferred addresses."""
         if _report_refused(channel, delivery):
+            # A node that is killed cannot name them later.
+            for address, why in delivery.receipt.deferred.items() if delivery.receipt else ():
+                log.warning("alert_deferred", extra={"channel": channel, "reason": f"not yet to {address}: {why}"})
             now_s, bare = self._clock.monotonic(), replace(delivery.message, subjects=())
             self._mails.append(_Mail(channel, replace(delivery, message=bare), now_s, now_s + RETRY_S_MIN))
         if len(self._mails) > MAILS_MAX:

@@ -237,3 +237,16 @@ async def test_alerts_are_sent_and_paced_while_the_clusters_time_is_ahead(site, 
         assert len(receiver.got) == before
         await a_minute_later(site, sender)
         assert len(receiver.got) == before + 1
+
+
+async def test_a_deferred_address_is_logged_at_once_and_when_the_node_stops(site, serve, caplog):
+    server = serve()
+    sender = await sender_with(site, f"127.0.0.1:{server.port}", kind="mail", target="a@x,full@x")
+    server.answers = {"full@x": "452 full"}
+    await fail(site, "a")
+    await a_minute_later(site, sender)
+    sender.close()
+    assert [(each.msg, each.reason) for each in caplog.records if each.name == deferred_mails.__name__] == [
+        ("alert_deferred", "not yet to full@x: 452 full"),
+        ("alert_dropped", "not to full@x: the node stops"),
+    ]

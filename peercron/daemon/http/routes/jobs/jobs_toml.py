@@ -33,6 +33,7 @@ from peercron.core.queries.owners import own_moves, pruning
 from peercron.core.queries.resources import all_resources
 from peercron.core.queries.revisions import waiting_on_own_revision
 from peercron.core.reasons import words
+from peercron.core.schedule.slots import depends_on_uid
 from peercron.daemon.http.definition_access import authorize_definition, authorize_file
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.interfaces import CLOCK, node_of
@@ -79,6 +80,8 @@ from peercron.views.visible_state import visible_state
 
 #: Largest job file. The usual limit for bodies, `app.BODY_BYTES_MAX`, is lower.
 FILE_BYTES_MAX = 32 * 1024 * 1024
+
+_NOTE_ON_H = "# H in a schedule gets another value in another cluster. To keep the times, restore a snapshot there.\n"
 
 
 @serves(api.PLAN)
@@ -196,7 +199,9 @@ async def export(request: web.Request, query: api.ExportQuery) -> web.Response:
     if query.format == "toml" or ("format" not in request.query and TOML in request.headers.get("Accept", "")):
         entries = ({key: [table]} for key, each in {**sections, "jobs": tables}.items() for table in each)
         texts = await list_cooperatively(map(to_toml, entries))
-        return web.Response(text="".join([to_toml(head), *texts]), content_type=TOML, charset="utf-8")
+        has_h = any(await list_cooperatively(depends_on_uid(job.definition.trigger) for job in jobs))
+        note = _NOTE_ON_H if has_h and query.name is None else ""
+        return web.Response(text="".join([note, to_toml(head), *texts]), content_type=TOML, charset="utf-8")
     lists = {**sections, "jobs": map(with_references_apart, tables)}
     return json_response(head | {key: await encoded_list(each) for key, each in lists.items()})
 

@@ -308,3 +308,12 @@ async def test_a_fresh_cluster_with_the_export_of_a_random_one_has_an_equal_expo
             assert (await site.ask("POST", "/v1/apply", body, headers=headers)).status == 200, seed
             assert (await export(site), rows(site)) == (text, before), seed
         await make_fresh(site)
+
+
+async def test_an_export_says_that_h_gets_another_value_in_a_fresh_cluster(site: Site) -> None:
+    await site.put_job()
+    assert "#" not in await export(site)
+    await apply(site, 'version = 1\n[[jobs]]\nname = "spread"\nschedule = "H * * * *"\nshell = "true"\n')
+    assert (text := await export(site)).startswith("# H in a schedule")
+    assert (await apply(site, text))["changed"] == 0
+    assert "#" not in await export(site, "&name=spread")
