@@ -116,7 +116,7 @@ class Shepherd:
     def __init__(self, launch: Launch, channel: socket.socket, own: ShepherdContext) -> None:
         self._guardian, self._context = channel, own.guardian
         self._identity, self._child_exits, self._death_signal = own.identity, own.child_exits, own.death_signal
-        self._selector = selectors.PollSelector()  # epoll would take a system call for each of the few descriptors
+        self._selector = selectors.DefaultSelector()
         self._mark = os.urandom(16).hex()
         self._class_process: LineSocket | None = None
         self._guardian_died = False
