@@ -1,6 +1,9 @@
 from __future__ import annotations
 
 from tests.cli.conftest import Shell
+from tests.core.builders import done
+from tests.core.two_teams import two_teams
+from tests.core.worker_builders import opening
 from tests.daemon.http.conftest import NOW_MS
 from tests.node.history.rows import row
 
@@ -30,6 +33,17 @@ def test_an_error_line_that_is_the_reason_stands_once(shell: Shell) -> None:
     error = "RuntimeError: no answer"
     shell.node.history.file.add([row(NOW_MS - 90_000, outcome="failed", reason=error, last_line=error)])
     assert shell.ok("run", "list", "--since", "1h").count(error) == 1
+
+
+def test_a_run_that_may_be_of_other_workers_is_marked(shell: Shell) -> None:
+    state = two_teams(shell.node.state)
+    done(state, opening("w39", group="shop-web"))
+    state.tokens = {}
+    shell.ok("run", "list", "--since", "1h")  # opens the history
+    shell.node.history.file.add([row(NOW_MS - 90_000, nodes="w00,+39,@shop-web")])
+    listed = shell("run", "list", "--since", "1h", "--node", "w39")
+    assert "40 nodes (?)" in listed.stdout
+    assert "not known whether w39 took part in 1 of these runs" in listed.stderr
 
 
 def test_every_list_of_runs_has_durations(shell: Shell) -> None:
