@@ -22,7 +22,7 @@ from peercron.cli.cluster.demo.scenario import Scenario
 from peercron.cli.errors import FAILED
 from peercron.cli.root import cli
 from peercron.client.node_directory import reserve_port
-from peercron.clock import SystemClock
+from peercron.clock import ManualClock, SystemClock
 from peercron.core.terminal_text import last_shown_line
 from peercron.embedded.host_node.placement import Ports
 from peercron.formats.jobspec.parse import read_document
@@ -237,3 +237,16 @@ def test_only_the_planned_errors_are_called_on_purpose(key: str, state: str, out
     attempt = {"n": 1, "node": "n1", "state": state, "reason": "why", "started_at": "1970-01-01T00:00:01Z"}
     run = {"job": key, "slot": 1_000, "attempts": [attempt], "output_tail": output}
     assert attempt_line(run, attempt, in_shop=True).partition(" ms  ")[2] == end
+
+
+def test_the_time_of_a_takeover_includes_the_exit_of_the_killed_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock: Any = ManualClock()
+    nodes: list[Any] = [
+        SimpleNamespace(name="n1", alive=False, kill=lambda: clock.advance(0.5)),
+        SimpleNamespace(name="n2", alive=True, get=lambda _: {"leader": "n2", "term": 2, "runs": []}),
+    ]
+    demo = Scenario(nodes=3, for_s=None, kill_at_s=0, as_json=False, keep=False, clock=clock, demo_nodes=nodes)
+    monkeypatch.setattr(Scenario, "_status", lambda _: {"leader": "n1", "term": 1})
+    monkeypatch.setattr(Scenario, "_start_run_on", lambda *_: None)
+    demo._kill_leader(restart_at_s=8)
+    assert [takeover.after_ms for takeover in demo.takeovers] == [500]

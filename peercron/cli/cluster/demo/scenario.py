@@ -224,9 +224,9 @@ class Scenario:
         killed = next(node for node in self.demo_nodes if node.name == before["leader"])
         self._start_run_on(killed.name)
         self._print(f"{self._now()}  killing {killed.name}, the leader of term {before['term']} (kill -9)")
+        killed_s = self.clock.monotonic()
         killed.kill()
         self.restart_at_s[killed.name] = restart_at_s
-        killed_s = self.clock.monotonic()
         others = [node for node in self.demo_nodes if node.alive]
         led: list[Status] = []
 
