@@ -136,6 +136,8 @@ const { data, error } = await client.PUT("/v1/jobs/{name}", {
 console.log(error ? error.detail : data.key);
 ```
 
+Save it as `greet.mts`, and run `npx tsc --strict --module nodenext greet.mts && node greet.mjs`.
+
 Go, as a package of your module, with [OpenAPI Generator](https://openapi-generator.tech):
 
 ```sh
