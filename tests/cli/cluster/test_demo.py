@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from peercron.cli.cluster.demo import scenario
 from peercron.cli.cluster.demo.check import LedgerCheck, SampleJob
 from peercron.cli.cluster.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
-from peercron.cli.cluster.demo.nodes import FIRST_HTTP_PORT, FIRST_PEER_PORT, make_nodes
+from peercron.cli.cluster.demo.nodes import FIRST_HTTP_PORT, FIRST_PEER_PORT, DemoNode, make_nodes
 from peercron.cli.cluster.demo.output import attempt_line
 from peercron.cli.cluster.demo.scenario import Scenario
 from peercron.cli.errors import FAILED
@@ -239,14 +239,14 @@ def test_only_the_planned_errors_are_called_on_purpose(key: str, state: str, out
     assert attempt_line(run, attempt, in_shop=True).partition(" ms  ")[2] == end
 
 
-def test_the_time_of_a_takeover_includes_the_exit_of_the_killed_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_takeover_is_timed_from_the_signal_and_without_the_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     clock: Any = ManualClock()
-    nodes: list[Any] = [
-        SimpleNamespace(name="n1", alive=False, kill=lambda: clock.advance(0.5)),
-        SimpleNamespace(name="n2", alive=True, get=lambda _: {"leader": "n2", "term": 2, "runs": []}),
-    ]
+    process: Any = SimpleNamespace(kill=lambda: clock.advance(0.5), wait=lambda: clock.advance(2), poll=lambda: None)
+    nodes = [DemoNode(name, "", "", Path(), (), process=process) for name in ("n1", "n2")]
+    monkeypatch.setattr(DemoNode, "get", lambda *_: {"leader": "n2", "term": 2, "runs": []})
     demo = Scenario(nodes=3, for_s=None, kill_at_s=0, as_json=False, keep=False, clock=clock, demo_nodes=nodes)
     monkeypatch.setattr(Scenario, "_status", lambda _: {"leader": "n1", "term": 1})
     monkeypatch.setattr(Scenario, "_start_run_on", lambda *_: None)
     demo._kill_leader(restart_at_s=8)
     assert [takeover.after_ms for takeover in demo.takeovers] == [500]
+    assert clock.monotonic() == 2.5, "the process is gone before its restart"

@@ -80,9 +80,12 @@ class DemoNode:
             )
 
     def kill(self) -> None:
-        """End the process with SIGKILL."""
+        """Send SIGKILL. On a busy host, the process can exit long after the election of the next leader."""
         assert self.process is not None
         self.process.kill()
+
+    def wait_for_exit(self) -> None:
+        assert self.process is not None
         self.process.wait()
 
     def get(self, path: str, timeout_s: float = 1.0) -> Any:

@@ -227,7 +227,7 @@ class Scenario:
         killed_s = self.clock.monotonic()
         killed.kill()
         self.restart_at_s[killed.name] = restart_at_s
-        others = [node for node in self.demo_nodes if node.alive]
+        others = [node for node in self.demo_nodes if node.alive and node is not killed]
         led: list[Status] = []
 
         def has_new_leader() -> bool:
@@ -242,6 +242,7 @@ class Scenario:
         leader, term = led[0]["leader"] or "", led[0]["term"]
         self.takeovers.append(Takeover(killed.name, leader, term, after_ms))
         self._print(f"{self._now()}  {leader} leads term {term}, {after_ms} ms after the kill")
+        killed.wait_for_exit()
 
     def _start_run_on(self, name: str) -> None:
         """Run a job until this node gets one of its runs, so that the demo can show how a run moves."""
