@@ -105,7 +105,8 @@ class IncidentView(TypedDict):
 class History(TypedDict):
     """A page of the history.
 
-    runs: the newest first; on the first page, runs that have not ended come before all others
+    runs: the newest first; on the first page, runs that have not ended come before all others; if
+        there are more than `limit` of them, the next pages have the rest
     missing: periods for which the answer may be incomplete; empty: there are none
     incidents: events of the cluster and its nodes, the newest first; only on the first page
     next: to get the next page, send this text as `after`; left out on the last page

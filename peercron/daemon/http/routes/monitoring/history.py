@@ -6,6 +6,7 @@ import asyncio
 import re
 import sqlite3
 from collections.abc import Iterable
+from heapq import nlargest
 from typing import Final
 
 import msgspec
@@ -14,7 +15,7 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_log import END_OF_COMMAND
 from peercron.core.model.history_rows import HistoryRow, Incident
-from peercron.core.model.runs import LIVE_RUN_STATES, RunState
+from peercron.core.model.runs import LIVE_RUN_STATES
 from peercron.core.queries.history_rows import marks_of_node, row_of_run
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.queries.runs import attempts_of, find_run
@@ -57,6 +58,8 @@ from peercron.views.json_rows import instant
 from peercron.views.problems.team_repairs import note_on_scope
 
 _PLACE: Final = re.compile(r"([0-9]{1,15})~([0-9]{1,3})~([0-9]{1,15})~([0-9]{1,15})~([^~]{0,99})")
+#: While live runs are left, the cursor begins with the creation and the id of the last listed one. A _PLACE may follow.
+_LIVE_PLACE: Final = re.compile(r"live~([0-9]{1,15})~([^~]{1,99})~(.*)")
 _POSITION: Final = re.compile(r"([0-9]{1,18})~([0-9]{1,9})")
 #: A page for another node has at most this many incidents.
 INCIDENTS_PER_COPY_MAX: Final = 20_000
@@ -69,22 +72,24 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
     """List the runs that have not ended, and then the runs that ended after `since`, the newest first.
 
     ?state= selects one or more states, separated by commas. ?job= selects one job, and ?node= one node. `missing` lists
-    the periods for which the response may lack runs. If more than `limit` runs have ended, the response has `next`.
-    Give it as `after` to get the next page.
+    the periods for which the response may lack runs. If more than `limit` runs are live or have ended, the response has
+    `next`. Give it as `after` to get the next page.
     """
-    states, after, limit, node = states_of(query.state), _read_place(query.after), query.limit, query.node
+    states, limit, node = states_of(query.state), query.limit, query.node
+    in_live = _LIVE_PLACE.fullmatch(query.after or "")
+    after, is_first = _read_place((in_live[3] or None) if in_live else query.after), query.after is None
     jobs = [] if query.job is None else [readable_key(request, query.job)]
     state, history, now = await fresh_visible_state(request), visible_node(request).history, now_ms(request)
     since_ms, until_ms = start_ms(request, query.since), instant_ms(query.until, now)
-    wants_live = after is None and until_ms >= now and (not states or states & LIVE_RUN_STATES)
-    live = await _live_rows(state, states, jobs, node, limit) if wants_live else []
+    wants_live = in_live or (is_first and until_ms >= now and (not states or states & LIVE_RUN_STATES))
+    live, live_place = await _live_rows(state, query, jobs, in_live) if wants_live else ([], "")
     window = Window(since_ms, until_ms, states - LIVE_RUN_STATES, jobs, marks_of_node(state, node))
 
     def question(connection: sqlite3.Connection) -> tuple[Page, list[api.MissingTime], list[Incident]]:
-        page = Page([], None)
-        if not states or window.outcomes:
+        page = Page([], after if in_live else None)
+        if not in_live and (not states or window.outcomes):
             page = newest_runs(connection, window, limit, after)
-        happened = incidents(connection, since_ms, until_ms, INCIDENTS_MAX) if after is None else []
+        happened = incidents(connection, since_ms, until_ms, INCIDENTS_MAX) if is_first else []
         return page, missing(connection, history, window), happened
 
     page, lacking, happened = await history.ask(question)
@@ -102,8 +107,8 @@ async def list_history(request: web.Request, query: api.HistoryQuery) -> api.His
         {"at": instant(each.at_ms), "kind": each.kind, "what": each.what, "name": each.name} for each in happened
     ]
     answer: api.History = {"since": instant(since_ms), "runs": rows, "missing": lacking, "incidents": events}
-    if page.next is not None:
-        answer["next"] = _place_text(page.next)
+    if place := live_place + _place_text(page.next):
+        answer["next"] = place
     return answer
 
 
@@ -228,19 +233,26 @@ async def report(request: web.Request, query: api.ReportQuery) -> api.Report:
 
 
 async def _live_rows(
-    state: ClusterState, states: frozenset[RunState], jobs: list[str], node: str, limit: int
-) -> list[HistoryRow]:
-    """Return up to `limit` runs that have not ended, the newest first. A run that ends meanwhile may be left out."""
-    rows: list[HistoryRow] = []
+    state: ClusterState, query: api.HistoryQuery, jobs: list[str], after: re.Match[str] | None
+) -> tuple[list[HistoryRow], str]:
+    """Return a page of the runs that have not ended, the newest first, and its _LIVE_PLACE if there are more.
+
+    A run that ends meanwhile may be left out.
+    """
+    states, node, found = states_of(query.state), query.node, list[tuple[int, str]]()
+    before = (int(after[1]), after[2]) if after else (ALWAYS_MS, "")
     async for run_id in iterate_cooperatively(list(reversed(state.runs))):
         run = state.runs.get(run_id)
         if run is None or run.parent or (states and run.state not in states) or (jobs and run.job_key not in jobs):
             continue
+        if (run.created_ms, run_id) >= before:
+            continue
         if not node or any(name_of(state, attempt.member) == node for attempt in attempts_of(state, run)):
-            rows.append(row_of_run(state, run))
-            if len(rows) == limit:
-                break
-    return rows
+            found.append((run.created_ms, run_id))
+    last = nlargest(query.limit, found)[-1] if len(found) > query.limit else None
+    ids = [place[1] for place in found if last is None or place >= last]
+    rows = [row_of_run(state, state.runs[each]) async for each in iterate_cooperatively(ids) if each in state.runs]
+    return rows, f"live~{last[0]}~{last[1]}~" if last else ""
 
 
 def _read_place(text: str | None) -> Place | None:

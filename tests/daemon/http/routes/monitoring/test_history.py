@@ -55,6 +55,21 @@ async def test_the_history_comes_in_pages(site: Site) -> None:
     assert "next" not in page
 
 
+@pytest.mark.parametrize("ended", [(), (0, 0, 1)])
+@pytest.mark.parametrize("last_listed_ends", [False, True])
+async def test_live_runs_beyond_the_limit_come_on_later_pages(site: Site, ended, last_listed_ends) -> None:
+    ids = list(await end_runs(site, *ended))
+    for name in "abcde":
+        await site.ask("POST", "/v1/apply", {"jobs": [{"name": name, "shell": "true"}]})
+        ids.append((await site.ask("POST", f"/v1/jobs/{name}:run")).json["id"])
+    pages = [await history(site, "?limit=2")]
+    if last_listed_ends:
+        await site.node.do(finished(site.node.state.runs[pages[0]["runs"][1]["id"]]))
+    while "next" in pages[-1] and len(pages) < 9:
+        pages.append(await history(site, f"?limit=2&after={pages[-1]['next']}"))
+    assert sorted(run["id"] for page in pages for run in page["runs"]) == sorted(ids)
+
+
 async def test_the_history_has_only_runs_that_ended_in_the_given_period(site: Site) -> None:
     await end_runs(site, 0)
     assert (await history(site, f"?since={NOW_MS + 1}"))["runs"] == []
