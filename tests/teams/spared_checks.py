@@ -46,6 +46,7 @@ SPARED = {
         "SEES: cluster",
     ],
     "No story reaches the state in which it matters. Each has a test of its own.": [
+        "locks._has_team: namespaces",
         "problem_groups._is_step: flow",
         "runs.list_shards: fresh_visible_state",
         "stuck_calls._successor: key",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from peercron.core.commands.jobs import DeleteJob, MoveJob
+from peercron.core.commands.namespaces import SetNamespace
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.locks import claim_of, holder_in_refusal
@@ -54,10 +55,13 @@ def test_no_foreign_holder_is_stored_even_without_a_team(level):
     assert (holder in state.runs[waiting].reason) == (level == 5)
 
 
-def test_a_refusal_names_no_foreign_holder_once_a_token_is_confined_to_the_lock():
+@pytest.mark.parametrize(
+    "team", [CreateToken("shop", digest_of("shop"), (), confined=((Scope.DATA, "shop"),)), SetNamespace("shop")]
+)
+def test_a_refusal_names_no_foreign_holder_once_the_lock_has_a_team(team):
     state = cluster("a")
     claim = claim_of(state.runs[start(state, "bank/a", lock="shop/l", workers=())])
     done(state, CreateToken("admin", digest_of("admin"), (Scope.ADMIN,)))
     assert holder_in_refusal(state, "shop/l", claim) == claim.owner
-    done(state, CreateToken("shop", digest_of("shop"), (), confined=((Scope.DATA, "shop"),)))
+    done(state, team)
     assert holder_in_refusal(state, "shop/l", claim) == "another namespace"
