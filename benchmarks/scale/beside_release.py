@@ -17,7 +17,8 @@ burst      The processor time for each of 3,000 commands that are due at once: o
            it is also given with the next 40 s, which include what idle nodes use. Each trial has two new clusters.
            Both burst at the same instant, so that a change in the machine's speed hits both alike.
 outputs    The same burst, with commands that print one line each.
-http       The same burst, with 10,000 HTTP calls.
+http       The same burst, with 10,000 HTTP calls. It is long enough to include a backup of each member, in a
+           release that saves them.
 
 All nodes have default settings. A ratio is the median of the trials' own ratios for the bursts, which run in pairs.
 Otherwise it is the ratio of the medians.
