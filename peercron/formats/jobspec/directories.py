@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final
 
 from peercron.errors import ConfigError, Problem
@@ -12,11 +12,12 @@ from peercron.errors import ConfigError, Problem
 ENTRIES_MAX: Final = 200_000
 
 
-def toml_files(directory: str, skip: Callable[[str], None]) -> list[str]:
+def toml_files(directory: str, skip: Callable[[str], None], named: Container[str] = ()) -> list[str]:
     """Return the paths of the *.toml files in a directory and below it, in the same order on every machine.
 
     Hidden files, hidden folders and installed packages are left out. So are links to folders, which may lead anywhere;
-    `skip` gets a message for each. Raises ConfigError if a folder cannot be read, because its jobs would be pruned.
+    `skip` gets a message for each, unless its real path is in `named`, which the caller reads anyway.
+    Raises ConfigError if a folder cannot be read, because its jobs would be pruned.
     """
     found, folders, entries_left = list[str](), [directory], ENTRIES_MAX
     while folders:
@@ -35,7 +36,8 @@ def toml_files(directory: str, skip: Callable[[str], None]) -> list[str]:
             if not os.path.isdir(path):
                 found += [path] if entry.name.lower().endswith(".toml") else []
             elif entry.is_symlink():
-                skip(f"{path}: is a link to a folder")
+                if os.path.realpath(path) not in named:
+                    skip(f"{path}: is a link to a folder")
             elif not _has_packages(path):
                 folders.append(path)
     return sorted(found)

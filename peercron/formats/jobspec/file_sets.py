@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 from unicodedata import normalize
@@ -102,7 +102,7 @@ def open_file_set(paths: Sequence[str]) -> FileSet:
     do not fit together. The jobs themselves are not checked: `read_document` or a node does that.
     """
     skipped = list[str]()
-    files = _open_all(paths, skipped.append)
+    files = _open_all(paths, skipped)
     if len(files) == 1:
         return FileSet(files, files[0].document, skipped)
     merged = FileSet(files, {}, skipped)
@@ -110,10 +110,11 @@ def open_file_set(paths: Sequence[str]) -> FileSet:
     return merged
 
 
-def _open_all(paths: Sequence[str], skip: Callable[[str], None]) -> list[JobsFile]:
+def _open_all(paths: Sequence[str], skipped: list[str]) -> list[JobsFile]:
     files, problems, length, of_scripts = dict[str, JobsFile](), list[Problem](), 0, 0
+    named = {os.path.realpath(path) for path in paths if path != "-" and os.path.isdir(path)}
     for path in dict.fromkeys(paths):
-        for real_path, file in _open_path(path, skip, problems):
+        for real_path, file in _open_path(path, named, skipped, problems):
             length += 0 if real_path in files else len(file.text)
             of_scripts += 0 if real_path in files else scripts_bytes(file.document)
             if of_scripts > SCRIPTS_BYTES_MAX:
@@ -127,10 +128,13 @@ def _open_all(paths: Sequence[str], skip: Callable[[str], None]) -> list[JobsFil
     return list(files.values())
 
 
-def _open_path(path: str, skip: Callable[[str], None], problems: list[Problem]) -> Iterator[tuple[str, JobsFile]]:
+def _open_path(
+    path: str, named: Container[str], skipped: list[str], problems: list[Problem]
+) -> Iterator[tuple[str, JobsFile]]:
     """Yield a file, or the job files of a directory, each with its path without links."""
     is_directory, is_empty = path != "-" and os.path.isdir(path), True
-    for each in toml_files(path, skip) if is_directory else [path]:
+    skipped_before = len(skipped)
+    for each in toml_files(path, skipped.append, named) if is_directory else [path]:
         try:
             if is_directory and os.path.exists(each) and not os.path.isfile(each):  # reading a pipe would never end
                 raise ConfigError([Problem(each, "must be a regular file")])
@@ -139,12 +143,14 @@ def _open_path(path: str, skip: Callable[[str], None], problems: list[Problem]) 
             problems += error.problems
         else:
             if is_directory and not _is_job_file(file.document):
-                skip(f"{each}: has no key of a job file")
+                skipped.append(f"{each}: has no key of a job file")
                 continue
             yield (each if each == "-" else os.path.realpath(each)), file
         is_empty = False
     if is_empty:
-        problems.append(Problem(path, "has no job file; a directory must have a *.toml with jobs, in it or below it"))
+        rule = "a directory must have a *.toml with jobs, in it or below it"
+        causes = "".join([f"; skipped {message}" for message in skipped[skipped_before:][:EQUAL_SHOWN]])
+        problems.append(Problem(path, f"has no job file; {rule}{causes}"))
 
 
 def _is_job_file(document: Mapping[str, Any]) -> bool:

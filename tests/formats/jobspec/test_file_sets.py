@@ -118,6 +118,26 @@ def test_a_path_without_job_files_is_an_error_beside_a_good_one() -> None:
     ]
 
 
+def test_a_directory_without_job_files_names_what_it_skipped() -> None:
+    write("elsewhere/a.toml", job("a"))
+    write("jobs/pyproject.toml", "[project]\n")
+    os.symlink("../elsewhere", "jobs/link")
+    (found,) = problems("jobs")
+    assert found.split("; ")[2:] == [
+        "skipped jobs/link: is a link to a folder",
+        "skipped jobs/pyproject.toml: has no key of a job file",
+    ]
+
+
+@pytest.mark.parametrize("paths", [["jobs", "jobs/link"], ["jobs/link/", "jobs"], ["jobs", "elsewhere"]])
+def test_a_link_to_a_named_folder_does_not_count_as_skipped(paths: list[str]) -> None:
+    write("jobs/a.toml", job("a"))
+    write("elsewhere/b.toml", job("b"))
+    os.symlink("../elsewhere", "jobs/link")
+    assert sorted(names(*paths)) == ["a", "b"]
+    assert open_file_set(paths).skipped == []
+
+
 def test_a_file_that_cannot_be_read_is_never_skipped() -> None:
     write("a.toml", job("a"))
     write("broken.toml", "[[jobs]\n")
