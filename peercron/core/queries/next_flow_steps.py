@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import NamedTuple
+from graphlib import TopologicalSorter
+from typing import Final, NamedTuple
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import Step
 from peercron.core.model.policies import Require
-from peercron.core.model.runs import RunState
+from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
+from peercron.core.queries.admission import origin_of, success_of
 from peercron.core.queries.jobs_of_flow import awaited, has_left, steps_behind
 from peercron.core.queries.joins import find_join_slot, job_of
 from peercron.core.queries.packed_flows import KnownFlow
+from peercron.core.queries.part_plans import is_success_outdated
 from peercron.core.reasons import code_of, coded, parts_of
+from peercron.core.row_copies import replace
+
+#: Stands for a step that a retry would end without an attempt.
+_ENDED: Final = Step("", state=RunState.SKIPPED, ended_ms=1)
 
 
 class Decision(NamedTuple):
@@ -119,20 +126,46 @@ def without_successes(
 ) -> list[str]:
     """Return those of `steps_to_retry` that can get an attempt. A success stays, unless the retry starts from one.
 
+    The success may belong to another flow of the slot, such as that of a backfill.
+
     `merged`: keys of further steps, whose success only the history has.
     """
     done = {key for key, step in known.steps.items() if step.state is RunState.SUCCEEDED}
     if start in done or state.level not in rules.REPAIRS:
         return again
     done.update(merged)
-    once = (Require.ALL_SUCCEEDED, Require.ALL_DONE)
-    left: dict[str, None] = {}
-    for key in again:
-        definition = job_of(state, key).definition
-        is_idle = definition.require is Require.ANY_SUCCEEDED and left.keys().isdisjoint(definition.after)
-        if key not in done or not (definition.require in once or (is_idle and key in merged)):
-            left[key] = None
-    return list(left)
+    upstreams = {key: () if key == start else awaited(state, known.flow.job_key, key) for key in again}
+    upstreams[known.flow.job_key] = ()
+    outcomes, chosen, left, forced = dict(known.steps), set(again), set[str](), set[str]()
+    for key in filter(chosen.__contains__, TopologicalSorter(upstreams).static_order()):
+        definition, before = job_of(state, key).definition, upstreams[key]
+        is_open = not left.isdisjoint(before)  # the outcome of a step before it is not known yet
+        if before and not is_open:
+            ends = {each: outcomes[each] for each in before if each in outcomes}
+            decision = decide(definition.require, None, ends, len(before))
+            if decision is not None and decision.why_not:
+                outcomes[key] = replace(_ENDED, failed=decision.failed, needless=decision.needless)
+                continue
+        run = _run_of_retry(state, known, key)
+        is_done = key in done or bool(success_of(state, run))
+        each = definition.for_each
+        has_parts = is_done and each is not None and (each.step in left or is_success_outdated(state, each, run))
+        if has_parts or not forced.isdisjoint(before):
+            forced.add(key)
+        is_rerun = definition.require is Require.ANY_FAILED or (definition.require is Require.ANY_SUCCEEDED and is_open)
+        if not is_done or key in forced or (before and is_rerun):
+            left.add(key)
+        else:
+            outcomes[key] = replace(_ENDED, state=RunState.SUCCEEDED)
+    return [key for key in again if key in left]
+
+
+def _run_of_retry(state: ClusterState, known: KnownFlow, key: str) -> Run:
+    """Return a stand-in for the run that a retry of the flow would create, for the checks of admission."""
+    flow, run_id = known.flow, known.steps.get(key, _ENDED).run_id
+    origin_id = origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
+    run = Run(run_id, state.job_uids[key], key, flow.slot_ms, False, RunState.QUEUED, state.now_ms)
+    return replace(run, flow=flow.id, is_repair=True, origin=origin_id)
 
 
 def waits_for_repair(state: ClusterState, known: KnownFlow) -> bool:

@@ -10,7 +10,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
 from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
-from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
+from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows, start_of_flow
 from peercron.errors import Refused
 from peercron.formats.api import flows as api
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
@@ -39,17 +39,22 @@ async def compare(node: NodePort, chosen: KnownFlow) -> api.FlowComparison:
     known.sort(key=lambda each: (each.flow.slot_ms, FlowPlace.of(each.flow.created_ms, each.flow.id)), reverse=True)
     index = known.index(chosen)
     first = index - index % FLOWS_LISTED
-    flows = [await view_of(state, each) for each in known[first : first + 2 * FLOWS_LISTED]]
+    near = known[first : first + 2 * FLOWS_LISTED]
+    flows = [await view_of(state, each) for each in near]
+    # A flow without its first run has done only a part of the work, so its times are not the usual ones.
+    whole = {each.flow.id for each in near if start_of_flow(state, each.flow) is not None}
     flow, earlier = flows[index - first], flows[index - first + 1 :]
     steps = {each["id"]: {step["job"]: step for step in each["steps"]} async for each in iterate_cooperatively(flows)}
-    usual = {job: _usual_step(job, flows, steps) async for job in iterate_cooperatively(steps[flow["id"]])}
+    usual = {job: _usual_step(job, flows, steps, whole) async for job in iterate_cooperatively(steps[flow["id"]])}
     for job, other in (await _same_errors(node, flow, earlier, steps)).items():
         usual[job]["same_error"] = {"id": other["id"], "scheduled_for": other["scheduled_for"]}
     return {
         "flows": await list_cooperatively(_compared(each, usual) for each in reversed(flows[:FLOWS_LISTED])),
         "earlier": known[index + 1].flow.id if index + 1 < len(known) else None,
         "later": known[index - 1].flow.id if index else None,
-        "usual_ms": _median(each["duration_ms"] for each in flows if each["state"] == "succeeded"),
+        "usual_ms": _median(
+            each["duration_ms"] for each in flows if each["state"] == "succeeded" and each["id"] in whole
+        ),
         "steps": usual,
     }
 
@@ -65,13 +70,15 @@ def _median(values: Iterable[int | None]) -> int | None:
     return median_low(known) if len(known) >= DURATIONS_MIN else None
 
 
-def _usual_step(job: str, flows: Sequence[api.FlowView], steps: dict[str, dict[str, api.StepView]]) -> api.UsualStep:
+def _usual_step(
+    job: str, flows: Sequence[api.FlowView], steps: dict[str, dict[str, api.StepView]], whole: set[str]
+) -> api.UsualStep:
     found = [(flow, steps[flow["id"]].get(job)) for flow in flows]
     successes = [(flow, step) for flow, step in found if step is not None and step["state"] == "succeeded"]
     starts = (
         max(0, parse_instant_ms(step["started_at"]) - parse_instant_ms(flow["started_at"]))
         for flow, step in successes
-        if step["started_at"] and flow["started_at"]
+        if step["started_at"] and flow["started_at"] and flow["id"] in whole
     )
     return {"start_ms": _median(starts), "took_ms": _median(step["duration_ms"] for _, step in successes)}
 

@@ -32,6 +32,7 @@ export async function retryFlow(id, from = "") {
   const flow = await readForDialog(path);
   if (!flow) return null;
   const first = from || flow.retry[0];
+  let runsNothing = false;
   return ask({
     title: `Retry ${short(flow.job)}${first ? ` from ${stepName(flow, first)}` : ""}?`,
     verb: "Retry",
@@ -39,6 +40,12 @@ export async function retryFlow(id, from = "") {
     async preview() {
       /** @type {Api.RetriedSteps} */
       const { again, kept } = await write(`${path}:retry`, { from, dry_run: true }, { tries: 3 });
+      runsNothing = !again.length;
+      if (runsNothing)
+        return {
+          content: h("p", { class: "muted" }, "No step runs: each has succeeded for this slot, or is not due."),
+          verb: "Update the flow",
+        };
       const runs = `${counted(again.length, "step runs", "steps run")} for the slot of ${moment(flow.scheduled_for, { day: true })}.`;
       const keep = kept.length
         ? ` The other ${kept.length === 1 ? "one keeps its result" : `${kept.length} keep their results`}.`
@@ -59,7 +66,7 @@ export async function retryFlow(id, from = "") {
     },
     async submit() {
       await write(`${path}:retry`, { from });
-      return ["The flow ", nameLink(flow.job, href("flow", id)), " runs again"];
+      return ["The flow ", nameLink(flow.job, href("flow", id)), runsNothing ? " is updated" : " runs again"];
     },
   });
 }

@@ -53,7 +53,7 @@ class FlowView(TypedDict):
     state: "skipped" means that nothing failed, but a step did not run, for example because its job was paused
     reason: why the flow is in this state, and which step is the cause; empty if the flow has succeeded
     params: values that it was started with; each step gets them
-    started_at: start of its first run; null: that run has not started
+    started_at: start of its first run, or of its earliest step if that run got no attempt; null: nothing has started
     duration_ms: from its start to its end; null: it has not started, or has not ended
     within_ms: if it takes longer than this, a problem is reported; null: no limit
     steps: the steps in dependency order: each comes after the steps that it waits for

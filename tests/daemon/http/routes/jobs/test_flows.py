@@ -197,3 +197,47 @@ async def test_a_flow_is_compared_with_the_others_of_its_job(site: Site) -> None
     assert newest["steps"]["default/clean_a"]["took_ms"] is not None
     assert (len(oldest["flows"]), oldest["earlier"], oldest["usual_ms"]) == (2, None, None)
     assert (await site.get("/v1/flows/ff%2F1:compare")).status == 404
+
+
+async def backfill(site: Site, day: int = 1, **exit_codes: int) -> Any:
+    """Backfill a slot, end these steps in order after a second each, and return the new flow."""
+    slot = f"2026-12-{day:02}T01:00:00Z"
+    known = {flow["id"] for flow in (await site.get("/v1/flows")).json["flows"]}
+    answer = await site.ask("POST", "/v1/jobs/extract:backfill", {"from": slot, "to": slot})
+    assert answer.status < 300, answer.json
+    await place(site)
+    for name, exit_code in exit_codes.items():
+        site.node.state.now_ms += 1_000
+        await end(site, name, exit_code)
+    (flow,) = [flow for flow in (await site.get("/v1/flows")).json["flows"] if flow["id"] not in known]
+    return flow
+
+
+@pytest.mark.parametrize("body", [{}, {"from": "clean_a"}])
+@pytest.mark.parametrize("load_fails", [False, True])
+async def test_a_retry_names_no_step_that_a_backfill_has_done(site: Site, body: Any, load_fails: bool) -> None:
+    await put_flow(site)
+    await site.put_job("tidy", every=None, after=["clean_a"], require="any_failed")
+    await site.put_job("mail", every=None, after=["tidy"])
+    await site.put_job("note", every=None, after=["clean_a"], require="any_succeeded")
+    old = await backfill(site, extract=0, clean_b=0, clean_a=1, tidy=0, mail=1)
+    assert len(old["retry"]) == 5
+    await backfill(site, clean_a=0, note=0, load=int(load_fails))
+    expected = ["default/load"] * load_fails
+    old = (await site.get(url_of(old))).json
+    assert (old["retry"], bool(old["repair"])) == (expected, load_fails)
+    assert (await site.ask("POST", url_of(old, ":retry"), {**body, "dry_run": True})).json["again"] == expected
+    forced = await site.ask("POST", url_of(old, ":retry"), {"from": "extract", "dry_run": True})
+    assert not forced.json["kept"]
+    await site.ask("POST", url_of(old, ":retry"), body)
+    assert [run.job_key for run in site.node.state.runs.values()] == expected
+
+
+async def test_a_flow_that_keeps_its_first_step_starts_with_the_first_step_that_runs(site: Site) -> None:
+    await put_flow(site)
+    for day in range(1, 6):
+        await backfill(site, day, extract=0, clean_b=0, clean_a=1)
+        flow = await backfill(site, day, clean_a=0, load=0)
+        assert (flow["started_at"], flow["duration_ms"]) == (flow["steps"][1]["started_at"], 2_000)
+    usual = (await site.get(url_of(flow, ":compare"))).json
+    assert usual["usual_ms"] is None, "a part of the work says nothing about the usual duration"
