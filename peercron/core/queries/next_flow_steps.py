@@ -131,9 +131,10 @@ def without_successes(
     `merged`: keys of further steps, whose success only the history has.
     """
     done = {key for key, step in known.steps.items() if step.state is RunState.SUCCEEDED}
-    if start in done or state.level not in rules.REPAIRS:
+    if not again or start in done or state.level not in rules.REPAIRS:
         return again
     done.update(merged)
+    origin_id = origin_of(state, known.flow.id, slot_ms=known.flow.slot_ms, created_ms=known.flow.created_ms)
     upstreams = {key: () if key == start else awaited(state, known.flow.job_key, key) for key in again}
     upstreams[known.flow.job_key] = ()
     outcomes, chosen, left, forced = dict(known.steps), set(again), set[str](), set[str]()
@@ -146,7 +147,7 @@ def without_successes(
             if decision is not None and decision.why_not:
                 outcomes[key] = replace(_ENDED, failed=decision.failed, needless=decision.needless)
                 continue
-        run = _run_of_retry(state, known, key)
+        run = _run_of_retry(state, known, key, origin_id)
         is_done = key in done or bool(success_of(state, run))
         each = definition.for_each
         has_parts = is_done and each is not None and (each.step in left or is_success_outdated(state, each, run))
@@ -160,10 +161,9 @@ def without_successes(
     return [key for key in again if key in left]
 
 
-def _run_of_retry(state: ClusterState, known: KnownFlow, key: str) -> Run:
+def _run_of_retry(state: ClusterState, known: KnownFlow, key: str, origin_id: str) -> Run:
     """Return a stand-in for the run that a retry of the flow would create, for the checks of admission."""
     flow, run_id = known.flow, known.steps.get(key, _ENDED).run_id
-    origin_id = origin_of(state, flow.id, slot_ms=flow.slot_ms, created_ms=flow.created_ms)
     run = Run(run_id, state.job_uids[key], key, flow.slot_ms, False, RunState.QUEUED, state.now_ms)
     return replace(run, flow=flow.id, is_repair=True, origin=origin_id)
 
