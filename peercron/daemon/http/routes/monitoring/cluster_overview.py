@@ -105,7 +105,7 @@ async def navigation(request: web.Request, _: NoQuery) -> web.Response:
 async def list_problems(request: web.Request, query: problems_api.ProblemsQuery) -> web.Response:
     """List what needs attention, grouped by cause and with its repair, and what has ended since an instant.
 
-    Jobs share a problem if their runs failed with the same error line, or if they missed slots for the same reason. An
+    Jobs share a problem if their error lines name the same cause, or if they missed slots for the same reason. An
     equal exit code is not enough. A flow that has stopped is one problem. ?id= returns one problem with more jobs.
     """
     await fresh_state(request)
