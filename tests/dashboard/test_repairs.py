@@ -145,6 +145,28 @@ async def test_a_step_repeats_only_its_failed_shards(fleet, page):
     await page.says("#view > .head", "Retry failed shards…")
 
 
+async def test_the_retry_of_a_flow_that_a_backfill_has_repaired_announces_no_run(fleet, page):
+    add_job(fleet, "extract", "true", schedule="0 2 * * *")
+    add_job(fleet, "load", "test -e mended && echo load >> done", after=["extract"])
+
+    def backfill():
+        day = {"from": "2020-01-02T00:00:00Z", "to": "2020-01-03T00:00:00Z"}
+        path = f"/v1/backfills/{fleet.request('POST', '/v1/jobs/extract:backfill', day)['id']}"
+        wait_for(lambda: fleet.request("GET", path)["finished_at"], "the backfill")
+
+    backfill()
+    (failed,) = fleet.request("GET", "/v1/flows")["flows"]
+    (fleet.folder / "mended").touch()
+    backfill()
+    flow_id = quote(failed["id"], safe="")
+    await go(page, f"#/flow/{flow_id}", "extract")
+    await page.click(".head button", "Retry from step")
+    await page.says("dialog", "No step runs")
+    await confirm(page, "Update the flow")
+    wait_for(lambda: fleet.request("GET", f"/v1/flows/{flow_id}")["state"] == "succeeded", "the update")
+    assert (fleet.folder / "done").read_text() == "load\n"
+
+
 async def test_a_backfill_is_cancelled_on_the_page_of_its_job(fleet, page):
     add_job(fleet, "bill", "sleep 600", schedule="0 2 * * *")
     started = fleet.request(
