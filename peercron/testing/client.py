@@ -12,6 +12,8 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Protocol, TypeVar
 
+import msgspec
+
 from peercron.client.key_prefixes import key_ranges
 from peercron.client.lock_options import LockOptions
 from peercron.client.locks import Lock, LockSource, new_lock
@@ -265,19 +267,15 @@ def _ms(duration: Duration | None) -> int:
 
 def checked_priority(priority: object) -> int:
     """Return a priority as a node would read it from a request. Raises ConfigError as a real cluster does."""
-    if type(sent := decoded(as_json(priority, "priority"))) is not int:
+    if type(sent := json.loads(as_json(priority, "priority"))) is not int:
         raise ConfigError([Problem("priority", f"must be a whole number; got {sent!r:.80}")])
     return sent
 
 
 def decoded(value: bytes) -> Any:
-    """Return the JSON value, or the bytes if they are not JSON."""
+    """Return the JSON value, or the bytes if a node would not take them for JSON."""
     try:
-        return json.loads(value, parse_constant=_refuse_constant)
-    except ValueError:
+        msgspec.json.decode(value)  # the node's parser; Python's also accepts NaN, UTF-16 and UTF-32
+        return json.loads(value)
+    except (msgspec.DecodeError, ValueError, RecursionError):
         return value
-
-
-def _refuse_constant(name: str) -> None:
-    """Refuse NaN and Infinity, which Python's parser accepts by default."""
-    raise ValueError(f"{name} is not valid JSON")

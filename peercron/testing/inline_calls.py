@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import json
 import logging
 import threading
 from collections import deque
@@ -24,7 +25,6 @@ from peercron.jobs.interfaces import PENDING, Options, Put
 from peercron.jobs.tracebacks import IS_LOGGED
 from peercron.system.serialization.json_conversion import JsonValue
 from peercron.testing import inline_runs
-from peercron.testing.client import decoded
 from peercron.testing.held_calls import POLL_S, HeldCalls, InlineAttempt
 from peercron.testing.inline_runs import Ending
 
@@ -213,7 +213,7 @@ class _InlineQueues:
         return threading.current_thread() is self.test_thread
 
     def _record(self, queue: str, arguments: object, options: Options) -> Put:
-        call = RecordedCall(id=0, function=options.callee, arguments=decoded(as_json(arguments, "payload")))
+        call = RecordedCall(id=0, function=options.callee, arguments=json.loads(as_json(arguments, "payload")))
         call.key, call.priority, call.headers = options.key, options.priority, dict(options.headers)
         call.group = options.group or None
         _note_time(call, options)

@@ -15,6 +15,7 @@ import pytest
 from peercron import Job, every
 from peercron.core.commands.runs import RunJob
 from peercron.errors import ConfigError, JobNotFound, LeaseLost, Refused
+from peercron.node.shared_state_feed import is_json
 from peercron.testing import LocalCluster, Stuck
 from peercron.testing.cluster import START
 
@@ -248,6 +249,34 @@ def test_a_job_can_list_shared_state_and_check_its_lock() -> None:
         assert cluster.value("stock/apples") == b"\xff"
     assert (run.state, run.reason) == ("succeeded", "")
     assert Lists.seen == [("stock/apples", b"\xff"), ("stock/pears", 2), ("stock/plums", 3)]
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        (49).to_bytes(4, "big"),  # also "1" in UTF-32
+        (49).to_bytes(2, "little"),
+        "1".encode("utf-16"),
+        "1".encode("utf-8-sig"),
+        b'"\xed\xa0\x80"',
+        b"1e999",
+        b"NaN",
+        pytest.param(b"[" * 50_000, id="deep"),
+    ],
+)
+def test_a_value_that_a_node_does_not_take_for_json_stays_bytes(content: bytes) -> None:
+    seen = []
+
+    class Stores(Job):
+        async def run(self, ctx: Any) -> None:
+            await ctx.state.put("raw", content)
+            seen.extend([await ctx.state.get("raw"), (await ctx.state.entry("raw")).value])
+            seen.extend(entry.value for entry in await ctx.state.list("raw"))
+
+    assert not is_json(content)
+    with LocalCluster(Stores) as cluster:
+        cluster.run("stores")
+        assert [cluster.value("raw"), *seen] == [content] * 4
 
 
 def test_runs_share_state_and_locks() -> None:
