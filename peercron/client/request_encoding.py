@@ -126,6 +126,23 @@ def as_json(value: object, what: str = "") -> bytes:
         raise ConfigError(problems or [Problem(what, f"cannot be written as JSON: {error}")]) from None
 
 
+def as_stored(value: object, what: str) -> bytes:
+    """Return bytes as they are, and anything else as JSON. Raises like `as_json`, and ConfigError for a lone surrogate.
+
+    A node does not take such a text for JSON, so a reader would get bytes.
+    """
+    if isinstance(value, bytes):
+        return value
+    content = as_json(value, what)
+    if b"\\ud" in content:
+        try:
+            json.dumps(json.loads(content), ensure_ascii=False).encode()
+        except UnicodeEncodeError as error:
+            why = f"must be valid Unicode, but has the surrogate {error.object[error.start]!a}; store bytes instead"
+            raise ConfigError([Problem(what, why)]) from None
+    return content
+
+
 def _non_finite_numbers(value: object, where: str, depth: int = 0) -> Iterator[tuple[str, float]]:
     """Yield each nan and inf in a value, with its path. Searches DEPTH_MAX levels of mappings, lists and tuples."""
     parts: Iterable[tuple[str, object]] = ()

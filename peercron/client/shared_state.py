@@ -17,7 +17,7 @@ from peercron.client.jobs import is_found
 from peercron.client.key_prefixes import KeyRange, OpenRanges, key_ranges
 from peercron.client.leases import TRANSIENT
 from peercron.client.request_encoding import (
-    as_json,
+    as_stored,
     format_duration,
     key_parameters,
     revision_header,
@@ -131,7 +131,7 @@ class State:
         Raises:
             Refused: with the code "conflict", if the key's revision differs from `if_revision`.
         """
-        content = value if isinstance(value, bytes) else as_json(value, "value")
+        content = as_stored(value, "value")
         query = {} if ttl is None else arguments_of(api.PutQuery(format_duration(ttl)))
         path, headers = path_of(api.PUT, key_parameters(key)), revision_header(if_revision)
         answer = await self._connection.request(api.PUT.method, path, content, headers=headers, **query)

@@ -17,7 +17,7 @@ import msgspec
 from peercron.client.key_prefixes import key_ranges
 from peercron.client.lock_options import LockOptions
 from peercron.client.locks import Lock, LockSource, new_lock
-from peercron.client.request_encoding import as_json, key_parts, name_parts, seconds
+from peercron.client.request_encoding import as_json, as_stored, key_parts, name_parts, seconds
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
@@ -70,7 +70,7 @@ class LocalState:
         return None if found is None else Entry(key, decoded(found.value), found.revision)
 
     async def put(self, key: str, value: Any, *, ttl: Duration | None = None, if_revision: int | None = None) -> int:
-        content = value if isinstance(value, bytes) else as_json(value, "value")
+        content = as_stored(value, "value")
         done = self._cluster.do(PutKey(*key_parts(key), content, if_revision, _ms(ttl)))
         return int(done.value or 0)
 
@@ -184,7 +184,7 @@ class LocalQueue:
         group: str | None = None,
     ) -> int:
         binary = isinstance(payload, bytes)
-        content = payload if isinstance(payload, bytes) else as_json(payload, "payload")
+        content = as_stored(payload, "payload")
         options = {"priority": checked_priority(priority), "group": group or "", "delay_ms": _ms(delay)}
         item = PutItem(self._namespace, self._name, content, binary, key or "", **options)  # type: ignore[arg-type]
         return int(self._cluster.do(item).value or 0)

@@ -279,6 +279,21 @@ def test_a_value_that_a_node_does_not_take_for_json_stays_bytes(content: bytes) 
         assert [cluster.value("raw"), *seen] == [content] * 4
 
 
+def test_a_text_that_would_come_back_as_bytes_is_refused() -> None:
+    seen = []
+
+    class Stores(Job):
+        async def run(self, ctx: Any) -> None:
+            await ctx.state.put("name", ["🍐", "\\udc80"])
+            with pytest.raises(ConfigError, match="value: must be valid Unicode"):
+                await ctx.state.put("name", ["caf\udce9"])  # as `os.listdir` gives a name in Latin-1
+            seen.append(await ctx.state.get("name"))
+
+    with LocalCluster(Stores) as cluster:
+        cluster.run("stores")
+    assert seen == [["🍐", "\\udc80"]]
+
+
 def test_runs_share_state_and_locks() -> None:
     with LocalCluster(Sums) as cluster:
         runs = [cluster.do(RunJob("default/sums")).value for _ in range(3)]
