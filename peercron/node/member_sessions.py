@@ -137,6 +137,8 @@ class NodeSessions:
         self._marks = False
         #: True: this node is sending its updated settings to the cluster.
         self._reporting = False
+        #: The cluster's feature level after the last turn.
+        self._level = machine.state.level
         #: Why the cluster has refused this node's last request for a session, with advice. Empty: it has not.
         self.refusal = ""
         # Data about the sessions of all nodes, while this node leads.
@@ -203,6 +205,10 @@ class NodeSessions:
             self._leader, self._confirmed = leader, leader is None
             self._leader_changed_s = self._clock.monotonic()
             self._new_leader.set()
+        if self._machine.state.level != self._level:
+            # This cannot wait for the next renewal: without the settings, new attempts get no `lost_after`.
+            self._level = self._machine.state.level
+            self._report_changes()
         if self._is_endless and not self._needs_no_lease():
             self._extend_lease()
         now_s, every_s = self._clock.monotonic(), self._timers.renew_ms / CHECKS_PER_RENEWAL / 1000

@@ -244,6 +244,18 @@ async def test_a_setting_that_the_first_session_could_not_include_is_reported_la
     at.running.cancel()
 
 
+async def test_a_higher_level_gets_the_settings_before_the_next_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Until the cluster has `lost_after_max_ms`, a stall ends each new attempt of this node."""
+    at = Boot(monkeypatch)
+    at.running.cancel()
+    monkeypatch.setattr(at, "describe", lambda: replace(INFO, level=LEVEL, lost_after_max_ms=60_000))
+    at.sessions.after_turn()
+    at.apply(OpenSession(replace(INFO, level=LEVEL), 1))
+    at.sessions.after_turn()
+    await until_idle()
+    assert at.state.members["a"].info.lost_after_max_ms == 60_000
+
+
 async def test_a_node_that_restarts_opens_its_session_with_all_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     """The state of a node is empty directly after the start. An empty state has feature level 1, which lacks the
     setting runs_max. Without this setting, the node would get too many runs.
