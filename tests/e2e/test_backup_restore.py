@@ -85,7 +85,8 @@ def test_a_snapshot_restores_a_cluster_with_its_jobs_state_and_runs(tmp_path: Pa
     (tmp_path / "b").mkdir()
     file, export, beats = save_cluster(tmp_path)
     old = read(file)
-    with cluster_in(tmp_path / "b") as cluster:
+    # With the short lease, a busy machine would change the state: a node becomes suspect, or its lease grows.
+    with cluster_in(tmp_path / "b", flags=("--profile", "wan")) as cluster:
         receiver = follower_of(cluster)
         wait_for(lambda: {index for index, _ in cluster.digests().values()} != {0}, "the nodes to apply entries")
         time.sleep(2)  # until all nodes have opened their sessions
