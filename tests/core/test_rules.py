@@ -65,6 +65,7 @@ COMPATIBILITY: dict[str, set[str]] = {
     "core/validation/members.py": {"info.level < 1"},
     "formats/wire/snapshot_parts_reader.py": {"state.level > LEVEL"},
     "node/cluster_status.py": {"level < LEVEL"},
+    "node/member_sessions.py": {"self._machine.state.level != self._level"},
     "node/state_machine.py": {
         "info.level > feature_level.LEVEL",
         "level != before",
