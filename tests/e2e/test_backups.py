@@ -14,6 +14,7 @@ import pytest
 from tests.e2e.applications import App
 from tests.e2e.fake_time import FakeTime
 from tests.e2e.processes import PEERCRON, Cluster, running, wait_for
+from tests.reserved_ports import free_ports
 
 APPLICATION = """
 import asyncio, peercron
@@ -85,7 +86,8 @@ def test_an_application_gets_the_jobs_of_yesterday_back(tmp_path: Path) -> None:
         run("job", "rm", "report", "--yes", cwd=tmp_path)
         process.terminate()
         wait_for(lambda: not app.has_node, "the node to end")
-        assert "peercron snapshot list DIR" in run("snapshot", "list", cwd=tmp_path, code=4).stderr
+        nobody = f"http://127.0.0.1:{free_ports(1)[0]}"  # a demo may listen at the default address
+        assert "peercron snapshot list DIR" in run("--addr", nobody, "snapshot", "list", cwd=tmp_path, code=4).stderr
         assert [row["name"] for row in listed("snapshot", "list", "peercron-data", cwd=tmp_path)] == [file.name]
         app.start(sys.executable, "shop.py", cwd=tmp_path)
         wait_for(lambda: len(files_in(data)) == 2, "the backup of today")
