@@ -116,6 +116,13 @@ class Waiters:
         self.tasks.append(asyncio.create_task(self.acquire(number)))
         await self.wait_for_length(number + 1, number)
 
+    async def disconnect(self, numbers: Sequence[int]) -> None:
+        """Close the connections of these waiters. A grant that reached one while it was open would last for its TTL."""
+        for number in numbers:
+            self.tasks[number].cancel()
+        await asyncio.gather(*(self.tasks[number] for number in numbers), return_exceptions=True)
+        await asyncio.sleep(0)  # a transport closes its socket in the next turn of the loop
+
     async def wait_for_length(self, length: int, number: int = 0) -> None:
         """Wait until the queue has this length."""
         async with asyncio.timeout(LEAVE_S):
@@ -155,14 +162,12 @@ async def run(cluster: Cluster, *, waiters: int, leaving: int, seconds: float, s
         report.full_percent = await queue.cpu_percent(seconds)
         report.log_entries = await queue.index() - index
         leaving_early = sorted(rng.sample(range(1, waiters), leaving))
-        for number in leaving_early:
-            queue.tasks[number].cancel()
+        await queue.disconnect(leaving_early)
         await queue.wait_for_length(waiters - leaving)
         report.left_early = leaving
         # The next three waiters disconnect too, but the lock is released before their nodes notice that.
         rest = [number for number in range(waiters) if number not in set(leaving_early)]
-        for number in rest[:3]:
-            queue.tasks[number].cancel()
+        await queue.disconnect(rest[:3])
         report.left_in_turn, rest = 3, rest[3:]
         queue.granted.clear()
         await pass_on(queue, report, token, rest)
