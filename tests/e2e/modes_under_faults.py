@@ -2,7 +2,7 @@
 
     python -m tests.e2e.modes_under_faults --nodes 3 --seconds 40
 
-Jobs of every mode fire every 0.5 to 2 seconds. One node after another is killed, hangs, is cut off or gets a wrong
+Jobs of every mode fire every 0.5 to 3 seconds. One node after another is killed, hangs, is cut off or gets a wrong
 clock, and comes back. Then one process of each job hangs. `modes_checker` compares the promises of the modes with the
 recorded data, and the program prints a table with one cell per job and fault. With two nodes, each failure takes away
 the majority: slices continue, and all other jobs wait and follow their misfire policy. The exit status is 0 if no cell
@@ -75,7 +75,8 @@ def job_kinds(nodes: Sequence[str], primary: str) -> list[JobKind]:
     """Return jobs of all modes. `primary` is the first node of the standby job."""
     order = (primary, *(name for name in nodes if name != primary))
     catch_up = {"policy": "all", "window": "1h", "max": 100}
-    many, every = (1_000, 1_000) if len(nodes) < 5 else (1_800, 2_000)
+    # On two slow cores, five attempts in a row take up to two seconds beside the other jobs.
+    many, every = (1_000, 1_000) if len(nodes) < 5 else (2_800, 3_000)
     return [
         JobKind(Job("single", "single", 1_000, misfire="all"), 0.2, {"overlap": "queue_all", "misfire": catch_up}),
         JobKind(
