@@ -39,16 +39,18 @@ for _signal in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
 
 
 def pytest_collection(session: pytest.Session) -> None:
-    """Before a full run with `-n`, let each worker import its share of the test modules.
+    """With `-n`, let each worker import its share of the test modules first.
 
     Later every worker imports all modules, and finds them compiled in the bytecode cache. Otherwise each worker would
     compile all modules with rewritten assertions, which takes most of the time of an import.
     """
     worker, count = os.environ.get("PYTEST_XDIST_WORKER", ""), os.environ.get("PYTEST_XDIST_WORKER_COUNT", "")
-    if not worker or session.config.args_source is not pytest.Config.ArgsSource.TESTPATHS:
+    if not worker:
         return
-    for path in sorted(TESTS.rglob("test_*.py"))[int(worker.removeprefix("gw")) :: int(count)]:
-        with suppress(Exception):  # pytest will import the module again, and report the error
+    given = (Path(argument.partition("::")[0]).absolute() for argument in session.config.args)
+    paths = {path for each in given for path in (each.rglob("test_*.py") if each.is_dir() else [each])}
+    for path in sorted(paths)[int(worker.removeprefix("gw")) :: int(count)]:
+        with suppress(Exception, pytest.skip.Exception):  # pytest will import the module again, and report that
             importlib.import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
