@@ -25,7 +25,6 @@ from aiosmtpd.smtp import SMTP, Envelope, Session
 from tests.e2e.processes import PEERCRON, cluster_in, wait_for
 from tests.reserved_ports import free_ports
 
-JOBS = 1_000
 ANSWER_S = 2.0
 #: This many leaders are killed while they report problems, and as many while they report the ends of problems.
 KILLS = 2
@@ -113,8 +112,9 @@ def with_uncompressed(data: bytes) -> bytes:
 
 @pytest.mark.timeout(1_500)
 @pytest.mark.long
-def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
-    tmp_path: Path, web: Web, mailbox: Mailbox
+@pytest.mark.parametrize("count", [300, pytest.param(1_000, marks=pytest.mark.exhaustive)])
+def test_each_of_many_problems_is_reported_while_leaders_are_killed(
+    tmp_path: Path, web: Web, mailbox: Mailbox, count: int
 ) -> None:
     (tmp_path / "slack-url").write_text(f"{web.url.replace('http', 'https')}/services/{SECRET}")
     (tmp_path / "nodes").mkdir()
@@ -124,8 +124,8 @@ def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
         cluster.request("PUT", "/v1/channels/hook", {"kind": "webhook", "target": f"{web.url}/alerts"})
         cluster.request("PUT", "/v1/channels/chat", {"kind": "slack", "file": str(tmp_path / "slack-url")})
         job = {"schedule": "0 0 1 1 *", "notify": {"to": ["mail", "hook", "chat"]}}
-        jobs = [job | {"name": f"j{n}", "http": {"url": f"{web.url}/job", "method": "POST"}} for n in range(JOBS)]
-        for start in range(0, JOBS, 100):
+        jobs = [job | {"name": f"j{n}", "http": {"url": f"{web.url}/job", "method": "POST"}} for n in range(count)]
+        for start in range(0, count, 100):
             cluster.request("POST", "/v1/apply", {"jobs": jobs[start : start + 100]})
         kills, seen = 0, 0
         last = set[str]()
@@ -142,7 +142,7 @@ def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
 
         for works, what in ((False, "failed"), (True, "is well again")):
             web.works, phase_kills = works, 0
-            for n in range(JOBS):
+            for n in range(count):
                 if n % 400 == 200:
                     kill_leader()  # while the cluster still finds out which jobs fail, or are well again
                 cluster.request("POST", f"/v1/jobs/j{n}:run", {})
@@ -153,7 +153,7 @@ def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
                     phase_kills += 1
                     kill_leader()  # while it sends a message
                 mails = [mail.get_content() for mail in mailbox.mails]
-                return len(named(mails, what)) == JOBS == len(named([each["text"] for each in web.messages], what))
+                return len(named(mails, what)) == count == len(named([each["text"] for each in web.messages], what))
 
             wait_for(all_reported, f"messages that each job {what}", 600.0)
         mails = {mail["Message-ID"]: mail.get_content() for mail in mailbox.mails}
@@ -163,7 +163,7 @@ def test_each_of_a_thousand_problems_is_reported_while_leaders_are_killed(
             assert without_repairs(mail.get_content()) == without_repairs(mails[mail["Message-ID"]])
         for each in web.messages:
             assert without_repairs(each["text"]) == without_repairs(hooks[each["id"]])
-        repeated = {id_ for id_, count in sent.items() if count > 1}
+        repeated = {id_ for id_, times in sent.items() if times > 1}
         print(f"{sent.total()} messages, {sent.total() - len(sent)} of them repeated; {kills} leaders killed")
         assert repeated, "no leader was killed while it waited for an answer"
         assert repeated <= last, "a message was repeated, although its leader had recorded that it was sent"

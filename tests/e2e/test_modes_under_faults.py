@@ -28,13 +28,6 @@ def test_all_modes_keep_their_promises_when_a_node_hangs(tmp_path: Path) -> None
     check(tmp_path, 3, ["hung"])
 
 
-def test_all_modes_keep_their_promises_on_three_nodes(tmp_path: Path) -> None:
-    check(tmp_path, 3)
-
-
-def test_all_modes_keep_their_promises_on_two_nodes(tmp_path: Path) -> None:
-    check(tmp_path, 2)
-
-
-def test_all_modes_keep_their_promises_on_five_nodes(tmp_path: Path) -> None:
-    check(tmp_path, 5)
+@pytest.mark.parametrize("nodes", [2, 3, pytest.param(5, marks=pytest.mark.exhaustive)])
+def test_all_modes_keep_their_promises_under_each_fault(tmp_path: Path, nodes: int) -> None:
+    check(tmp_path, nodes)

@@ -86,10 +86,11 @@ def test_a_queue_stays_complete_and_in_order_when_the_leader_dies(tmp_path: Path
 
 
 @pytest.mark.timeout(900)
-def test_ten_thousand_items_stay_complete_and_in_order_when_two_leaders_die(tmp_path: Path) -> None:
+@pytest.mark.parametrize("each", [20, pytest.param(100, marks=pytest.mark.exhaustive)])
+def test_a_hundred_groups_stay_complete_and_in_order_when_two_leaders_die(tmp_path: Path, each: int) -> None:
     groups = [f"g{n}" for n in range(100)]
     with cluster_in(tmp_path, size=5, flags=("--profile", "lan")) as cluster:
         cluster.wait_ready()
-        deliveries = fill_and_drain(cluster, groups, each=100, consumers=8, kills=2)
-        assert deliveries.violations(groups, 100) == []
+        deliveries = fill_and_drain(cluster, groups, each=each, consumers=8, kills=2)
+        assert deliveries.violations(groups, each) == []
         assert len(set(cluster.digests().values())) == 1
