@@ -16,6 +16,8 @@ REPEATS_MAX=10
 TESTS_FAILED=1 UNKNOWN_TEST=4 NO_TESTS=5
 #: Not empty: a step runs only the tests that failed when it last ran.
 only_failed=""
+#: `run_tier` runs the files whose paths match this regular expression.
+only_files=.
 
 # Prints the processor time of the whole machine. That of this shell's children would lack each detached node.
 processor_seconds() {
@@ -92,8 +94,8 @@ replaying() {
 # list_files PYTHON ARGUMENTS…: collects the tests, unless that is done, and lists the files of each tier.
 list_files() {
   [[ -d $scratch/files ]] && return
-  PYTEST_ADDOPTS="" "$1" -m pytest -qq --collect-only --tier all "--list-files=$scratch/files" "${@:2}" \
-    >"$scratch/collection.log" || (($? == NO_TESTS)) && return
+  PYTEST_ADDOPTS="" "$1" -m pytest -qq --collect-only --assert=plain --tier all "--list-files=$scratch/files" \
+    "${@:2}" >"$scratch/collection.log" || (($? == NO_TESTS)) && return
   grep -v '^tests/.*: [0-9]*$' "$scratch/collection.log"
   remove "$scratch/files"
   return 2
@@ -101,10 +103,12 @@ list_files() {
 
 # run_tier PYTHON TIER ARGUMENTS…: runs the listed files of a tier, and then its tests with the marker `alone` one by one.
 run_tier() {
-  local pytest=("$1" -m pytest -q --tier "${@:2}") files=$scratch/files/$2 status=0 alone=0
+  local pytest=("$1" -m pytest -q --tier "${@:2}") files status=0 alone=0
   list_files "$1" || return
-  [[ ! -s $files ]] || "${pytest[@]}" -m "not alone" "@$files" || status=$?
-  [[ ! -s $files-alone ]] || "${pytest[@]}" -n 0 -m alone "@$files-alone" || alone=$?
+  mapfile -t files < <(grep -E "$only_files" "$scratch/files/$2")
+  ((${#files[@]} == 0)) || "${pytest[@]}" -m "not alone" "${files[@]}" || status=$?
+  mapfile -t files < <(grep -E "$only_files" "$scratch/files/$2-alone")
+  ((${#files[@]} == 0)) || "${pytest[@]}" -n 0 -m alone "${files[@]}" || alone=$?
   ((status != NO_TESTS)) || status=0
   ((alone == NO_TESTS || alone <= status)) || status=$alone
   return "$status"

@@ -96,6 +96,13 @@ def test_a_test_that_needs_the_processors_runs_without_others(tmp_path, passes, 
     assert (done.returncode, told in done.stdout, "mend them" in done.stdout) == (status, True, False), done.stdout
 
 
+def test_a_step_can_run_a_part_of_its_tier_and_the_next_one_runs_all(tmp_path):
+    both = "def test_it(): pass\n@pytest.mark.alone\ndef test_alone(): pass"
+    commands = GATE.replace("{ tier_", "{ only_files=/a/ tier_").replace("{ true;", '{ run_tier "$PYTHON" default;')
+    told = script(tmp_path, commands, {"tests/a/test_a.py": both, "tests/b/test_b.py": both}).stdout
+    assert ("nodes: 2 passed, 0 failed" in told, "last: 4 passed, 0 failed" in told) == (True, True), told
+
+
 def test_a_step_that_fails_outside_of_a_test_fails_the_script_after_the_other_steps(tmp_path):
     done = script(tmp_path, 'open_environment fresh\nstep first false\nstep second true\nfinish "$PYTHON" run', {})
     assert done.returncode == 1
