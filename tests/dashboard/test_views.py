@@ -126,6 +126,7 @@ async def silences_until_a_chosen_time(page, scene):
         await page.says(DIALOG, "Silence infra/backup-postgres-eu")
         await page.press("ArrowUp", "ArrowUp", "Enter")
     else:
+        await page.says(DIALOG, "Find “backup-postgres-eu” in all logs")  # the list for fewer letters is longer
         await page.click(f"{DIALOG} li", "Silence infra/backup-postgres-eu")
     until = now_in(scene) + timedelta(hours=30, minutes=7)
     await page.choose(f"{DIALOG} [name=end]", "At a chosen time")
