@@ -101,7 +101,7 @@ class LongTestsFirst:
 
 
 class FileLister:
-    """Writes the files TIER and TIER-alone for `pytest @FILE`, so that a step need not collect all tests again."""
+    """Lists the test files of each tier in TIER and TIER-alone, so that a step need not collect all tests again."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
