@@ -170,7 +170,7 @@ def _timing(
     if problem.kind is ProblemKind.FLOW_LATE:
         if (known := find_flow(state, problem.run_id)) is None:
             return None
-        ms = duration_of_flow(state, known.flow, now_ms)
+        ms = duration_of_flow(state, known, now_ms)
         text = f"the flow {'took' if known.flow.ended_ms else 'has taken'} {span(ms)}"
         return Timing(ms, text, job.definition.flow.within_ms, "flow.within")
     if run is not None and row is not None and problem.kind in (ProblemKind.LATE, ProblemKind.LONG):

@@ -194,6 +194,8 @@ WORKER_NAME_RETURN: Final = from_level(5)
 
 # Level 6
 
+#: A flow whose first run got no attempt, as in a backfill, can be late too.
+BACKFILL_DURATIONS: Final = from_level(6)
 #: A backfill follows edits of its job's schedule, calendars and steps.
 BACKFILLS_FOLLOW_EDITS: Final = from_level(6)
 #: A member reports that it cannot save its backups.

@@ -49,7 +49,7 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
     The state may change after the first None. The JSON shows the flow as it was until then.
     """
     flow, known = known.flow, KnownFlow(known.flow, dict(known.steps))
-    job, started_ms, retry = state.jobs.get(flow.job_uid), _start_ms(state, known), retried_now(state, known)
+    job, started_ms, retry = state.jobs.get(flow.job_uid), start_of_flow(state, known), retried_now(state, known)
     repair = repair_view(repair_of_kept_flow(state, known)) if retry else None
     order = steps_in_order(state, known)
     after = {key: list(awaited(state, flow.job_key, key)) if key in state.job_uids else [] for key in order}
@@ -76,15 +76,6 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
         "retry": retry,
         "repair": repair,
     }
-
-
-def _start_ms(state: ClusterState, known: KnownFlow) -> int | None:
-    """Return when a flow started. If its first run got no attempt, as in a backfill, its earliest own run counts."""
-    if (started_ms := start_of_flow(state, known.flow)) is not None:
-        return started_ms
-    runs = (find_run(state, step.run_id) for step in known.steps.values())
-    starts = (start_of_run(state, run) for run in runs if run is not None and run.flow == known.flow.id)
-    return min((each for each in starts if each is not None), default=None)
 
 
 def _with_runs_of_now(state: ClusterState, known: KnownFlow) -> ClusterState:

@@ -36,6 +36,7 @@ TESTS: Final = {
     ),
     5: (
         "cli/jobs/test_scripts.py::test_a_cluster_at_level_5_takes_a_script_without_its_name",
+        "core/apply/flows/test_late_backfills.py::test_at_level_5_such_a_flow_takes_no_time",
         "core/apply/test_restored_tokens.py::test_a_new_cluster_at_level_5_keeps_to_its_own_tokens",
         "core/apply/workers/test_workers_of_old_clusters.py::test_a_known_attempt_is_awaited_as_if_its_node_was_restarting",
         "core/queries/test_namespace_jobs.py::test_no_foreign_holder_is_stored_even_without_a_team",

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind, ProblemReport, Streak
-from peercron.core.model.flows import Flow
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
 from peercron.core.model.triggers import dates_of
 from peercron.core.queries.jobs_of_flow import first_job
 from peercron.core.queries.joins import scheduled_jobs
-from peercron.core.queries.packed_flows import flows_of, start_of_flow
+from peercron.core.queries.packed_flows import KnownFlow, flows_of, start_of_first_run, start_of_flow
 from peercron.core.queries.retries import due_ms
 from peercron.core.queries.runs import attempts_of, live_runs
 from peercron.core.queries.streaks import last_success_ms, problem_of, resumed_ms
@@ -21,9 +21,9 @@ from peercron.core.reasons import coded
 
 def broken_expectations(state: ClusterState, job: Job, now_ms: int) -> Iterator[ProblemReport]:
     """Yield a report for each expectation of the job that is not met now."""
-    if (flow := late_flow(state, job, now_ms)) is not None:
-        reason = coded("flow_not_ended_in_time", flow.id)
-        yield ProblemReport(ProblemKind.FLOW_LATE, job.key, True, flow.id, reason)
+    if (known := late_flow(state, job, now_ms)) is not None:
+        reason = coded("flow_not_ended_in_time", known.flow.id)
+        yield ProblemReport(ProblemKind.FLOW_LATE, job.key, True, known.flow.id, reason)
     if late := late_runs(state, job, now_ms):
         yield ProblemReport(ProblemKind.LATE, job.key, True, late[0].id, coded("not_started_in_time", late[0].id))
     if long := long_runs(state, job, now_ms):
@@ -49,7 +49,7 @@ def _overdue(state: ClusterState, job: Job, limit_ms: int, now_ms: int) -> list[
     return [run for run in runs if now_ms - expected_start_ms(state, run) > limit_ms]
 
 
-def late_flow(state: ClusterState, job: Job, now_ms: int) -> Flow | None:
+def late_flow(state: ClusterState, job: Job, now_ms: int) -> KnownFlow | None:
     """Return a flow of the job that has taken longer than `flow.within`, or None if there is none.
 
     This considers only the live flows and the last ended flow. A later step begins a flow only if it is run by hand.
@@ -59,17 +59,20 @@ def late_flow(state: ClusterState, job: Job, now_ms: int) -> Flow | None:
     for known in flows_of(state, job.uid) if within_ms else ():
         if known.flow.ended_ms and first_job(state, job.key) != job.key:
             return None
-        if duration_of_flow(state, known.flow, now_ms) > within_ms:
-            return known.flow
+        if duration_of_flow(state, known, now_ms) > within_ms:
+            return known
         if known.flow.ended_ms:
             return None
     return None
 
 
-def duration_of_flow(state: ClusterState, flow: Flow, now_ms: int) -> int:
+def duration_of_flow(state: ClusterState, known: KnownFlow, now_ms: int) -> int:
     """Return how long a flow took, or has taken so far. Return 0 if the flow has not started."""
-    started_ms = start_of_flow(state, flow)
-    return (flow.ended_ms or now_ms) - started_ms if started_ms is not None else 0
+    if state.level in rules.BACKFILL_DURATIONS:
+        started_ms = start_of_flow(state, known)
+    else:
+        started_ms = start_of_first_run(state, known.flow)
+    return (known.flow.ended_ms or now_ms) - started_ms if started_ms is not None else 0
 
 
 def expected_start_ms(state: ClusterState, run: Run) -> int:
@@ -101,9 +104,9 @@ def breaches_in_a_row(state: ClusterState, job: Job, kind: ProblemKind, now_ms: 
         failures = [problem_of(state, each, job.key) for each in (ProblemKind.FAILED, ProblemKind.MISSED)]
         slots = streak.skipped + sum(problem.count for problem in failures if problem is not None)
         return max(slots, time_without_success(state, job, now_ms) // expect.success_ms)
-    if kind is ProblemKind.FLOW_LATE and (flow := late_flow(state, job, now_ms)) is not None:
-        multiple = duration_of_flow(state, flow, now_ms) // job.definition.flow.within_ms
-        return max(streak.late_flows + (not flow.ended_ms), multiple)
+    if kind is ProblemKind.FLOW_LATE and (known := late_flow(state, job, now_ms)) is not None:
+        multiple = duration_of_flow(state, known, now_ms) // job.definition.flow.within_ms
+        return max(streak.late_flows + (not known.flow.ended_ms), multiple)
     if kind is ProblemKind.LATE and (runs := late_runs(state, job, now_ms)):
         return max(streak.late + len(runs), (now_ms - expected_start_ms(state, runs[0])) // expect.start_ms)
     if kind is ProblemKind.LONG and (runs := long_runs(state, job, now_ms)):

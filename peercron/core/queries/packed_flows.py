@@ -89,7 +89,16 @@ def flows_of(state: ClusterState, job_uid: str) -> Iterator[KnownFlow]:
         yield with_current_keys(state, unpack_flow(packed))
 
 
-def start_of_flow(state: ClusterState, flow: Flow) -> int | None:
+def start_of_flow(state: ClusterState, known: KnownFlow) -> int | None:
+    """Return when a flow started. If its first run got no attempt, as in a backfill, its earliest own run counts."""
+    if (started_ms := start_of_first_run(state, known.flow)) is not None:
+        return started_ms
+    runs = (find_run(state, step.run_id) for step in known.steps.values())
+    starts = (start_of_run(state, run) for run in runs if run is not None and run.flow == known.flow.id)
+    return min((each for each in starts if each is not None), default=None)
+
+
+def start_of_first_run(state: ClusterState, flow: Flow) -> int | None:
     """Return when the first run of a flow started, or None if it has not started yet.
 
     If the run has been dropped, return when the flow was created.

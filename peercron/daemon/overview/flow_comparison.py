@@ -10,7 +10,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
 from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
-from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows, start_of_flow
+from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows, start_of_first_run
 from peercron.errors import Refused
 from peercron.formats.api import flows as api
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively
@@ -42,7 +42,7 @@ async def compare(node: NodePort, chosen: KnownFlow) -> api.FlowComparison:
     near = known[first : first + 2 * FLOWS_LISTED]
     flows = [await view_of(state, each) for each in near]
     # A flow without its first run has done only a part of the work, so its times are not the usual ones.
-    whole = {each.flow.id for each in near if start_of_flow(state, each.flow) is not None}
+    whole = {each.flow.id for each in near if start_of_first_run(state, each.flow) is not None}
     flow, earlier = flows[index - first], flows[index - first + 1 :]
     steps = {each["id"]: {step["job"]: step for step in each["steps"]} async for each in iterate_cooperatively(flows)}
     usual = {job: _usual_step(job, flows, steps, whole) async for job in iterate_cooperatively(steps[flow["id"]])}

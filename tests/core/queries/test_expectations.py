@@ -19,6 +19,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.queries.expectations import broken_expectations, duration_of_flow
 from peercron.core.queries.jobs_by_topic import EXPECTING
+from peercron.core.queries.packed_flows import flows_of
 from peercron.core.reasons import coded
 from tests.core.builders import HOUR, NOW, SECOND, cluster, definition, done, finished, fired, job, only_run, place, put
 
@@ -182,8 +183,8 @@ def test_a_flow_that_waits_for_a_node_takes_no_time_yet() -> None:
     put(state, "backup", trigger=ManualTrigger(), flow=FlowPolicy(within_ms=SECOND), nodes=("x",))
     put(state, "copy", trigger=ManualTrigger(), after=("default/backup",))
     done(state, RunJob("default/backup"))
-    (flow,) = state.flows.values()
-    assert duration_of_flow(state, flow, NOW + HOUR) == 0
+    (known,) = flows_of(state, job(state, "backup").uid)
+    assert duration_of_flow(state, known, NOW + HOUR) == 0
     assert broken(state, NOW + HOUR) == []
 
 

@@ -16,7 +16,7 @@ from peercron.core.queries.packed_flows import (
     flows_of,
     pack_flow,
     places_of_flows,
-    start_of_flow,
+    start_of_first_run,
     start_of_run,
     unpack_flow,
 )
@@ -61,10 +61,10 @@ def test_flows_are_ordered_by_their_creation_and_then_by_the_number_in_their_id(
 
 def test_a_flow_starts_with_the_first_attempt_of_its_first_run() -> None:
     state = stored()
-    assert start_of_flow(state, FLOW) == NOW, "the run was dropped, so the creation of the flow counts"
+    assert start_of_first_run(state, FLOW) == NOW, "the run was dropped, so the creation of the flow counts"
     run = Run("1/5", "1", "default/a", 5, False, RunState.QUEUED, NOW)
     state.runs["1/5"] = run
-    assert start_of_flow(state, FLOW) is None
+    assert start_of_first_run(state, FLOW) is None
     attempts = tuple([Attempt(n, "id-a", 1, n, AttemptState.FAILED, NOW + 10 - n) for n in (1, 2)])
     assert start_of_run(state, replace(run, attempts=attempts)) == NOW + 8
 

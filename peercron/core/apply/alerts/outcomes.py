@@ -17,6 +17,7 @@ from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.names import short_name
 from peercron.core.queries.expectations import duration_of_flow, expected_start_ms, late_flow, late_runs, long_runs
 from peercron.core.queries.jobs_of_flow import has_left
+from peercron.core.queries.packed_flows import KnownFlow
 from peercron.core.queries.packed_runs import id_of_packed
 from peercron.core.queries.rewinds import is_of_false_future
 from peercron.core.queries.runs import find_entry
@@ -352,7 +353,7 @@ def _with_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, St
     failed = [key for key, step in steps.items() if step.state in FAILURES]
     if _is_by_hand(flow.id) or flow.slot_ms <= streak.flow_slot_ms or job.key in failed:
         return streak
-    is_late = 0 < job.definition.flow.within_ms < duration_of_flow(state, flow, state.now_ms)
+    is_late = 0 < job.definition.flow.within_ms < duration_of_flow(state, KnownFlow(flow, dict(steps)), state.now_ms)
     not_run = [step for step in steps.values() if step.state in (RunState.SKIPPED, RunState.CANCELLED)]
     is_counted = any(is_cut_short(state, job.key, step.reason) for step in not_run)  # by `note_unfinished`
     flows = streak.flows if is_counted else _with_outcome(streak.flows, failed=bool(failed), too_slow=is_late)
