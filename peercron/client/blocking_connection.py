@@ -6,6 +6,7 @@ import http.client
 import json
 import socket
 import ssl
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -23,7 +24,7 @@ from peercron.client.errors import (
     reason_of,
 )
 from peercron.client.failover import PAUSE_S
-from peercron.client.idempotency import LIVE, Progress, RepeatRule, probe_path
+from peercron.client.idempotency import LIVE, STATUS, Progress, RepeatRule
 from peercron.client.kept_links import KeptLinks
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
@@ -46,6 +47,8 @@ T = TypeVar("T")
 _CHUNK_BYTES = 64 * 1024
 #: A stream may be silent for hours. After KEEPALIVE_IDLE_S without data, the kernel checks that the host answers.
 KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, KEEPALIVE_PROBES = 15, 5, 3
+#: The last tokens that were forbidden to read STATUS, such as that of a worker. Nodes count each refusal.
+_tokens_without_status: deque[str] = deque(maxlen=8)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +130,7 @@ class Connection:
         request = Request(method, path, body, params, dict(headers or {}))
         rule = RepeatRule(method, path, is_harmless=again)
         needs_search = len(self.addresses) > 1 and (rule.needs_progress or answer_s > 0)
-        return self._try_nodes(request, rule, probe_path(self._token()) if needs_search else None, answer_s)
+        return self._try_nodes(request, rule, self._probe_path() if needs_search else None, answer_s)
 
     def request_under(self, rule: RepeatRule, request: Request) -> Answer:
         """Like `request`, for a caller that calls again with the same rule while `rule.may_send` is true."""
@@ -158,7 +161,7 @@ class Connection:
         for place, (address, share_s) in enumerate(retries.search(self.addresses)):
             try:
                 with suppress(NoLeader, Busy):  # an error response, too, shows that the node is alive
-                    rule.learn(Progress.from_headers(self._send(address, Request("GET", probe), share_s).headers))
+                    rule.learn(Progress.from_headers(self._probe(address, probe, share_s).headers))
             except Unreachable as error:
                 retries.record(error)
                 continue
@@ -166,6 +169,24 @@ class Connection:
         if probe == LIVE and not retries.failover.is_over(self.clock.monotonic()):
             return tuple(self.addresses)  # a proxy may pass on only the routes under /v1
         raise retries.failover.error
+
+    def _probe_path(self) -> str:
+        """Return the route that tells whether a node answers. A run on a worker may not read STATUS."""
+        token = self._token()
+        return LIVE if token.startswith("pcr_run_") or token in _tokens_without_status else STATUS
+
+    def _probe(self, address: str, path: str, timeout_s: float) -> Answer:
+        """Return the answer of a live node. If the token may not read `path`, ask for LIVE instead."""
+        try:
+            return self._send(address, Request("GET", path), timeout_s)
+        except Refused as error:
+            if error.code != "forbidden":
+                raise
+        _tokens_without_status.append(self._token())
+        try:
+            return self._send(address, Request("GET", LIVE), timeout_s)
+        except Unreachable:  # a proxy may pass on only the routes under /v1; the refusal came from a live node
+            return Answer(http.client.FORBIDDEN, {}, b"")
 
     def request_once(self, request: Request) -> Answer:
         """Like `request`, but ask no node twice. This is for a caller that decides itself when to try again."""

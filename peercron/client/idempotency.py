@@ -38,11 +38,6 @@ _FINAL_CODES: Final = frozenset(
 )
 
 
-def probe_path(token: str) -> str:
-    """Return the route that tells whether a node answers. A run on a worker may not read STATUS."""
-    return LIVE if token.startswith("pcr_run_") else STATUS
-
-
 def key_header(method: str, path: str) -> dict[str, str]:
     """Return a new Idempotency-Key header. Empty for reads and for the routes in _WITHOUT_KEY."""
     if method in SAFE or _WITHOUT_KEY.fullmatch(f"{method} {path}"):

@@ -145,6 +145,22 @@ def test_a_write_is_sent_although_a_proxy_refuses_the_probe(cluster, send):
     assert (cluster.probes_count, len(cluster.tries)) == (0, 1)
 
 
+def test_a_token_that_may_not_read_the_status_writes_and_is_refused_only_once(cluster, monkeypatch):
+    refused = []
+
+    def send(_connection, _address, request, _timeout_s):
+        if request.path == "/v1/status":
+            refused.append(request)
+            raise Refused("forbidden", "permission denied")
+        return cluster.answer(request)
+
+    monkeypatch.setattr(Connection, "_send", send)
+    clock = ManualClock()
+    for _ in range(2):
+        Connection(TWO, token="pcr_of_a_worker", clock=clock, pause=clock.advance).request("POST", "/v1/x")
+    assert (len(refused), [each.get("Idempotency-Since") for each in cluster.tries]) == (1, [None, "7", None])
+
+
 def test_calls_in_quick_succession_ask_for_the_index_once(cluster):
     clock, cluster.errors = ManualClock(), []
     queues = cluster_queues.ClusterQueues(clock, clock.advance)

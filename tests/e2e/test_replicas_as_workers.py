@@ -28,6 +28,8 @@ def test_replacing_all_replicas_at_once_loses_no_call_and_no_slot(tmp_path):
         )
         environ = {"PATH": os.defpath, "RECORD": str(record), "PEERCRON_ROLE": "worker"}
         environ["PEERCRON_ADDR"] = f"http://{voter.host}:{voter.http_port}"
+        # With several addresses, a client first looks for a node that answers.
+        several = f"{environ['PEERCRON_ADDR']},http://localhost:{voter.http_port}"
         environ["PEERCRON_TOKEN"] = fleet.request("POST", "/v1/tokens", body)["token"]
 
         def deploy(name, **more):
@@ -49,7 +51,7 @@ def test_replacing_all_replicas_at_once_loses_no_call_and_no_slot(tmp_path):
             deploy("old", DELAY="15s")
             stop_all()
             assert (fleet.request("GET", "/v1/workers")["workers"], count("doubled-5")) == ([], 0)
-            deploy("new")
+            deploy("new", PEERCRON_ADDR=several)
             wait_for(lambda: count("doubled-5") == 2, "the delayed calls", 60)
             stop_all()
         finally:
