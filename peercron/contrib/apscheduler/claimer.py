@@ -123,7 +123,10 @@ class Claimer:
         self._reports: deque[Body] = deque()
         self._renew_s = self._refresh_s = self._settle_s = 0.0
         self._look_for_old_s: float | None = clock.monotonic() + STARTED_S
-        self._warn_s: float | None = None
+        #: The request that was sent last, and since when each kind of request has only failed.
+        self._request: Callable[[], None] | None = None
+        self._failing_since_s: dict[Callable[[], None] | None, float] = {}
+        self._warn_s = 0.0
         self._takes_claims, self._is_closed, self._must_read_all = True, False, False
         cluster.listeners.append(self._note_changes)
 
@@ -246,13 +249,14 @@ class Claimer:
         """Send the most urgent request. Returns False if none is due."""
         if (request := self._most_urgent()) is None:
             return False
+        self._request = request
         try:
             request()
         except Refused as error:
             if error.code != "stale_token":
                 raise
             self._session, self._must_read_all = 0, True
-        self._warn_s = None
+        self._failing_since_s.pop(request, None)
         return True
 
     def _most_urgent(self) -> Callable[[], None] | None:
@@ -273,9 +277,7 @@ class Claimer:
 
     def _note_failure(self, error: Exception) -> None:
         now_s = self._refresh_s = self._settle_s = self.clock.monotonic()
-        if self._warn_s is None:
-            self._warn_s = now_s + WARN_AFTER_S
-        if now_s >= self._warn_s:
+        if now_s >= max(self._failing_since_s.setdefault(self._request, now_s) + WARN_AFTER_S, self._warn_s):
             self._warn_s = now_s + WARN_EVERY_S
             trace = None if isinstance(error, PeercronError) else error
             log.warning("jobs wait, because the scheduler cannot use the cluster: %s", error, exc_info=trace)
