@@ -16,12 +16,13 @@ from peercron.core.commands.alerts import RouteAlerts
 from peercron.core.commands.application_jobs import DeclareJob
 from peercron.core.commands.audit import RecordChange
 from peercron.core.commands.jobs import AdoptJobs, ApplyJobs, MoveJob, PutJob
+from peercron.core.commands.leases import OpenClient
 from peercron.core.commands.members import ConfirmDown, DrainMember
 from peercron.core.commands.message_queues import AckItems, ExtendDelivery, NackItems
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.commands.workers import RemoveWorker
 from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.core.model.event_log import MOVED_TO
+from peercron.core.model.event_log import MOVE, MOVED_TO
 from peercron.core.model.resources import NOUNS
 from peercron.core.queries.member_names_and_sessions import name_of
 from peercron.core.reasons import shortened
@@ -54,6 +55,7 @@ _JOB_CHANGES: Final = {
     "deleted": "delete_job",
     "paused": "pause_job",
     "resumed": "resume_job",
+    "moved": MOVE,
 }
 
 
@@ -80,8 +82,8 @@ def apply_for(state: ClusterState, by: str, command: Command, change: Callable[[
     # A repeated request leaves the index unchanged, and must not get a second audit entry.
     if type(verdict) is Done and state.index != index:
         state.record_change(what, name, namespace, by, is_data=command.is_data)
-        for n, (event, key) in enumerate(job_events, 2):
-            state.record_change(_JOB_CHANGES[event], key, key.partition("/")[0], by, n=n)
+        for n, (event, keys) in enumerate(job_events, 2):
+            state.record_change(_JOB_CHANGES[event], keys, keys.rpartition(MOVED_TO)[2].partition("/")[0], by, n=n)
         state.notify("event", "", "")
     return verdict
 
@@ -120,6 +122,8 @@ def _namespace_of(state: ClusterState, command: Command, name: str) -> str:
     """Return the namespace in which a command acts, or "" if it acts on the cluster. `name` is from `change_of`."""
     if namespace := getattr(command, "namespace", ""):
         return str(namespace)
+    if isinstance(command, OpenClient):  # its label is "host/pid" by default
+        return ""
     for field in ("run_id", "flow_id", "backfill_id", "job_uid"):
         if uid := getattr(command, field, "").partition("/")[0]:
             job = state.jobs.get(uid)

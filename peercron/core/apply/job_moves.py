@@ -8,6 +8,7 @@ from peercron.core import rules
 from peercron.core.apply.alerts.edited_jobs import move_alerts
 from peercron.core.apply.flows.edited_jobs import move_in_join_slots
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.event_log import MOVED_TO
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.queries.admission import waiting_backfills
@@ -73,6 +74,8 @@ def move_keys(state: ClusterState, moves: Moves) -> None:
                 outcomes[new] = outcomes.pop(job.key)
         if state.unwritten is not None:
             state.unwritten.append(JobMove(state.now_ms, job.uid, job.key, new))
+        if state.event_log is not None and state.event_log.job_events is not None:
+            state.event_log.job_events.append(("moved", f"{job.key}{MOVED_TO}{new}"))
     state.flow_graph = None
     if state.level in rules.FOLLOW_UIDS:
         move_alerts(state, jobs)

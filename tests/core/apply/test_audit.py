@@ -137,3 +137,19 @@ def test_an_entry_has_the_namespace_of_its_object(state: ClusterState) -> None:
     for seq, command in enumerate((SilenceAlerts("shop/*", 5), SilenceAlerts("*/x", 5), SetPool("db", 1)), 13):
         assert propose(state, seq, command)
     assert [dict(event.facts).get("namespace") for event in audit(state)] == [*["shop"] * 4, None, None]
+
+
+def test_the_host_of_a_client_is_no_namespace(state: ClusterState) -> None:
+    assert propose(state, 10, OpenClient("shop/4711", 5_000))
+    assert propose(state, 11, OpenClient("shop/4711", 5_000, "crm"))
+    assert [dict(event.facts).get("namespace") for event in audit(state)] == [None, "crm"]
+
+
+def test_a_move_by_a_file_has_both_names(state: ClusterState) -> None:
+    assert propose(state, 10, PutJob(definition("old")))
+    state.unwritten = []
+    moving = ApplyJobs((definition("new", namespace="shop"),), moves=(("default/old", "shop/new"),))
+    assert propose(state, 11, moving)
+    assert propose(state, 12, moving)
+    moves = [(event.name, dict(event.facts)["namespace"]) for event in audit(state) if event.what == "move_job"]
+    assert moves == [("default/old to shop/new", "shop")]
