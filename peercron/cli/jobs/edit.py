@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tomllib
+from contextlib import nullcontext
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any, cast
 
@@ -76,7 +77,8 @@ def _save(
         method, path = "POST", job_path(key, ":move")
     else:
         method, path, headers = "POST", "/v1/jobs", {}
-    with conflict_advice(_EDIT_AGAIN):
+    is_name_taken = changes[0]["job"] != key and changes[0]["action"] != "create"
+    with nullcontext() if is_name_taken else conflict_advice(_EDIT_AGAIN):
         options.connection().request(
             method, path, text.encode(), headers=headers | {"Content-Type": "application/toml"}
         )

@@ -66,6 +66,15 @@ class BadRequest(PeercronError):
         super().__init__(f"{path}: {message}")
 
 
+class NameTaken(Refused):
+    """A conflict that does not mean that the request's If-Match has failed."""
+
+    status = HTTPStatus.CONFLICT
+
+    def __init__(self, detail: str) -> None:
+        super().__init__("conflict", detail)
+
+
 @web.middleware
 async def handle_errors(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -106,9 +115,9 @@ def _has_surrogate(text: str) -> bool:
 def response_to(error: PeercronError, request: web.Request) -> web.Response:
     """Return the response to an error that peercron raised on purpose."""
     code = error.code
-    status = int(getattr(error, "status", 0) or STATUS.get(code, HTTPStatus.INTERNAL_SERVER_ERROR))
-    if code == "conflict" and {"If-Match", "If-None-Match"} & request.headers.keys():
-        status = HTTPStatus.PRECONDITION_FAILED
+    is_unmet = code == "conflict" and bool({"If-Match", "If-None-Match"} & request.headers.keys())
+    usual = HTTPStatus.PRECONDITION_FAILED if is_unmet else STATUS.get(code, HTTPStatus.INTERNAL_SERVER_ERROR)
+    status = int(getattr(error, "status", 0) or usual)
     problems = getattr(error, "problems", ()) if isinstance(error, BadRequest | ConfigError) else ()
     extra = {"index": error.index} if isinstance(error, Compacted) else {}
     if isinstance(error, Refused) and code == "unknown_outcome":  # unlike after a timeout, no retry can tell more

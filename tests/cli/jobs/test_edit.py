@@ -107,3 +107,12 @@ def test_an_edit_does_not_revert_a_change_that_was_made_meanwhile(hello: Shell, 
 def test_a_changed_name_moves_or_copies_the_job(hello: Shell, tmp_path: Path, answer: str, names: list[str]) -> None:
     hello("job", "edit", "hello", EDITOR=editor(tmp_path, "s/hello/hi/"), stdin=f"y\n{answer}\n")
     assert hello.ok("job", "list", "-o", "name").split() == names
+
+
+def test_a_taken_name_is_not_blamed_on_another_change(hello: Shell, tmp_path: Path) -> None:
+    hello.ok("job", "add", "hi", "--shell", "false")
+    refused = hello(
+        "job", "edit", "hello", EDITOR=editor(tmp_path, "s/hello/hi/"), stdin="y\ny\n", TMPDIR=str(tmp_path)
+    )
+    assert (refused.exit_code, "already a job default/hi" in refused.stderr) == (6, True)
+    assert "the other change" not in refused.stderr

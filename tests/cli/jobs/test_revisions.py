@@ -33,3 +33,9 @@ def test_a_rollback_restores_the_revision_before_unless_it_is_a_dry_run(changed:
 def test_a_job_moves_to_another_namespace(changed: Shell) -> None:
     changed.ok("job", "move", "hello", "billing/hi")
     assert changed.ok("job", "revisions", "billing/hi", "-o", "name").split() == ["3", "2", "1"]
+
+
+def test_a_move_to_a_taken_name_is_a_conflict(changed: Shell) -> None:
+    changed.ok("job", "add", "taken", "--shell", "true")
+    refused = changed("job", "move", "hello", "taken")
+    assert (refused.exit_code, "there is already a job default/taken" in refused.stderr) == (6, True)

@@ -23,7 +23,7 @@ from peercron.core.model.triggers import timezone_of
 from peercron.core.preconditions import ANY_REVISION
 from peercron.core.queries.deleted_jobs import returning_job
 from peercron.core.queries.job_nodes import owner
-from peercron.core.reasons import words
+from peercron.core.reasons import coded, words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.in_words import schedule_in_words
 from peercron.core.schedule.job_slots import Slot, slots_of
@@ -33,7 +33,7 @@ from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.commit import commit, earlier_result
 from peercron.daemon.http.endpoints import Reply, serves
-from peercron.daemon.http.errors import BadRequest
+from peercron.daemon.http.errors import BadRequest, NameTaken
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.job_bodies import json_or_toml, notes_on_text, only_job, status_for_level
 from peercron.daemon.http.preconditions import expected_revision, revision_to_delete, revision_to_replace
@@ -54,7 +54,7 @@ from peercron.daemon.overview.revert_preview import (
     notes_on_namesake,
     owners_of_deleted_jobs,
 )
-from peercron.errors import ConfigError, JobNotFound, Problem
+from peercron.errors import ConfigError, JobNotFound, Problem, Refused
 from peercron.formats.api import jobs as api
 from peercron.formats.api.endpoint import NoFields, NoQuery
 from peercron.formats.api.parameters import instant_ms
@@ -222,8 +222,8 @@ async def patch_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
 async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
     """Give a job the `name` and `namespace` in the body. It keeps its uid, its runs and its revisions.
 
-    If the body has further keys, it is the job's whole new definition. Refused if the name is taken, if another job
-    names this one in `after`, or while it has a live run or flow.
+    If the body has further keys, it is the job's whole new definition. Fails with `conflict` if the name is taken.
+    Refused if another job names this one in `after`, or while it has a live run or flow.
     """
     body, key, revision = await json_or_toml(request), job_key(request), expected_revision(request)
     if isinstance(body, dict) and body.keys() <= {"name", "namespace"}:
@@ -234,8 +234,15 @@ async def move_job(request: web.Request, _: NoQuery) -> Reply[api.JobView]:
         spec = status_for_level(node_of(request).state, spec, key, request.app[CLOCK].wall_ms())
         wanted = spec.definition
         command = MoveJob(key, wanted.namespace, wanted.name, revision, wanted, spec.paused, spec.status)
-    await commit(request, command)
-    return await _saved_job(request, f"{command.namespace}/{command.name}", new=False, status=200, located=True)
+    new_key = f"{command.namespace}/{command.name}"
+    try:
+        await commit(request, command)
+    except Refused as refused:
+        if refused.detail != words(coded("move_name_taken", new_key)):
+            raise
+        # The state calls it `invalid`, because its `conflict` means here that If-Match has failed.
+        raise NameTaken(refused.detail) from None
+    return await _saved_job(request, new_key, new=False, status=200, located=True)
 
 
 def _read_spec(request: web.Request, body: Any) -> JobSpec:

@@ -126,7 +126,7 @@ async def test_a_job_moves_with_its_edits_and_its_history(site: Site) -> None:
     await end_run(site, AttemptState.SUCCEEDED)
     await site.get("/v1/history")
     await site.put_job("taken")
-    assert (await site.ask("POST", f"{JOB}:move", {"name": "taken"}, headers=matching(seen))).status == 422
+    assert (await site.ask("POST", f"{JOB}:move", {"name": "taken"}, headers=matching(seen))).status == 409
     text = TEXT.replace('"hello"', '"hi"\nnamespace = "billing"')
     moved = await site.ask("POST", f"{JOB}:move", text, headers=TOML | matching(seen))
     assert (moved.json["key"], moved.json["uid"], moved.json["schedule"]) == ("billing/hi", seen["uid"], "*/30 * * * *")
