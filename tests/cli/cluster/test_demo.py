@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from peercron.cli.cluster.demo import scenario
 from peercron.cli.cluster.demo.check import LedgerCheck, SampleJob
 from peercron.cli.cluster.demo.jobs import FAILING, RUN_AT_START, set_up_shop, short_jobs, with_mistake
-from peercron.cli.cluster.demo.nodes import FIRST_HTTP_PORT, FIRST_PEER_PORT, DemoNode, make_nodes
+from peercron.cli.cluster.demo.nodes import FIRST_HTTP_PORT, FIRST_PEER_PORT, DemoNode, NodeEnded, make_nodes
 from peercron.cli.cluster.demo.output import attempt_line
 from peercron.cli.cluster.demo.scenario import Scenario
 from peercron.cli.errors import FAILED
@@ -250,3 +250,15 @@ def test_a_takeover_is_timed_from_the_signal_and_without_the_exit(monkeypatch: p
     demo._kill_leader(restart_at_s=8)
     assert [takeover.after_ms for takeover in demo.takeovers] == [500]
     assert clock.monotonic() == 2.5, "the process is gone before its restart"
+
+
+def test_a_demo_whose_nodes_do_not_get_ready_quotes_their_logs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    nodes = [DemoNode(name, "", "", tmp_path, ()) for name in ("n1", "n2", "n3")]
+    for node, text in zip(nodes, ("ready", "no_leader", ""), strict=True):
+        node.log.write_text(text)
+    monkeypatch.setattr(DemoNode, "start", lambda _: None)
+    monkeypatch.setattr(DemoNode, "is_ready", lambda node: node.name == "n1")
+    monkeypatch.setattr(scenario, "START_S", 0)
+    demo = Scenario(nodes=3, for_s=None, kill_at_s=None, as_json=False, keep=False, demo_nodes=nodes)
+    with pytest.raises(NodeEnded, match=r"is the host busy\?\nn2: no_leader\nn3: its log is empty$"):
+        demo._start_nodes()

@@ -98,7 +98,10 @@ class DemoNode:
     def check(self) -> None:
         """Raise NodeEnded if the process of this node has ended. The error quotes the end of the node's log."""
         if not self.alive:
-            raise NodeEnded(f"{self.name} ended:\n{self.log.read_text(errors='replace')[-2_000:]}")
+            raise NodeEnded(f"{self.name} ended:\n{self.end_of_log()}")
+
+    def end_of_log(self) -> str:
+        return self.log.read_text(errors="replace")[-2_000:] or "its log is empty"
 
     def is_ready(self) -> bool:
         """Return whether the node is ready. Raises NodeEnded if its process has ended."""

@@ -134,7 +134,11 @@ class Scenario:
     def _start_nodes(self) -> None:
         for node in self.demo_nodes:
             node.start()
-        self._wait_for(self._all_ready, START_S, "the nodes to be ready")
+        if not self._becomes_true(self._all_ready, START_S):
+            logs = "".join(f"\n{node.name}: {node.end_of_log()}" for node in self.demo_nodes if not node.is_ready())
+            raise NodeEnded(
+                f"timed out after {START_S:g} s, waiting for the nodes to be ready; is the host busy?{logs}"
+            )
 
     def _print_members(self, took_s: float) -> None:
         leader = self._status()["leader"]
