@@ -13,10 +13,11 @@ from contextvars import ContextVar, Token
 from typing import Final
 
 _SAME: Final = "with --tls auto, all nodes need the same secret and the same --cluster"
+_ISSUER: Final = f"with your own certificates, --tls-ca needs its issuer; {_SAME}"
 _CLOCKS: Final = "compare the clocks of both hosts"
 _ALL: Final = "give all nodes the same --tls, or all a certificate"
 #: OpenSSL's code for a refused certificate -> the remedy. 9: not yet valid; 10: expired; 19, 20: unknown issuer.
-_REMEDIES: Final = {9: _CLOCKS, 10: _CLOCKS, 19: _SAME, 20: _SAME}
+_REMEDIES: Final = {9: _CLOCKS, 10: _CLOCKS, 19: _ISSUER, 20: _ISSUER}
 #: OpenSSL's name of an alert or an error -> a text for users that explains it.
 _REASONS: Final = {
     "TLSV1_ALERT_UNKNOWN_CA": (
