@@ -111,8 +111,9 @@ Long lists have pages: while a response has `next`, send the request again with 
   answer and is not applied again. If the first answer is no longer kept, the reply is `unknown_outcome`, and nothing is
   applied. The Python clients always send a key, and the command line does if it knows several addresses.
   `member remove`, `member transfer` and `channel test` send no key, and are sent only once.
-  An answer shows a job, a run or a worker as it is now. If that is gone, the status is 404, and `detail` begins with
-  "the request was carried out".
+  An answer shows its object, such as a job or a pool, as it is now. For a job, a run or a worker that is gone, the
+  status is 404, and `detail` begins with "the request was carried out". A try that found nothing to do, such as an
+  empty `:receive`, does not use up its key. For a lock, the key holds only as long as the grant.
 - **Errors** are `application/problem+json`. `code` is for programs. If `retryable` is true, nothing has changed, and
   the same request may succeed later.
 

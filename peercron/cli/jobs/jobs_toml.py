@@ -155,10 +155,8 @@ def apply(paths: tuple[str, ...], prune: bool, take_over: bool, dry_run: bool) -
             answer = apply_changes(options, document, prune=prune, take_over=take_over)
     print_changes(options, answer["changes"])
     changed = _counts(answer["changes"], "to {}" if dry_run else "{}d")
-    if not changed and (count := answer["changed"]):
-        # The first answer was lost, so the request was sent again. The second answer has no changes, because the first
-        # request had already made them.
-        changed = f"{counted(count, 'job')} (the first answer was lost)"
+    if answer.get("repeated") or (answer["changed"] and not changed):  # a node of release 0.5.0 omits `repeated`
+        changed = f"{counted(answer['changed'], 'job')} (the first answer was lost)"
     print_message(options, f"{'would change' if dry_run else 'applied'}: {changed or 'nothing to do'}")
 
 

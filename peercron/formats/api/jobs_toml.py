@@ -152,11 +152,13 @@ class Applied(TypedDict):
 
     changed: number of jobs that changed
     resource_changes: missing if the file has no calendar, pool or channel
+    repeated: present if an earlier try with this Idempotency-Key has made the changes, which are then not listed
     """
 
     changed: Count
     changes: list[Change]
     resource_changes: NotRequired[list[ResourceChange]]
+    repeated: NotRequired[bool]
 
 
 class PruneQuery(Query):

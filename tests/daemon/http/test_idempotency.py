@@ -120,3 +120,20 @@ async def test_an_idempotency_key_must_be_utf8(site: Site, path: str) -> None:
     writer.close()
     assert answer.startswith(b"HTTP/1.1 400 "), answer
     assert b"header.Idempotency-Key: must be UTF-8" in answer
+
+
+async def test_a_repeated_apply_lists_no_changes_that_it_has_not_made(site: Site) -> None:
+    file = {"version": 1, "owner": "git", "jobs": [{"name": "keep", "shell": "true"}]}
+    first = await site.ask("POST", "/v1/apply?prune=1", file, headers=KEY)
+    assert ([each["action"] for each in first.json["changes"]], "repeated" in first.json) == (["create"], False)
+    await site.ask("POST", "/v1/apply", file | {"jobs": [{"name": "later", "shell": "true"}]})
+    again = await site.ask("POST", "/v1/apply?prune=1", file, headers=KEY)
+    assert again.json == {"changed": 1, "changes": [], "repeated": True}
+    assert (await site.get("/v1/jobs/later")).status == 200
+
+
+async def test_a_repeated_silence_is_not_its_own_earlier_one(site: Site) -> None:
+    body = {"pattern": "*", "duration": "1h"}
+    first, again = [await site.ask("POST", "/v1/alerts:silence", body, headers=KEY) for _ in range(2)]
+    assert again.json == first.json
+    assert "earlier_until" in (await site.ask("POST", "/v1/alerts:silence", body)).json

@@ -118,7 +118,7 @@ async def acquire(request: web.Request, body: api.AcquireBody) -> Reply[api.Gran
     client can hold the lock. If `expires_in` is null, the lock ends with its client session or its run.
 
     A client can retry at any node if it sends the same id in the field `request` (or the same Idempotency-Key). It then
-    gets the same grant, or keeps its place in the queue.
+    gets the same grant while that lasts, or keeps its place in the queue. After the grant has ended, it acquires anew.
 
     If `run` and `attempt` are given, the lock ends with that attempt. The client must then send the attempt's
     PEERCRON_TOKEN.

@@ -165,7 +165,10 @@ async def apply(request: web.Request, query: api.PruneQuery) -> api.Applied:
     refuse_newer_keys(state, command)
     changes = await _changes(request, state, document, await _owned_jobs(state, command), command)
     of_resources = await resource_changes(request, state, document.resources, command) + kept
+    planned_index = node_of(request).state.index
     done = await commit_job_file(request, command)
+    if done.index <= planned_index:  # an earlier try has made the changes, so the plan above is not theirs
+        return {"changed": int(done.value or 0), "changes": [], "repeated": True}
     answer: api.Applied = {"changed": int(done.value or 0), "changes": changes}
     return answer | {"resource_changes": of_resources} if of_resources else answer
 

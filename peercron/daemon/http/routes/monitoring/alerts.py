@@ -83,10 +83,11 @@ async def silence_alerts(request: web.Request, body: api.SilenceBody) -> api.Sil
     if not rights_of(request).has((need := need_of_silence(body.pattern)).scope, need.namespace):
         raise lacks(request, need.scope, need.namespace, what=need.what, instead=need.instead)
     node = node_of(request)
-    earlier = node.state.silences.get(body.pattern)
+    earlier, read_index = node.state.silences.get(body.pattern), node.state.index
     done = await commit(request, SilenceAlerts(body.pattern, millis(body.duration), body.why))
     answer: api.SilenceSet = {"pattern": body.pattern, "until": instant(int(done.value or 0) or None)}
-    if earlier is not None and earlier.until_ms > node.state.now_ms:
+    is_repeated = done.index <= read_index
+    if earlier is not None and not is_repeated and earlier.until_ms > node.state.now_ms:
         answer["earlier_until"] = instant(earlier.until_ms)
     return answer
 
