@@ -54,6 +54,8 @@ class LogStorage:
         self.snapshot_sent_s = float("-inf")
         #: Called before a leader's snapshot becomes durable here. If it raises, the snapshot is not installed.
         self.before_install: Callable[[], None] = lambda: None
+        #: Called when a leader's snapshot is installed.
+        self.after_install: Callable[[], None] = lambda: None
 
     def restore(self, machine: ReplicatedStateMachine) -> Configurations:
         """Restore the state machine from the newest readable snapshot, if there is one.

@@ -103,3 +103,4 @@ class SnapshotInstall:
         self._kernel.skip_to(info.index)
         self._membership.replace(configurations)
         storage.snapshot_published(info.index)
+        storage.after_install()

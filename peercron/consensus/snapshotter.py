@@ -70,8 +70,8 @@ class Snapshotter:
         self._replica, self._clock, self._snapshot_blocks = replica, clock, snapshot_blocks
         self._journal_bytes_max = journal_bytes_max
         self._counters = counters or Counters()
-        #: Size of the last snapshot in bytes.
-        self._size = self._counters.snapshot_bytes = next((info.size for info in replica.storage.snapshots.all()), 0)
+        self._note_size()
+        replica.storage.after_install = self._note_size
         self._loop = asyncio.get_running_loop()
         self._task: asyncio.Task[None] | None = None
         self._not_before_s = float("-inf")
@@ -87,7 +87,7 @@ class Snapshotter:
         now_s = self._clock.monotonic()
         if now_s < self._not_before_s:
             return False
-        bytes_max = max(self._journal_bytes_max, self._size // SNAPSHOT_PER_JOURNAL)
+        bytes_max = max(self._journal_bytes_max, self._counters.snapshot_bytes // SNAPSHOT_PER_JOURNAL)
         if self.is_busy:
             bytes_max *= BEHIND_FACTOR
         if kernel.is_leader and kernel.followers:
@@ -123,6 +123,9 @@ class Snapshotter:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
 
+    def _note_size(self) -> None:
+        self._counters.snapshot_bytes = next((info.size for info in self._replica.storage.snapshots.all()), 0)
+
     async def _write(self, writer: SnapshotWriter, blocks: Iterator[bytes]) -> None:
         """Write the blocks. The event loop encodes them in short slices; a thread hashes and writes them."""
         started_s = self._clock.monotonic()
@@ -137,7 +140,7 @@ class Snapshotter:
             with suppress(OSError):
                 writer.discard()  # the unfinished file must not keep the disk full
             raise
-        self._size = self._counters.snapshot_bytes = info.size
+        self._counters.snapshot_bytes = info.size
         self._counters.snapshot_s.observe(self._clock.monotonic() - started_s)
         self._counters.snapshots["written"] += 1
         self._replica.storage.snapshot_published(info.index)

@@ -7,10 +7,13 @@ from typing import Any
 
 import pytest
 
+from peercron.clock import ManualClock
 from peercron.consensus import snapshot_install, snapshot_transfer
 from peercron.consensus.configurations import encode
 from peercron.consensus.snapshot_store import SnapshotInfo, SnapshotStore, with_header
+from peercron.consensus.snapshotter import Snapshotter
 from peercron.errors import TooOld
+from peercron.system.telemetry.counters import Counters
 from tests.consensus.replica_harness import ReplicaHarness, Values, command, new_disk, voters
 from tests.sim.consensus_cluster import CollectedRestoration
 
@@ -59,6 +62,14 @@ def test_an_installed_snapshot_replaces_the_state_and_the_log() -> None:
     assert harness.machine.values == [b"x", b"y", b"z"]
     harness.lose_power()
     assert (harness.machine.values, harness.replica.journal.last) == ([b"x", b"y"], (51, TERM))
+
+
+async def test_the_size_of_an_installed_snapshot_is_counted() -> None:
+    harness, info, counters = follow(), snapshot(), Counters()
+    Snapshotter(harness.replica, ManualClock(), lambda: iter(()), journal_bytes_max=0, counters=counters)
+    offer(harness, info)
+    send(harness, info)
+    assert counters.snapshot_bytes == info.size
 
 
 def test_a_snapshot_travels_in_chunks_from_the_leader_to_the_follower(monkeypatch: pytest.MonkeyPatch) -> None:
