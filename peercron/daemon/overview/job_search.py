@@ -7,9 +7,10 @@ from typing import Final
 
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.task_kinds import ApplicationTask, CommandTask
-from peercron.core.model.triggers import CronTrigger, EventTrigger, HookTrigger, QueueTrigger
+from peercron.core.model.triggers import CronTrigger, EventTrigger, EveryTrigger, HookTrigger, QueueTrigger
 from peercron.core.schedule.in_words import trigger_in_words
 from peercron.daemon.overview.job_summaries import task_text
+from peercron.units import format_duration
 
 #: The searched texts of at most this many jobs are kept, because a page searches again after each key.
 TEXTS_KEPT: Final = 20_000
@@ -63,6 +64,8 @@ def _searched_text(definition: Definition) -> str:
         parts += (*trigger.expressions, trigger.timezone)
     elif isinstance(trigger, EventTrigger | QueueTrigger):
         parts.append(trigger.name)
+    elif isinstance(trigger, EveryTrigger):
+        parts += (trigger_in_words(trigger), format_duration(trigger.every_ms))
     else:
         parts.append("webhook" if isinstance(trigger, HookTrigger) else trigger_in_words(trigger))
     return " ".join(parts).lower()

@@ -99,6 +99,7 @@ async def test_jobs_are_searched_counted_sorted_and_paged(site: Site) -> None:
     await start_run(site, "shop/cart")
     assert await names(site, "q=CHARGE&order=match") == ["charge", "chargeback", "recharge", "cart"]
     assert await names(site, "q=tag:night") == await names(site, "q=5+minutes") == ["recharge"]
+    assert await names(site, "q=every+5m") == ["recharge"]
     assert await names(site, "q=owner:op") == await names(site, "namespace=billing&order=name&limit=1") == ["charge"]
     assert await names(site, "q=namespace:shop+back") == await names(site, "offset=3") == ["chargeback"]
     assert await names(site, "order=took&limit=2") == ["charge", "cart"]
