@@ -286,7 +286,9 @@ def ack(name: str, token: int, items: tuple[int, ...]) -> None:
     """
     from peercron.formats.api import queues as api
 
-    _print_settled(options_of().call(api.ACK, api.AckItemsBody(token, items=list(items)), _path(name)), "acknowledged")
+    _print_settled(
+        options_of().call(api.ACK, api.AckItemsBody(token, items=list(items) or None), _path(name)), "acknowledged"
+    )
 
 
 @queue.command()
@@ -303,7 +305,7 @@ def nack(name: str, token: int, items: tuple[int, ...], delay: float | None, rea
     """
     from peercron.formats.api import queues as api
 
-    body = api.NackItemsBody(token, items=list(items), delay=_milliseconds(delay) or "0s", reason=reason)
+    body = api.NackItemsBody(token, items=list(items) or None, delay=_milliseconds(delay) or "0s", reason=reason)
     _print_settled(options_of().call(api.NACK, body, _path(name)), "given back")
 
 

@@ -22,9 +22,14 @@ _KEYS: Final = frozenset({
 })  # fmt: skip
 
 
+def may_be_older_command(request: web.Request) -> bool:
+    """Return whether the command line of release 0.5.0 or older may be the sender. It sends no User-Agent."""
+    return "User-Agent" not in request.headers
+
+
 def is_older_import(request: web.Request, body: dict[str, Any], *, prune: bool) -> bool:
-    """Return whether a valid job file is such an import. Only those releases send no User-Agent."""
-    if "User-Agent" in request.headers or request.content_type == TOML or not prune:
+    """Return whether a valid job file is such an import."""
+    if not may_be_older_command(request) or request.content_type == TOML or not prune:
         return False
     return body.keys() == {"version", "owner", "jobs"} and all(map(_is_converted_line, body["jobs"]))
 

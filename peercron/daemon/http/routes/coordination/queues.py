@@ -44,6 +44,7 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
 from peercron.daemon.http.lease_access import check_client_session, check_lease
+from peercron.daemon.http.older_imports import may_be_older_command
 from peercron.daemon.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,
@@ -329,18 +330,24 @@ async def receive(request: web.Request, body: api.ReceiveBody) -> api.Received:
 
 
 async def _ack(request: web.Request, body: api.AckBody) -> api.Settled:
-    """Acknowledge items: they are done and leave the queue. Without `items`, acknowledge the whole delivery."""
-    done = await commit(request, AckItems(body.token, await _chosen_items(request, body)))
+    """Acknowledge items: they are done and leave the queue.
+
+    That is the item in the path, or those in `items`. With neither, it is the whole delivery.
+    """
+    if (items := await _chosen_items(request, body)) is None:
+        return await _nothing_settled(request, body.token)
+    done = await commit(request, AckItems(body.token, items))
     return {"token": body.token, "left": int(done.value or 0)}
 
 
 async def _nack(request: web.Request, body: api.NackBody) -> api.Settled:
     """Put received items back into the queue. After its last attempt, an item becomes a dead letter instead.
 
-    Without `items`, all items of the delivery are put back.
+    That is the item in the path, or those in `items`. With neither, it is the whole delivery.
     """
     reason = (body.reason or "")[:REASON_LENGTH_MAX]
-    items = await _chosen_items(request, body)
+    if (items := await _chosen_items(request, body)) is None:
+        return await _nothing_settled(request, body.token)
     done = await commit(request, NackItems(body.token, items, millis(body.delay), reason))
     return {"token": body.token, "left": int(done.value or 0)}
 
@@ -363,12 +370,20 @@ nack, nack_item = serves(api.NACK)(_nack), serves(api.NACK_ITEM)(_nack)
 extend, extend_item = serves(api.EXTEND)(_extend), serves(api.EXTEND_ITEM)(_extend)
 
 
-async def _chosen_items(request: web.Request, body: api.AckBody) -> tuple[int, ...]:
-    """Check the token, and return the item ids from the path or the body. Empty: all items of the delivery."""
+async def _chosen_items(request: web.Request, body: api.AckBody) -> tuple[int, ...] | None:
+    """Check the token, and return the item ids from the path or the body. Empty: all of the delivery. None: none."""
     await _check_delivery(request, body.token)
     if isinstance(body, api.AckItemsBody | api.NackItemsBody):
-        return tuple(body.items or ())
+        # An older command line sends an empty list for all items.
+        return None if body.items == [] and not may_be_older_command(request) else tuple(body.items or ())
     return (int(request.match_info["id"]),)
+
+
+async def _nothing_settled(request: web.Request, token: int) -> api.Settled:
+    delivery = (await fresh_state(request)).deliveries.get(token)
+    if delivery is None or delivery.queue != path_key(request):
+        raise Refused("stale_token", words(coded("stale_delivery", token)))
+    return {"token": token, "left": len(delivery.items)}
 
 
 async def _check_delivery(request: web.Request, token: int) -> None:

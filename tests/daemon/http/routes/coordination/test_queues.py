@@ -362,3 +362,15 @@ async def test_a_delivery_that_ended_before_the_response_has_an_unknown_outcome(
     monkeypatch.setattr(site.node, "propose", late)
     answer = await site.ask("POST", f"{MAIL}:receive", {})
     assert (answer.status, answer.json["code"]) == (504, "unknown_outcome")
+
+
+@pytest.mark.parametrize("action", ["ack", "nack"])
+async def test_an_empty_list_of_items_settles_none(site: Site, action: str) -> None:
+    for _ in range(2):
+        await put(site)
+    body = {"token": (await receive(site, max=2))["token"], "items": []}
+    assert (await site.ask("POST", f"{MAIL}:{action}", body)).json["left"] == 2
+    assert (await site.get(MAIL)).json["in_flight"] == 2
+    as_release_0_5 = await site.ask("POST", f"{MAIL}:{action}", body, skip_auto_headers=["User-Agent"])
+    assert as_release_0_5.json["left"] == 0
+    assert (await site.ask("POST", f"{MAIL}:{action}", body)).json["code"] == "stale_token"
