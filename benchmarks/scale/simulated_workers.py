@@ -126,16 +126,17 @@ class SteeredConnector(WebSocketConnector):
         self._context, self._events = tls, events
         #: The only URL to connect to. Empty: any.
         self.only = ""
-        self.newest: WebSocket | None = None
+        #: The newest connection to each voter. A worker that waits too long for one voter also connects to the next.
+        self.newest: dict[str, WebSocket] = {}
         self.connected_s = 0.0
 
     async def connect(self, url: str) -> WebSocket:
         if self.only not in ("", url):
             raise ConnectFailed("it is not this worker's first voter")
-        self.newest = await super().connect(url)
+        self.newest[url] = connection = await super().connect(url)
         self.connected_s = time.monotonic()
         self._events["connections"] += 1
-        return self.newest
+        return connection
 
     def _tls(self, url: str) -> ssl.SSLContext:
         return self._context
@@ -176,8 +177,9 @@ class Host(WorkerDependencies):
                 self._is_started = True
                 await self.worker.start()
                 await self.worker.ready.wait()
-            elif self.voter != self._home and self._connector.newest is not None:
-                self._connector.newest.close()
+            elif self.voter != self._home:
+                for connection in self._connector.newest.values():
+                    connection.close()
                 await asyncio.sleep(0.2)
         while self.voter != self._home:  # noqa: ASYNC110 - the worker has no event for this
             await asyncio.sleep(0.2)
