@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -102,8 +103,8 @@ class Connection(web.RequestHandler):
         now_s = self._now_s()
         if self.head_since_s is not None:
             return now_s - self.head_since_s > HEAD_S
-        # If this node has paused reading, the client is not to blame.
-        is_reading = self.transport is not None and self.transport.is_reading()
+        # If this node has paused reading, the client is not to blame. For `is_closing`, see `abort`.
+        is_reading = self.transport is not None and not self.transport.is_closing() and self.transport.is_reading()
         return self.receives_body and is_reading and now_s - self.heard_s > BODY_PAUSE_S
 
     @property
@@ -114,7 +115,7 @@ class Connection(web.RequestHandler):
     def abort(self) -> None:
         """Close the connection now, and discard any buffered output."""
         if self.transport is not None:
-            self.transport.abort()
+            abort(self.transport)
 
 
 class Connections:
@@ -178,6 +179,12 @@ class Connections:
             self.open.pop(connection, None)
             connection.abort()
         self.closed += len(connections)
+
+
+def abort(transport: asyncio.WriteTransport) -> None:
+    """Close a transport now. One with TLS that was closed twice may raise in its methods, and ends by itself."""
+    with suppress(AttributeError):
+        transport.abort()
 
 
 def connections_max() -> int:

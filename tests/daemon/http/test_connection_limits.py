@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import AsyncIterator
 
 import aiohttp
 import pytest
+import trustme
+from aiohttp import web
 
 from peercron.daemon.http import connection_limits
 from peercron.formats.api.frames import PATH
 from tests.daemon.http.conftest import Site, StartSite
+from tests.polling import until
 
 MOST = 8
 HALF = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n"
@@ -85,3 +89,26 @@ async def test_a_request_must_arrive_in_time(strangers: Strangers, monkeypatch: 
     strangers.writers[-1].write(HALF)
     assert await is_closed(second)
     assert (await strangers.site.get("/livez")).status == 200
+
+
+async def test_a_tls_connection_that_was_closed_twice_does_not_end_the_search_for_overdue_ones() -> None:
+    """Both ends of a WebSocket may close it. asyncio's transport then raises in most methods."""
+    authority, connections, server = trustme.CA(), connection_limits.Connections(MOST), web.Server(lambda _: None)
+    ours, theirs = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), ssl.create_default_context()
+    authority.issue_cert("127.0.0.1").configure_cert(ours)
+    authority.configure_trust(theirs)
+    loop = asyncio.get_running_loop()
+    async with await loop.create_server(lambda: connections.protocol(server), "127.0.0.1", 0, ssl=ours) as listener:
+        _, writer = await asyncio.open_connection(*listener.sockets[0].getsockname(), ssl=theirs)
+        try:
+            await until(lambda: bool(connections.open))
+            (connection,) = connections.open
+            connection.head_since_s = None
+            for _ in range(2):
+                connection.transport.close()
+            assert not connection.is_overdue
+            connection.abort()
+        finally:
+            writer.transport.abort()
+            connections.close()
+        await until(lambda: not connections.open)

@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 from aiohttp import WSMsgType, web
 
 from peercron.daemon.http.auth import bearer_token
-from peercron.daemon.http.connection_limits import CONNECTIONS, Connection
+from peercron.daemon.http.connection_limits import CONNECTIONS, Connection, abort
 from peercron.daemon.http.endpoints import serves_response
 from peercron.daemon.http.interfaces import node_of
 from peercron.errors import Busy
@@ -140,7 +140,7 @@ class WorkerSocket:
         self._is_closed = True
         self._received.set()
         # The worker's answer to the frame ends a waiting `receive`. So does the abort, if the worker is gone.
-        asyncio.get_running_loop().call_later(CLOSE_S, self._transport.abort)
+        asyncio.get_running_loop().call_later(CLOSE_S, abort, self._transport)
 
     def _write(self, opcode: WSMsgType, payload: bytes) -> None:
         if self._is_closed or self._transport.is_closing():
