@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from peercron.daemon.http.older_commands import may_be_older_command
 from peercron.formats.api.jobs_toml import TOML
 
 #: The name ends with a hash of the crontab's line, and with a number if the line is repeated.
@@ -20,11 +21,6 @@ _KEYS: Final = frozenset({
     "name", "namespace", "schedule", "timezone", "shell", "command", "background", "env", "user", "cwd",
     "mailto", "mailfrom", "workers", "mode", "nodes", "overlap", "paused",
 })  # fmt: skip
-
-
-def may_be_older_command(request: web.Request) -> bool:
-    """Return whether the command line of release 0.5.0 or older may be the sender. It sends no User-Agent."""
-    return "User-Agent" not in request.headers
 
 
 def is_older_import(request: web.Request, body: dict[str, Any], *, prune: bool) -> bool:

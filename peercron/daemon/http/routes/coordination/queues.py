@@ -44,7 +44,7 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms
 from peercron.daemon.http.interfaces import QUEUE_WAITERS, node_of
 from peercron.daemon.http.lease_access import check_client_session, check_lease
-from peercron.daemon.http.older_imports import may_be_older_command
+from peercron.daemon.http.older_commands import may_be_older_command
 from peercron.daemon.http.preconditions import revision_to_delete, revision_to_replace
 from peercron.daemon.http.request_parameters import (
     fresh_state,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from typing import Any
 
 import aiohttp
@@ -374,3 +375,12 @@ async def test_an_empty_list_of_items_settles_none(site: Site, action: str) -> N
     as_release_0_5 = await site.ask("POST", f"{MAIL}:{action}", body, skip_auto_headers=["User-Agent"])
     assert as_release_0_5.json["left"] == 0
     assert (await site.ask("POST", f"{MAIL}:{action}", body)).json["code"] == "stale_token"
+
+
+async def test_an_empty_list_of_items_settles_none_in_a_batch(site: Site) -> None:
+    await put(site)
+    body = json.dumps({"token": (await receive(site))["token"], "items": []})
+    batch = {"operations": [{"method": "POST", "path": f"{MAIL}:ack", "body": body}]}
+    (response,) = (await site.ask("POST", "/v1/batch", batch)).json["responses"]
+    assert json.loads(response["body"])["left"] == 1
+    assert (await site.get(MAIL)).json["in_flight"] == 1
