@@ -52,6 +52,8 @@ def notes_on_file_job(
         yield f"its pause by hand{f' ({details})' if details else ''} stays as it is; {cure}"
     elif job is not None and job.paused and job.pause_source is None and spec.paused is None and not job.paused_by:
         yield f"it stays paused; `paused = false` or `peercron job resume {short_name(spec.key)}` ends that"
+    elif job is not None and _adopts_pause(job, spec):
+        yield "the file adopts its pause: from then on, a file without `paused` ends it"
     elif change.get("next") and change.get("fields", {}).keys().isdisjoint(("paused", "pause")):
         yield from _notes_on_pause(job, spec, now_ms)
     for key in spec.moved_from:
@@ -83,6 +85,12 @@ def notes_on_namesake(definition: Definition, former_owners: Mapping[str, str]) 
     if (owner := former_owners.get(definition.key, "")) in ("", definition.owner):
         return []
     return [f"this is a new job, without the history of the deleted job of the owner {owner}"]
+
+
+def _adopts_pause(job: Job, spec: JobSpec) -> bool:
+    """Return whether the file takes over a pause from an import or an earlier release."""
+    is_by_hand = spec.status is not None and spec.status.is_paused_by_hand
+    return job.paused and job.pause_source is None and not job.paused_by and bool(spec.paused) and not is_by_hand
 
 
 def _repeats_pause(job: Job, spec: JobSpec) -> bool:

@@ -75,6 +75,13 @@ async def test_a_pause_from_a_file_ends_with_its_key(site: Site) -> None:
     assert not job(site.node.state, "bill").paused
 
 
+async def test_plan_and_apply_say_that_a_file_adopts_a_pause(site: Site) -> None:
+    steps = [("apply", False), ("plan", True), ("apply", True), ("apply", False)]
+    for action, is_noted in steps:
+        answer = await change(site, action, BILL | {"paused": True}, owner="crontab://root@web-1/")
+        assert ("the file adopts its pause" in str(answer)) == is_noted
+
+
 async def test_the_pause_of_an_imported_crontab_outlasts_the_next_import_until_a_file_adopts_it(site: Site) -> None:
     for keys, is_paused in (({"paused": True}, True), ({}, True), ({"paused": True}, True), ({}, False)):
         applied = await change(site, "apply", BILL | keys, owner="crontab://root@web-1/")
