@@ -40,6 +40,7 @@ from peercron.core.model.flows import ALONE
 from peercron.core.model.jobs import Cursor, Definition
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.policies import Mode, OnAbsent, Overlap
+from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import (
     LIVE_ATTEMPT_STATES,
     LIVE_RUN_STATES,
@@ -56,6 +57,7 @@ from peercron.core.queries.capacity import count_all
 from peercron.core.queries.disconnected_attempts import is_of_old_cluster
 from peercron.core.queries.member_names_and_sessions import find_node
 from peercron.core.queries.packed_runs import unpack_entry, unpack_run
+from peercron.core.reasons import code_of
 from peercron.core.row_copies import replace
 from tests.core.application_invariants import application_violations
 from tests.core.lock_invariants import lock_violations, valid_grants
@@ -174,8 +176,14 @@ def _runs(state: ClusterState) -> Iterator[str]:
             yield f"run {run_id} is {run.state} with finished_ms = {run.finished_ms}"
         if run.not_before_ms and run.state is not RunState.QUEUED:
             yield f"run {run_id} is {run.state} with not_before_ms = {run.not_before_ms}"
-        if run.state in NO_RUN_STATES and (run.tries or not run.done_by):
+        if run.state in NO_RUN_STATES and (run.tries or not (run.done_by or _is_left_out_by_edit(run))):
             yield f"run {run_id} is {run.state}, but only a slot without a run can have this state"
+
+
+def _is_left_out_by_edit(run: Run) -> bool:
+    """Return whether an edit of a schedule or a calendar has taken the run's slot from its backfill."""
+    is_skipped_backfill = run.state is RunState.SKIPPED and bool(backfill_of(run.id))
+    return is_skipped_backfill and code_of(run.reason).startswith(("slot_left_schedule", "calendar_"))
 
 
 def _is_scheduled(row: Run | LedgerEntry) -> bool:

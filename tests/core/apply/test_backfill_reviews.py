@@ -27,6 +27,7 @@ from peercron.views.backfills import backfill_view
 from tests.core import builders
 from tests.core.apply.flows.nightly_cluster import DAY, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, finished, job
+from tests.core.invariants import violations
 
 MON, TUE, WED = SLOTS = tuple([MONDAY + HOUR + day * DAY for day in range(3)])
 QUEUE = {"mode": Mode.QUEUE, "queue": "default/q", "concurrency": Concurrency(per_node=1)}
@@ -66,6 +67,7 @@ def test_a_waiting_slot_does_not_run_on_a_day_that_was_excluded_meanwhile(tmp_pa
     slot = view(cluster)["slots"][1]
     assert (slot["state"], slot["reason"]) == ("skipped", "2026-10-20 is in calendar closed, which the job excludes")
     assert (view(cluster)["state"], cluster.lines(), cluster.state.item_bytes) == ("succeeded", [], 0)
+    assert violations(cluster.state) == []
     cluster.close()
 
 
