@@ -75,6 +75,8 @@ class DaysWork(Work):
 
     def rewind_if_advised(self) -> None:
         """Do what `peercron rewind` does, if the status says that the cluster's time is ahead."""
+        # A restarted node connects only after the grace period of the attempts that it cannot adopt.
+        self._require(self._all_serve, "all nodes to serve")
         self.wait(8.0)
         host = self.any_host()
         if ahead_ms := host.api.status().get("time_ahead_ms"):
