@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 
 import aiohttp
 import pytest
@@ -74,9 +75,10 @@ async def test_unfinished_requests_make_room_for_others(strangers: Strangers, be
 
 async def test_idle_frame_connections_make_room_for_others(strangers: Strangers) -> None:
     site = strangers.site
-    sockets = [await site.session.ws_connect(site.url + PATH) for _ in range(2 * MOST)]
-    assert (await site.get("/livez")).status == 200
-    assert (await sockets[0].receive()).type in (aiohttp.WSMsgType.CLOSED, aiohttp.WSMsgType.ERROR)
+    async with AsyncExitStack() as stack:
+        sockets = [await stack.enter_async_context(site.session.ws_connect(site.url + PATH)) for _ in range(2 * MOST)]
+        assert (await site.get("/livez")).status == 200
+        assert (await sockets[0].receive()).type in (aiohttp.WSMsgType.CLOSED, aiohttp.WSMsgType.ERROR)
 
 
 async def test_a_request_must_arrive_in_time(strangers: Strangers, monkeypatch: pytest.MonkeyPatch) -> None:
