@@ -208,6 +208,8 @@ class ClusterStatus:
                 f"{reaches}, but a crash has damaged the end of its log, so this node cannot vote before it reaches all"
                 f" voters; bring back {names}"
             )
+        if reached >= quorum and missing:  # the log of another voter may be damaged like that
+            return f"{reaches}; wait for the next election, and if it fails, bring back {names}"
         if reached >= quorum:
             return f"{reaches}; wait for the next election"
         return f"{reaches}; a quorum is {quorum}; missing: {names}"

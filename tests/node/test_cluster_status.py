@@ -132,9 +132,8 @@ def test_without_a_leader_a_node_shows_its_own_connections() -> None:
     view = Stage(driver("a", "b", "c", there="ab"))
     view.at.replica.kernel.leader, view.at.replica.kernel.is_leader = None, False
     assert [row["state"] for row in view.status()["members"]] == ["up", "connected", "unreachable"]
-    assert (
-        view.cluster_status.missing_voters()
-        == "this node reaches 2 of 3 voters, itself included; wait for the next election"
+    assert view.cluster_status.missing_voters() == (
+        "this node reaches 2 of 3 voters, itself included; wait for the next election, and if it fails, bring back C"
     )
     assert view.members["C"]["silent_ms"] == 90_000
     journal = view.at.replica.journal
@@ -145,6 +144,7 @@ def test_without_a_leader_a_node_shows_its_own_connections() -> None:
     ):
         journal.last, journal.incomplete, view.at.connected = last, incomplete, set(there)
         assert "wait for the next election" in view.cluster_status.missing_voters()
+    assert view.cluster_status.missing_voters().endswith("wait for the next election")
     view.at.connected = {"b"}
     assert view.cluster_status.missing_voters().endswith("cannot vote before it reaches all voters; bring back C")
     view.at.connected = {"z"}  # an unknown node does not count
