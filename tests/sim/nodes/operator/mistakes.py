@@ -184,15 +184,31 @@ def remove_silent_node(site: Site, _: bool) -> None:
         for way in ways:
             network.block(*way)
         network.lasting.update(ways)
+    was_needed = False
+
+    def connect() -> None:
+        network.lasting.difference_update(ways)
+        for way in ways:
+            network.unblock(*way)
+
+    def bring_back_if_advised() -> None:
+        nonlocal was_needed
+        if not was_needed and isinstance(host, MemberHost) and site.needs_all_voters():
+            site.cluster.note("operator", f"brings back {host.name}")
+            was_needed = True
+            connect()
+            host.switch_on()
+
     site.wait(site.rng.uniform(0, 10))
-    site.remove(host, node_id)
+    site.remove(host, node_id, bring_back_if_advised)
+    if was_needed:
+        site.replace(host)
+        return
     site.wait(site.rng.uniform(0, site.fleet.lease_s))
     if site.rng.random() < 0.3:
         site.watch.confirmed_down(host.name)
         site.confirm_down(node_id)
-    network.lasting.difference_update(ways)
-    for way in ways:
-        network.unblock(*way)
+    connect()
     if is_dead and site.rng.random() < 0.5:
         host.switch_on()
         site.require(lambda: host.retired, f"the exit of the removed {host.name}")

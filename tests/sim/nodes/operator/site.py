@@ -82,7 +82,15 @@ class Site:
 
     # Requests.
 
-    def ask(self, request: Request, what: str, *, accept: tuple[str, ...] = (), patience_s: float = 20.0) -> Any:
+    def ask(
+        self,
+        request: Request,
+        what: str,
+        *,
+        accept: tuple[str, ...] = (),
+        patience_s: float = 20.0,
+        after_failure: Callable[[], object] = bool,
+    ) -> Any:
         """Repeat a request at any voter until it succeeds. Returns None after a refusal with a code in `accept`."""
         self.cluster.note("operator", what)
         end_s, answers = self.now_s + STEP_S + patience_s, []
@@ -101,10 +109,11 @@ class Site:
                 return answers[0]
             if isinstance(answers[0], Refused) and answers[0].code in accept:
                 return None
+            after_failure()
             self.wait(1.0)
         return self.fail("no progress", f"{what}: {answers[0]!r}")
 
-    def remove(self, host: AnyHost, node_id: str) -> None:
+    def remove(self, host: AnyHost, node_id: str, after_failure: Callable[[], object] = bool) -> None:
         """Run `member remove` or `worker remove`."""
 
         async def remove_member(node: NodeApi) -> None:
@@ -112,7 +121,14 @@ class Site:
 
         host.may_exit = True
         request = remove_member if isinstance(host, MemberHost) else write(RemoveWorker(node_id))
-        self.ask(request, f"remove {node_id}", accept=("not_found",))
+        self.ask(request, f"remove {node_id}", accept=("not_found",), after_failure=after_failure)
+
+    def needs_all_voters(self) -> bool:
+        """Return whether the status of a voter says that it cannot vote, because a crash has torn its log."""
+        notes = [
+            note for host in self.voters if host.up and host.process.started for note in host.api.status()["notes"]
+        ]
+        return any("cannot vote before it reaches all voters" in note for note in notes)
 
     def confirm_down(self, node_id: str) -> None:
         self.ask(write(ConfirmDown(node_id)), f"confirm-down {node_id}", accept=("not_found", "conflict"))
