@@ -148,7 +148,7 @@ run_steps() {
   done
   ((${#chosen[@]})) || { echo "no step has failed or is unfinished, so nothing has run" && exit; }
   if [[ $# == 0 && ! $only_failed ]]; then
-    scope=run
+    scope=$script
     open_environment fresh
   else
     open_environment kept
