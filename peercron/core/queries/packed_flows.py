@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import astuple, fields
+from functools import lru_cache
 from json import dumps, loads
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -43,6 +44,10 @@ def unpack_flow(packed: bytes) -> KnownFlow:
     return KnownFlow(Flow(*values), {key: _unpack_step(*step) for key, *step in rows})
 
 
+#: The view of a flow looks it up several times in one turn of the event loop. `with_current_keys` copies the steps.
+_unpack_last = lru_cache(maxsize=1)(unpack_flow)
+
+
 def _unpack_step(run_id: str, after: list[str], state: str, *rest: Any) -> Step:
     return Step(run_id, tuple(after), RunState(state), *rest)
 
@@ -59,7 +64,7 @@ def find_flow(state: ClusterState, flow_id: str) -> KnownFlow | None:
     if flow_id in state.flows:
         return KnownFlow(state.flows[flow_id], state.flow_steps.get(flow_id, {}))
     packed = _packed_flow(state, flow_id)
-    return with_current_keys(state, unpack_flow(packed)) if packed is not None else None
+    return with_current_keys(state, _unpack_last(packed)) if packed is not None else None
 
 
 def has_flow(state: ClusterState, flow_id: str) -> bool:

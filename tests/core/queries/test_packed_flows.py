@@ -45,6 +45,13 @@ def test_a_flow_is_found_only_by_its_whole_id() -> None:
     assert [known.flow.id if known else None for known in found] == ["1/5", "1/55", "1/6", None, None, None]
 
 
+def test_an_ended_flow_is_unpacked_once_and_each_caller_gets_its_own_table_of_steps() -> None:
+    state = stored()
+    step = find_flow(state, "1/5").steps.pop("default/a")
+    assert find_flow(state, "1/5") == KnownFlow(FLOW, STEPS)
+    assert find_flow(state, "1/5").steps["default/a"] is step
+
+
 def test_the_flows_of_a_job_are_listed_from_the_newest_on() -> None:
     assert [known.flow.id for known in flows_of(stored(), "1")] == ["1/6", "1/55", "1/5"]
     assert list(flows_of(stored(), "2")) == []
