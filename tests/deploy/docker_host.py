@@ -9,6 +9,7 @@ import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from tests.deploy.debian import fresh_debian
 from tests.deploy.lan import check
@@ -60,7 +61,10 @@ def docker_host(scratch: Path) -> Iterator[Host]:
 
 def check_out(host: Host, folder: str) -> None:
     """Give `ops` a copy of the files of this checkout that Git does not ignore."""
-    names = check("git", "-C", ROOT, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    with TemporaryDirectory() as empty:  # the scripts in .ci test a copy that is no repository
+        check("git", "init", "--bare", empty)
+        git = ("git", "-C", ROOT, "--git-dir", empty, "--work-tree", ROOT)
+        names = check(*git, "ls-files", "-z", "--others", "--exclude-standard")
     pack = ("tar", "-cf", host.path("/tmp/checkout.tar"), "-C", ROOT, "--ignore-failed-read", "--null", "-T", "-")
     subprocess.run(pack, input=names, text=True, check=True)
     host.run(f"mkdir {folder} && tar -xf /tmp/checkout.tar -C {folder} && chown -R ops: {folder}")
