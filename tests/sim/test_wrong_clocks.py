@@ -142,6 +142,7 @@ def two_boot_first(offsets_ms=(2 * HOUR_MS, 0)) -> None:
     """Each of the two leads in turn."""
     nodes = Nodes(3)
     nodes.set_clocks(*offsets_ms, seconds=8, reboot=True)
+    nodes.go_on(4)  # a run on the third node blocks the job until the session of that node expires
     for _ in range(2):
         nodes.check_schedule()
         nodes.leader.node.leadership.begin_hand_over(None)
