@@ -16,7 +16,12 @@ from peercron.core.apply.calendars import after_edit, calendar_keys, first_curso
 from peercron.core.apply.cluster_pause import end_of_pause_ms
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.deleted_jobs import bring_back, keep_for_return, restore_job_order
-from peercron.core.apply.flows.dependency_index import flaw_of_dependencies, follow_upstreams, unfollow_upstreams
+from peercron.core.apply.flows.dependency_index import (
+    begin_flows_of_live_runs,
+    flaw_of_dependencies,
+    follow_upstreams,
+    unfollow_upstreams,
+)
 from peercron.core.apply.flows.edited_jobs import note_steps_at_risk
 from peercron.core.apply.flows.lifecycle import flow_to_repeat, reopen_step
 from peercron.core.apply.health_results import drop_results_of_changed_checks, drop_results_of_job
@@ -496,6 +501,8 @@ def _returned(state: ClusterState, definition: Definition, *, is_applied: bool) 
     if deleted is None:
         return None
     job = _add(state, bring_back(state, deleted))
+    if job.key in state.followers:  # its downstream jobs come before it in the same file
+        begin_flows_of_live_runs(state, job)
     if job.paused:
         state.record_event("job", "paused", job.key)
     return job

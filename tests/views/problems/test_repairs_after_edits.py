@@ -81,6 +81,19 @@ def test_a_slot_that_never_began_is_left_to_a_new_first_job_only_if_that_has_its
     assert isinstance(repair_of_step(state, "default/b", row.slot_ms), Backfill) == is_repaired
 
 
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_run_of_a_job_that_returns_with_a_new_step_passes_its_slot_and_params_on(order: int) -> None:
+    state = cluster("a")
+    done(state, ApplyJobs((step("a"), step("b"))))
+    run_id = done(state, runs.RunJob("default/a", (("day", "monday"),))).value
+    done(state, ApplyJobs((step("b"),), "file"))
+    done(state, ApplyJobs((step("a"), step("b", "default/a"))[::order], "file"), NOW + SECOND)
+    done(state, finished(state.runs[run_id]), NOW + 2 * SECOND)
+    (run,) = state.runs.values()
+    assert (run.job_key, run.flow, run.slot_ms, run.params) == ("default/b", run_id, NOW, (("day", "monday"),))
+    assert violations(state) == []
+
+
 def some_edit(dice: Random, state: ClusterState) -> Command:
     jobs = [each.definition for each in state.jobs.values()]
     chosen, name = dice.choice(jobs), dice.choice(NAMES)

@@ -80,10 +80,14 @@ def _follow(state: ClusterState, job: Job, upstream: str) -> None:
     before = state.followers.get(upstream, ())
     state.followers[upstream] = (*before, job.uid)
     if not before and upstream in state.job_uids:
-        first = state.jobs[state.job_uids[upstream]]
-        adopt_live_runs(state, first)
-        if state.level in rules.POOL_ORDER:  # a run that now waits for another flow must not block its pool
-            update_waiting_runs(state, first)
+        begin_flows_of_live_runs(state, state.jobs[state.job_uids[upstream]])
+
+
+def begin_flows_of_live_runs(state: ClusterState, job: Job) -> None:
+    """Call this when a job gets its first downstream job, or returns after that."""
+    adopt_live_runs(state, job)
+    if state.level in rules.POOL_ORDER:  # a run that now waits for another flow must not block its pool
+        update_waiting_runs(state, job)
 
 
 def _unfollow(state: ClusterState, job: Job, upstream: str) -> None:
