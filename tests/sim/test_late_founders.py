@@ -23,6 +23,7 @@ from peercron.node.late_founders import placeholder_proposals
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.previous_release import PREVIOUS, install_previous, install_this_version
+from tests.upgrade.releases import WITH_WHEEL, Release
 
 # A killed node leaves coroutines that are never awaited.
 pytestmark = pytest.mark.filterwarnings(
@@ -37,14 +38,23 @@ def _compare_states_after_each_entry(monkeypatch) -> None:
     monkeypatch.setattr("tests.sim.nodes.cluster.DIGEST_EVERY", 1)
 
 
-class Founding(QuietCluster):
-    """A new cluster whose first founder has just joined. n3 is off. The hosts in `old` run the previous release."""
+@pytest.fixture
+def without_placeholders(monkeypatch) -> Release:
+    """Return the last release that knows no placeholders, and let this version treat it as its previous release."""
+    (release,) = (each for each in WITH_WHEEL if each.name == "0.5.0")
+    for module in "core.feature_level", "node.late_founders":
+        monkeypatch.setattr(f"peercron.{module}.LATE_FOUNDER_LEVEL", release.level)
+    return release
 
-    def __init__(self, *old: str, second_name: str = "n2") -> None:
+
+class Founding(QuietCluster):
+    """A new cluster whose first founder has just joined. n3 is off. The hosts in `old` run `release`."""
+
+    def __init__(self, *old: str, second_name: str = "n2", release: Release = PREVIOUS) -> None:
         super().__init__(profile="lan")
         self.first, self.second, self.late = self.cluster.hosts.values()
         for name in old:
-            install_previous(self.cluster.hosts[name])
+            install_previous(self.cluster.hosts[name], release)
         self.second.node_name = second_name
         self.first.switch_on()
         self.second.switch_on()
@@ -97,8 +107,8 @@ def test_founders_of_two_releases_that_start_together_agree_on_the_older_level()
     scene.check_all_agree(PREVIOUS.level)
 
 
-def late_founder_of_the_previous_release() -> Founding:
-    scene = Founding("n3")
+def late_founder_of_the_previous_release(release: Release = PREVIOUS) -> Founding:
+    scene = Founding("n3", release=release)
     scene.ask(scene.first, write(PUT_ITEM))
     scene.late.halted = lambda *_: None  # such a node stays up, and says why it has stopped
     scene.late.switch_on()
@@ -120,16 +130,22 @@ def test_mutant_a_placeholder_with_the_newest_level_locks_that_founder_out() -> 
     assert "upgrade it" in scene.late.api.status()["halted"]
 
 
+def test_a_late_founder_that_knows_no_placeholders_keeps_the_same_state(without_placeholders) -> None:
+    late_founder_of_the_previous_release(without_placeholders).check_all_agree(without_placeholders.level)
+
+
 @pytest.mark.usefixtures("any_seed")
-def test_mutant_a_rule_for_placeholders_at_the_older_level_lets_that_founder_diverge() -> None:
-    with patch.object(rules, "LATE_FOUNDER_HEALTH", rules.from_level(PREVIOUS.level)):
-        scene = late_founder_of_the_previous_release()
+def test_mutant_a_rule_for_placeholders_at_the_older_level_lets_that_founder_diverge(without_placeholders) -> None:
+    with patch.object(rules, "LATE_FOUNDER_HEALTH", rules.from_level(without_placeholders.level)):
+        scene = late_founder_of_the_previous_release(without_placeholders)
     assert {finding.kind for finding in scene.cluster.findings} == {"state machine safety"}
 
 
 @pytest.mark.parametrize(("old", "new"), [("n1", "n2"), ("n2", "n1")])
-def test_a_mixed_majority_has_the_older_features_and_refuses_new_ones_at_once_with_the_address(old, new) -> None:
-    scene = Founding(old)
+def test_a_mixed_majority_has_the_older_features_and_refuses_new_ones_at_once_with_the_address(
+    old, new, without_placeholders
+) -> None:
+    scene = Founding(old, release=without_placeholders)
     host = scene.cluster.hosts[new]
     scene.ask(host, write(PUT_ITEM))
     for command in RewindTime(2, 1), BeginRestore("a" * 32, 1, 10, False, LEVEL):
@@ -137,13 +153,37 @@ def test_a_mixed_majority_has_the_older_features_and_refuses_new_ones_at_once_wi
         with pytest.raises(Refused, match=r"yet.*start the missing member at n3:7400"):
             scene.ask(host, write(command))
         assert scene.cluster.time.now_s < began_s + 0.6
+    scene.check_all_agree(without_placeholders.level)
+
+
+@pytest.mark.parametrize(("old", "new"), [("n1", "n2"), ("n2", "n1")])
+def test_a_majority_with_the_previous_release_agrees_on_the_placeholder_of_either_release(old, new) -> None:
+    scene = Founding(old)
+    host = scene.cluster.hosts[new]
+    scene.ask(host, write(PUT_ITEM))
+    level = host.api.state.level
+    assert level in (PREVIOUS.level - 1, PREVIOUS.level)
+    with pytest.raises(Refused, match=r"yet.*start the missing member at n3:7400"):
+        scene.ask(host, write(BeginRestore("a" * 32, 1, 10, False, LEVEL)))
+    scene.check_all_agree(level)
+    scene.late.switch_on()
     scene.check_all_agree(PREVIOUS.level)
 
 
-def test_the_upgrade_of_one_of_two_old_founders_raises_the_level() -> None:
-    scene = Founding("n1", "n2")
+def test_the_upgrade_of_one_of_two_old_founders_raises_the_level(without_placeholders) -> None:
+    scene = Founding("n1", "n2", release=without_placeholders)
     scene.upgrade(scene.first)
-    scene.check_all_agree(PREVIOUS.level)
+    scene.check_all_agree(without_placeholders.level)
+
+
+def test_a_placeholder_of_the_previous_release_keeps_its_level_until_its_founder_joins() -> None:
+    scene = Founding("n1", "n2")
+    scene.check_all_agree(PREVIOUS.level - 1)
+    for host in scene.first, scene.second:
+        scene.upgrade(host)
+    scene.check_all_agree(PREVIOUS.level - 1)
+    scene.late.switch_on()
+    scene.check_all_agree(LEVEL)
 
 
 def test_the_status_names_a_missing_founder_and_its_removal_raises_the_level() -> None:

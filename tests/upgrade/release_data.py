@@ -144,6 +144,7 @@ def summary_of(state: ClusterState) -> dict[str, Any]:
         "last_token": state.last_token,
         **(_summary_of_level_4(state) if state.level >= 4 else {}),
         **(_summary_of_level_5(state) if state.level >= 5 else {}),
+        **(_summary_of_level_6(state) if state.level >= 6 else {}),
     }
 
 
@@ -166,4 +167,21 @@ def _summary_of_level_5(state: ClusterState) -> dict[str, Any]:
         "declared_params": [job.key for job in state.jobs.values() if job.definition.declared_params],
         "items": {key: [item.id for item in items.values()] for key, items in state.items.items()},
         "problems": list(state.problems),
+    }
+
+
+def _summary_of_level_6(state: ClusterState) -> dict[str, Any]:
+    return {
+        "namespaces": {name: list(team.workers) for name, team in state.namespaces.items()},
+        "confined_tokens": [token.name for token in state.tokens.values() if token.confined],
+        "secrets": {namespace: list(secrets) for namespace, secrets in state.secrets.items()},
+        "pool_rates": list(state.pool_rates),
+        "pool_ranks": {pool: list(ranks) for pool, ranks in state.pool_ranks.items()},
+        "resource_owners": dict(state.resource_owners),
+        "returnable_jobs": [deleted.job.key for deleted in state.returnable_jobs.values()],
+        "returned_jobs": [job.key for job in state.jobs.values() if job.returned_ms],
+        "signature_defaults": [job.key for job in state.jobs.values() if job.signature_defaults],
+        "elements": [list(run.elements) for run in recent_runs(state) if run.elements],
+        "moved_queues": {key: queue.moved_to for key, queue in state.queues.items() if queue.moved_to},
+        "left_out_slots": [len(row.left_out) for row in state.backfills.values()],
     }

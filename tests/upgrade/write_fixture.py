@@ -16,6 +16,7 @@ import signal
 import sys
 import tarfile
 import tempfile
+from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -72,9 +73,11 @@ def main() -> None:
                 node.signal(signal.SIGKILL)
             for node in cluster.nodes:
                 node.kill()
+        archive = packed(cluster.nodes)
+        assert os.environ["PYTHONPATH"].encode() not in gzip.decompress(archive), "the fixture has a path of this host"
         fixture = Fixture(RELEASE)
         fixture.folder.mkdir()
-        fixture.data.write_bytes(packed(cluster.nodes))
+        fixture.data.write_bytes(archive)
     with fixture.unpacked() as folders:
         reopened = Reopened(folders)
         reopened.run_until_applied()
@@ -109,6 +112,7 @@ def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     use_level_4(cluster)
     use_level_5(cluster)
     use_workers(cluster, workers)
+    use_level_6(cluster)
     wait_for(lambda: all(list(node.data_dir.rglob("snapshot-*.pcs")) for node in cluster.nodes), "snapshots")
 
     for job in JOBS:
@@ -128,6 +132,7 @@ def fill(cluster: Cluster, workers: dict[str, Node]) -> None:
     cluster.request("POST", "/v1/jobs/draft:move", {"namespace": "ops", "name": "changed"})
     use_scheduler(cluster)
     change_level_5(cluster)
+    change_level_6(cluster)
     for node in cluster.nodes:
         cluster.request("PUT", f"/v1/state/config/{node.name}", node.name.encode())
         for request in REFUSED:
@@ -324,11 +329,91 @@ def change_level_5(cluster: Cluster) -> None:
     """Send the commands that came with feature level 5, so that the log has them after the snapshot."""
     assert cluster.request("POST", "/v1/queues/default/prices:cancel", {"key": "cancelled"})["id"]
     assert cluster.request("POST", "/v1/queues/default/prices:reschedule", {"key": "postponed", "delay": "8000h"})["id"]
-    newest = cluster.request("GET", "/v1/backfills")["backfills"][0]["id"]
+    newest = cluster.request("GET", "/v1/backfills?job=leap")["backfills"][0]["id"]
     cluster.request("POST", f"/v1/backfills/{quote(newest, safe='')}:cancel")
     first, *others = LEVEL_5_FILE["jobs"]
     renamed = first | {"name": "recover", "moved_from": "restore"}
     cluster.request("POST", "/v1/apply", LEVEL_5_FILE | {"jobs": [renamed, *others]})
+
+
+#: A job file with keys of feature level 6. The jobs `pruned` and `returns` are the last ones, and get deleted.
+LEVEL_6_FILE: dict[str, Any] = {
+    "owner": "shop/jobs.git",
+    "pools": [{"name": "api", "size": 10, "rate": "2/24h"}],
+    "namespaces": [
+        {"name": "shop", "workers": ["web"], "pools": ["api"], "channels": ["chat"], "allow": {"devs": ["jobs"]}}
+    ],
+    "jobs": [
+        {
+            "name": "dump",
+            "namespace": "shop",
+            "workers": ["web"],
+            "script": '#!/bin/sh\ntest -n "$DSN"\n',
+            "script_name": "dump.sh",
+            "env": {"DSN": {"secret": "dsn"}},
+        },
+        {"name": "fetch", "pool": "api", "overlap": "allow", "shell": "true"},
+        {"name": "refund", "pool": "api", "priority": 10, "shell": "true"},
+        {"name": "deploy", "params": {"site": "test"}, "lock": "reports/site", "lock_per": "site", "shell": "true"},
+        {"name": "list", "params": {"day": "mon"}, "shell": """echo '{"files": ["a", "b", 3]}' > $PEERCRON_RESULT"""},
+        {
+            "name": "count",
+            "after": ["list"],
+            "for_each": {"step": "list", "result": "files", "param": "file"},
+            "shell": "echo lines=1 > $PEERCRON_RESULT; test $PEERCRON_PARAM_FILE != b",
+        },
+        {"name": "report", "class": "tests.upgrade.fixture_jobs:report"},
+        {"name": "after-report", "after": ["report"], "shell": "true"},
+        {"name": "busy", "class": "tests.upgrade.fixture_jobs:Busy", "queue": "busy", "retry": {"max": 3}},
+        {"name": "edited", "schedule": SELDOM, "shell": "true", "lock": "reports/held"},
+        {"name": "resting", "schedule": SELDOM, "shell": "true", "paused": True},
+        {"name": "no-token", "http": {"url": "http://127.0.0.1:9/x", "send_token": False}},
+        {"name": "returns", "schedule": SELDOM, "shell": "true"},
+        {"name": "pruned", "schedule": SELDOM, "shell": "true"},
+    ],
+}
+
+
+def use_level_6(cluster: Cluster) -> None:
+    """Use most features that came with feature level 6. Runs keep waiting for a rate, and for the lock of a key."""
+    cluster.request("POST", "/v1/apply", LEVEL_6_FILE)
+    cluster.request("PUT", "/v1/namespaces/dissolved", {"workers": ["web"]})
+    for name in ("dsn", "unused"):
+        cluster.request("PUT", f"/v1/secrets/shop/{name}", {"value": "postgres://db/orders"})
+    cluster.request("POST", "/v1/tokens", {"name": "shop-ci", "scopes": ["jobs@shop", "data@shop"]})
+    for name in ("shop%2Fdump", "list", "report", "returns", "pruned", "fetch", "fetch", "fetch"):
+        cluster.request("POST", f"/v1/jobs/{name}:run")
+    cluster.request("POST", "/v1/locks/reports/site.paris:acquire", {"owner": "me", "ttl": "8000h"})
+    for site in ("oslo", "paris"):
+        cluster.request("POST", "/v1/jobs/deploy:run", {"params": {"site": site}})
+        wait_for(lambda: ended(cluster, "deploy"), "the run for the free site to end")
+    cluster.request("POST", "/v1/queues/default/busy/items", {"payload": {}})
+    cluster.request("POST", "/v1/queues/default/renamed/items", {"payload": {}, "delay": "8000h"})
+    period = {"from": "2008-01-01T00:00:00Z", "to": "2021-01-01T00:00:00Z", "force": True}
+    cluster.request("POST", "/v1/jobs/edited:backfill", period)
+    for name in ("shop%2Fdump", "count", "after-report", "busy", "returns", "pruned"):
+        wait_for(lambda name=name: ended(cluster, name), f"the run of {name} to end")
+    wait_for(lambda: outcomes(cluster, "fetch", "succeeded") == 2, "the runs that the rate allows")
+    cluster.request("POST", "/v1/jobs/refund:run")
+    cluster.request("POST", "/v1/apply?prune=1", LEVEL_6_FILE | {"jobs": LEVEL_6_FILE["jobs"][:-2]})
+
+
+def change_level_6(cluster: Cluster) -> None:
+    """Send the commands that came with feature level 6, so that the log has them after the snapshot."""
+    cluster.request("PUT", "/v1/namespaces/bank", {"workers": ["web"], "allow": {"support": ["read"]}})
+    cluster.request("DELETE", "/v1/namespaces/dissolved")
+    cluster.request("PUT", "/v1/secrets/bank/key", {"value": "correct-horse"})
+    cluster.request("DELETE", "/v1/secrets/shop/unused")
+    cluster.request("POST", "/v1/tokens", {"name": "bank-ci", "scopes": ["read@bank"]})
+    cluster.request("PUT", "/v1/pools/db", {"rate": "14/s"})
+    cluster.request("POST", "/v1/queues/default/renamed:move", {"job": "price"})
+    call = ("POST", "/v1/queues/default/prices/items", {"payload": {}, "delay": "8000h"})
+    headers = {"Peercron-Call": "1", "Peercron-Call-Headers": b64encode(b'{"trace": "4bf9"}').decode()}
+    assert cluster.leader().request(*call, headers=headers)[0] == 201
+    jobs = {job["name"]: job for job in LEVEL_6_FILE["jobs"]}
+    edited = jobs["edited"] | {"schedule": "0 3 29 2 *"}  # the leader then reviews its backfill
+    cluster.request("POST", "/v1/apply", {"owner": LEVEL_6_FILE["owner"], "jobs": [edited, jobs["returns"]]})
+    wait_until_idle(cluster)
 
 
 def use_scheduler(cluster: Cluster) -> None:

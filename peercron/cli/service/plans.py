@@ -41,7 +41,7 @@ PUBLIC: Final = 0o644
 SECRET: Final = CREDENTIALS["secret_file"]
 #: The values of these variables may have a password.
 SECRET_VARIABLES: Final = frozenset(spec.variable for spec in OPTIONS.values() if spec.is_secret or spec.key == "beat")
-#: Lines that the units of the release before had. Losing them needs no warning.
+#: Lines that the units of earlier releases had. Losing them needs no warning.
 _FORMER_LINES: Final = frozenset({("ExitType", "cgroup"), ("ExitType", "main"), ("ProtectClock", "yes")})
 
 

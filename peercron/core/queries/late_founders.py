@@ -11,7 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.members import Member, MemberInfo
 
-#: Marks a placeholder. The previous release prints it as "c runs nothing yet".
+#: Marks a placeholder. Release 0.5.0 prints it as "c runs nothing yet".
 PLACEHOLDER_VERSION: Final = "nothing yet"
 
 

@@ -38,4 +38,5 @@ WITH_WHEEL: Final = (
     Release("0.3.0", 3, "0.3.0.dev0"),
     Release("0.4.0", 4, "0.4.0.dev0"),
     Release("0.5.0", 5, "0.5.0"),
+    Release("0.6.0", 6, "0.6.0"),
 )
