@@ -2,7 +2,7 @@
 
 A new Python process needs most of a second of processor time to import a node's modules, and the tests start hundreds
 of nodes. Instead, each test process starts one child, which imports the modules once. Every node is a fork of that
-child, and then runs the command line as `python -m peercron` does.
+child, and then runs the command line as `python -m peercron` does. Each earlier release gets such a child of its own.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import contextlib
 import gc
 import json
 import os
+import resource
 import runpy
 import select
 import signal
@@ -22,6 +23,7 @@ import threading
 import time
 from collections.abc import Sequence
 from functools import cache
+from pathlib import Path
 
 from tests.e2e.netns import in_namespace
 
@@ -29,6 +31,11 @@ REQUEST_BYTES_MAX = 1 << 18
 #: Length of a process id or an exit code in the pipe.
 NUMBER_BYTES = 4
 POLL_S = 0.01
+#: Starts the launcher of a release, whose nodes must not find the modules of the repository.
+FOR_RELEASE = (
+    f"import sys; sys.path.append({str(Path(__file__).parents[2])!r}); import tests.e2e.node_launcher as launcher;"
+    "sys.path.pop(); launcher.main(is_release=True)"
+)
 
 
 class ForkedNode:
@@ -78,22 +85,30 @@ class ForkedNode:
         self.send_signal(signal.SIGKILL)
 
 
-def fork_node(args: Sequence[str], output: int, namespace: str = "") -> ForkedNode:
-    """Run `python -m ARGS` with this process's environment. File descriptor `output` gets its stdout and stderr."""
-    request = {"args": args, "environment": dict(os.environ), "folder": os.getcwd(), "namespace": namespace}
+def fork_node(
+    args: Sequence[str], output: int, namespace: str = "", *, release: Sequence[str] = (), open_files_max: int = 0
+) -> ForkedNode:
+    """Run `python -m ARGS` with this process's environment. File descriptor `output` gets its stdout and stderr.
+
+    `release` has the variables with which Python imports a release, as NAME=VALUE.
+    """
+    environment = dict(os.environ) | dict(variable.split("=", 1) for variable in release)
+    request = {"args": args, "environment": environment, "folder": os.getcwd(), "namespace": namespace}
+    request["open_files_max"] = open_files_max
     results, theirs = os.pipe()
     try:
-        socket.send_fds(_launcher(), [json.dumps(request).encode()], [output, theirs])
+        socket.send_fds(_launcher(*release), [json.dumps(request).encode()], [output, theirs])
     finally:
         os.close(theirs)
     return ForkedNode(args, results)
 
 
 @cache
-def _launcher() -> socket.socket:
+def _launcher(*release: str) -> socket.socket:
     """Start the launcher and return the socket that takes the requests. The launcher ends when this process ends."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    command = [sys.executable, "-m", "tests.e2e.node_launcher", str(theirs.fileno())]
+    program = ("-c", FOR_RELEASE) if release else ("-m", "tests.e2e.node_launcher")
+    command = ["env", *release, sys.executable, *program, str(theirs.fileno())]
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, pass_fds=[theirs.fileno()])
     theirs.close()
 
@@ -130,6 +145,8 @@ def _serve(requests: socket.socket) -> tuple[str, str]:
     os.environ.clear()
     os.environ.update(request["environment"])
     os.chdir(request["folder"])
+    if most := request["open_files_max"]:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     module, *arguments = request["args"]
     sys.argv = ["peercron", *arguments]
     return module, request["namespace"]
@@ -146,7 +163,6 @@ def _report(node: int, results: int) -> None:
 
 def _prepare() -> None:
     """Do once what each fork would do again: import the modules of a node, and compile patterns and types."""
-    gc.disable()
     from aiohttp import web
 
     import peercron.cli.cluster.run_node
@@ -158,12 +174,16 @@ def _prepare() -> None:
     for route in ROUTES:
         web.UrlDispatcher().add_resource(route.endpoint.path)
     Staging()
+
+
+def main(*, is_release: bool = False) -> None:
+    gc.disable()
+    if is_release:
+        import peercron.daemon.run  # noqa: F401 - the other modules have moved between releases
+    else:
+        _prepare()
     gc.freeze()  # a collection in a fork would copy each page that it looks at
     gc.enable()
-
-
-def main() -> None:
-    _prepare()
     module, namespace = _serve(socket.socket(fileno=int(sys.argv[1])))
     with in_namespace(namespace) if namespace else contextlib.nullcontext():
         runpy.run_module(module, run_name="__main__")

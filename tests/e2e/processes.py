@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -68,6 +69,12 @@ def endpoint_on(host: Host) -> Endpoint:
     return Endpoint(host.address, PEER_PORT, HTTP_PORT, host.namespace)
 
 
+def _split_release(command: list[str]) -> tuple[list[str], list[str]]:
+    """Return the variables with which `env` selects a release at the start of a command, and the rest of it."""
+    variables = list(takewhile(lambda word: word.startswith("PYTHON"), command[1:])) if command[0] == "env" else []
+    return (variables, command[1 + len(variables) :]) if variables else ([], command)
+
+
 @dataclass(slots=True)
 class Node:
     """One node: its process, its data directory and its addresses."""
@@ -84,6 +91,8 @@ class Node:
     #: Whether the node may be a fork of a process that has already imported peercron. Such a node starts much faster.
     forked: bool = True
     process: subprocess.Popen[bytes] | ForkedNode | None = None
+    #: Both limits of the open files of the process; 0: those of this process.
+    open_files_max: int = 0
 
     @property
     def alive(self) -> bool:
@@ -96,11 +105,14 @@ class Node:
 
     def spawn(self) -> None:
         assert not self.alive, f"{self.name} is already running"
+        release, rest = _split_release(self.command)
         with self.log.open("ab") as log:
-            if self.forked and self.command[:2] == [sys.executable, "-m"] and self.command[2] in FORKED_MODULES:
-                self.process = fork_node(self.command[2:], log.fileno(), self.namespace)
+            if self.forked and rest[:2] == [sys.executable, "-m"] and rest[2] in FORKED_MODULES:
+                options = {"release": release, "open_files_max": self.open_files_max}
+                self.process = fork_node(rest[2:], log.fileno(), self.namespace, **options)
                 return
-            command = [*namespace_command(self.namespace), *self.command] if self.namespace else self.command
+            limit = ["sh", "-c", f'ulimit -n {self.open_files_max}; exec "$@"', "sh"] if self.open_files_max else []
+            command = [*(namespace_command(self.namespace) if self.namespace else ()), *limit, *self.command]
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def signal(self, number: signal.Signals) -> None:

@@ -115,7 +115,7 @@ class Outcome:
 def with_few_files(cluster: Cluster, most: int = OPEN_FILES) -> Cluster:
     """Let each node open only this many files."""
     for node in cluster.nodes:
-        node.command = ["sh", "-c", f'ulimit -n {most}; exec "$@"', "sh", *node.command]
+        node.open_files_max = most
     return cluster
 
 
