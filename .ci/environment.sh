@@ -18,8 +18,9 @@ readme_command=$(sed -n '/^# run the tests$/{n;p;q}' README.md)
 mapfile -t pythons < <(sed -n 's/^  "Programming Language :: Python :: \(3\.[0-9]*\)",$/\1/p' pyproject.toml)
 ((${#pythons[@]})) || fail "the classifiers in pyproject.toml name no version of Python"
 
-# The name is short, because the path of a Unix socket has at most 107 bytes.
-scratch=${TMPDIR:-/tmp}/gate-$(cksum <<<"$EUID $root" | cut -d ' ' -f 1)
+# The name is short, because the path of a Unix socket has at most 107 bytes. A script that another one calls has its own.
+scratch=${TMPDIR:-/tmp}/gate-$(cksum <<<"$EUID $root${CALLING_SCRIPT-}" | cut -d ' ' -f 1)
+unset CALLING_SCRIPT
 # shellcheck disable=SC2034 # the scripts use it
 python=$scratch/venv/bin/python
 
@@ -34,7 +35,7 @@ open_environment() {
   [[ -z ${CI-} ]] || trap 'remove "$scratch"' EXIT
   remove "$scratch"/{tmp,results,files}
   mkdir -m 1777 "$scratch"/{tmp,results}
-  mkdir -p "$scratch"/{unfinished,recordings}
+  mkdir -p "$scratch/unfinished"
   # The tests start thousands of Python processes, which must not compile peercron again each time.
   unset PYTHONDONTWRITEBYTECODE PYTHONPYCACHEPREFIX PYTHONPATH
   export TMPDIR=$scratch/tmp PATH=$scratch/programs/bin:$PATH MYPY_CACHE_DIR=$scratch/mypy

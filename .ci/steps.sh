@@ -16,8 +16,12 @@ REPEATS_MAX=10
 TESTS_FAILED=1 UNKNOWN_TEST=4 NO_TESTS=5
 #: Not empty: a step runs only the tests that failed when it last ran.
 only_failed=""
-#: `run_tier` runs the files whose paths match this regular expression.
-only_files=.
+#: The folder in which `list_files` lists the tests for `run_tier`.
+lists=$scratch/files/all
+#: The steps that run if the command line names none, unless these are all, and what the report then demands.
+whole=() whole_scope=$script
+#: The steps that together run all tests of the core.
+recorders=()
 
 # Prints the processor time of the whole machine. That of this shell's children would lack each detached node.
 processor_seconds() {
@@ -32,12 +36,14 @@ timed() {
   "${@:2}" </dev/null 9<&- || status=$?
   step_times+=("$1: exit code $status after $((SECONDS - began)) s, $(($(processor_seconds) - used)) s of processor time")
   echo "=== ${step_times[-1]}"
+  echo "$1 $((SECONDS - began))" >>"$scratch/results/times"
   return "$status"
 }
 
 # step NAME COMMAND…: runs a command. If it runs pytest, the outcomes are kept for `finish`.
 step() {
   local results=$scratch/results/$1.jsonl unfinished=$scratch/unfinished/$script-$1
+  local recordings=$scratch/recordings/$script/$1
   [[ $only_failed ]] || : >"$unfinished"
   if PYTEST_ADDOPTS="-o cache_dir=$TMPDIR/pytest-$1 --results=$results" timed "$@"; then
     rm -f "$unfinished"
@@ -81,23 +87,25 @@ with_one_repeat() {
   run_failed_tests "$1"
 }
 
-# recording COMMAND…: runs the default tier, and lets the tests of the core record their commands for `replaying`.
+# recording COMMAND…: lets the tests of the core record their commands for `replaying`.
 recording() {
-  remove "$scratch/recordings" && mkdir "$scratch/recordings" && replaying "$@"
+  remove "$recordings" "${recordings%/*}"/*.msgpack && mkdir -p "$recordings" && PEERCRON_TEST_RECORDINGS=$recordings "$@"
 }
 
-# replaying COMMAND…: gives the recordings to tests/upgrade, which would otherwise run the tests of the core again.
+# replaying COMMAND…: gives whole recordings to tests/upgrade, which otherwise runs the tests of the core again.
 replaying() {
-  PEERCRON_TEST_RECORDINGS=$scratch/recordings "$@"
+  local name folder=${recorders[0]:+$scratch/recordings/$script}
+  for name in "${recorders[@]}"; do [[ -d $scratch/recordings/$script/$name ]] || folder=""; done
+  PEERCRON_TEST_RECORDINGS=$folder "$@"
 }
 
 # list_files PYTHON ARGUMENTS…: collects the tests, unless that is done, and lists the files of each tier.
 list_files() {
-  [[ -d $scratch/files ]] && return
-  PYTEST_ADDOPTS="" "$1" -m pytest -qq --collect-only --assert=plain --tier all "--list-files=$scratch/files" \
+  [[ -d $lists ]] && return
+  PYTEST_ADDOPTS="" "$1" -m pytest -qq --collect-only --assert=plain --tier all "--list-files=$lists" \
     "${@:2}" >"$scratch/collection.log" || (($? == NO_TESTS)) && return
   grep -v '^tests/.*: [0-9]*$' "$scratch/collection.log"
-  remove "$scratch/files"
+  remove "$lists"
   return 2
 }
 
@@ -105,9 +113,9 @@ list_files() {
 run_tier() {
   local pytest=("$1" -m pytest -q --tier "${@:2}") files status=0 alone=0
   list_files "$1" || return
-  mapfile -t files < <(grep -E "$only_files" "$scratch/files/$2")
+  mapfile -t files <"$lists/$2"
   ((${#files[@]} == 0)) || "${pytest[@]}" -m "not alone" "${files[@]}" || status=$?
-  mapfile -t files < <(grep -E "$only_files" "$scratch/files/$2-alone")
+  mapfile -t files <"$lists/$2-alone"
   ((${#files[@]} == 0)) || "${pytest[@]}" -n 0 -m alone "${files[@]}" || alone=$?
   ((status != NO_TESTS)) || status=0
   ((alone == NO_TESTS || alone <= status)) || status=$alone
@@ -119,12 +127,25 @@ tier_with_one_repeat() {
   with_one_repeat "$1" run_tier "$@"
 }
 
+# chosen_with_one_repeat PYTHON TIER ARGUMENTS…: like `tier_with_one_repeat`, for the tests that the gate has chosen.
+chosen_with_one_repeat() {
+  local lists=$scratch/files/chosen
+  "$1" -m tests.gate.chosen_tests >"$scratch/chosen" && list_files "$1" "@$scratch/chosen" && tier_with_one_repeat "$@"
+}
+
+# run_slow PYTHON MARKERS: runs the listed slow tests that have these markers.
+run_slow() {
+  list_files "$1" || return
+  [[ ! -s $lists/slow ]] || "$1" -m pytest -q -n 2 -m "$2" "@$lists/slow" || return $(($? == NO_TESTS ? 0 : $?))
+}
+
 # finish PYTHON run|release|part: prints the report of tests/gate/report.py, and ends the script.
 finish() {
   printf '\n=== .ci/%s took %d min %d s\n' "$script" $((SECONDS / 60)) $((SECONDS % 60))
   printf '  %s\n' "${step_times[@]}"
   [[ ${CI-} ]] || echo "the environment is kept in $scratch"
   local status=0
+  [[ $2 != run ]] || "$1" -m tests.gate.record_costs "$scratch/results" "$root" || status=1
   "$1" -m tests.gate.report "$2" "$scratch/results" || status=1
   ((${#failed_steps[@]} == 0)) || { echo "these steps failed: ${failed_steps[*]}" && status=1; }
   exit "$status"
@@ -148,7 +169,8 @@ run_steps() {
   done
   ((${#chosen[@]})) || { echo "no step has failed or is unfinished, so nothing has run" && exit; }
   if [[ $# == 0 && ! $only_failed ]]; then
-    scope=$script
+    scope=$whole_scope
+    ((${#whole[@]} == 0)) || chosen=("${whole[@]}")
     open_environment fresh
   else
     open_environment kept

@@ -145,7 +145,7 @@ def recorded(test: str, folder: Path) -> Iterator[None]:
 def read_recordings(folder: Path) -> list[Recording]:
     """Return the recordings in the order of their tests' names. Of equal ones, only the first is returned."""
     found: list[Recording] = []
-    for path in folder.glob("*.msgpack"):
+    for path in folder.rglob("*.msgpack"):
         with path.open("rb") as file:
             found += map(Recording._make, msgpack.Unpacker(file, use_list=False, max_buffer_size=0))
     distinct: dict[object, Recording] = {}

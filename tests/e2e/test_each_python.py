@@ -1,6 +1,6 @@
 """The README's first steps, and the features that depend on the version and the build of Python.
 
-These tests run on each supported Python, so they need no library but peercron and pytest.
+These tests run on the oldest and on the newest Python, so they need no library but peercron and pytest.
 """
 
 from __future__ import annotations

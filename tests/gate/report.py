@@ -2,8 +2,8 @@
 
     python -m tests.gate.report run|release|part FOLDER
 
-FOLDER has one file STEP.jsonl from `pytest --results` for each step. `.ci/run` must reach every test function but those
-that docs/testing.md lists, and `.ci/release` must reach the listed ones. A `part` of the gate may leave out any.
+FOLDER has one file STEP.jsonl from `pytest --results` for each step. `run` is `.ci/run --all`, which must reach every
+test function but those that docs/testing.md lists. `release` must reach the listed ones. A `part` may leave out any.
 """
 
 from __future__ import annotations
@@ -133,9 +133,13 @@ def report(script: str, steps: Steps, root: Path = ROOT) -> tuple[str, bool]:
     return "\n".join([*lines, _counts(result for _, result in final)]), is_well
 
 
+def read_steps(folder: Path) -> Steps:
+    paths = sorted(folder.glob("*.jsonl"), key=lambda path: path.stat().st_mtime_ns)
+    return {path.stem: read_results(path) for path in paths}
+
+
 def main(script: str, folder: str) -> int:
-    paths = sorted(Path(folder).glob("*.jsonl"), key=lambda path: path.stat().st_mtime_ns)
-    text, is_well = report(script, {path.stem: read_results(path) for path in paths})
+    text, is_well = report(script, read_steps(Path(folder)))
     sys.stdout.write(text + "\n")
     return 0 if is_well else 1
 

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from tests.gate.processor_time import used_s
+from tests.gate.tiers import marked_tier
 
 #: The reason of a failure has at most this many characters.
 REASON_CHARS_MAX = 3_000
@@ -28,6 +29,10 @@ class Result:
     seconds: float = 0.0
     #: The processor time of the test and of the processes that it has started.
     cpu_s: float = 0.0
+    #: The tier that the markers or the folder of the test give it, or "".
+    tier: str = ""
+    #: The number of tests that pytest has run at a time.
+    workers: int = 1
 
 
 def read_results(path: Path) -> list[Result]:
@@ -46,11 +51,11 @@ def pytest_configure(config: pytest.Config) -> None:
     if path or getattr(config, "workerinput", {}).get("is_recorded"):
         config.pluginmanager.register(Meter())
     if path and not hasattr(config, "workerinput"):
-        config.pluginmanager.register(Recorder(path))
+        config.pluginmanager.register(Recorder(path, config.getoption("numprocesses", None) or 1))
 
 
 class Meter:
-    """Adds the processor time of a test to the report of its tear-down."""
+    """Adds the processor time and the tier of a test to the report of its tear-down."""
 
     def __init__(self) -> None:
         self._before_s = 0.0
@@ -59,11 +64,12 @@ class Meter:
         self._before_s = used_s()
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         report = yield
         if report.when == "teardown":
             now_s = used_s()
             report.cpu_s = round(max(now_s - self._before_s, 0), 2)
+            report.tier = marked_tier(item)
             self._before_s = now_s
         return report
 
@@ -71,8 +77,8 @@ class Meter:
 class Recorder:
     """Writes one result for each test, from the reports of its set-up, call and tear-down."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, workers: int) -> None:
+        self._path, self._workers = path, workers
         self._reports: dict[str, list[pytest.TestReport]] = {}
         path.touch()
 
@@ -91,8 +97,9 @@ class Recorder:
         # This is the tear-down, or the process of the test has crashed.
         reports = self._reports.pop(report.nodeid)
         worst = max(reports, key=lambda each: (each.failed, each.skipped))
-        seconds = round(sum(each.duration for each in reports), 2)
-        self._write(Result(report.nodeid, worst.outcome, _reason(worst), seconds, getattr(report, "cpu_s", 0.0)))
+        seconds = round(sum(each.duration for each in reports), 4)
+        measured = {"cpu_s": getattr(report, "cpu_s", 0.0), "tier": getattr(report, "tier", "")}
+        self._write(Result(report.nodeid, worst.outcome, _reason(worst), seconds, workers=self._workers, **measured))
 
     def _write(self, result: Result) -> None:
         with self._path.open("a", encoding="utf-8") as file:

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from tests.gate.cost_file import read_costs
 from tests.gate.processor_time import used_s
 from tests.gate.sample_project import CONFIGURATION, write_project
 from tests.style.docs_pages import code_blocks
@@ -96,11 +97,61 @@ def test_a_test_that_needs_the_processors_runs_without_others(tmp_path, passes, 
     assert (done.returncode, told in done.stdout, "mend them" in done.stdout) == (status, True, False), done.stdout
 
 
-def test_a_step_can_run_a_part_of_its_tier_and_the_next_one_runs_all(tmp_path):
+def chosen_tests(*tests):
+    return f"CHOSEN = FOR_CORE = {tests}\nif __name__ == '__main__': print(*CHOSEN, sep='\\n')"
+
+
+@pytest.mark.parametrize("chosen", [["tests/a"], ["tests/a/test_a.py::test_it", "tests/b/test_b.py::test_alone"]])
+def test_a_step_can_run_a_part_of_its_tier_and_the_next_one_runs_all(tmp_path, chosen):
     both = "def test_it(): pass\n@pytest.mark.alone\ndef test_alone(): pass"
-    commands = GATE.replace("{ tier_", "{ only_files=/a/ tier_").replace("{ true;", '{ run_tier "$PYTHON" default;')
-    told = script(tmp_path, commands, {"tests/a/test_a.py": both, "tests/b/test_b.py": both}).stdout
+    commands = GATE.replace("{ tier_", "{ chosen_").replace("{ true;", '{ run_tier "$PYTHON" default;')
+    choice = {"tests/gate/chosen_tests.py": chosen_tests(*chosen)}
+    told = script(tmp_path, commands, {"tests/a/test_a.py": both, "tests/b/test_b.py": both} | choice).stdout
     assert ("nodes: 2 passed, 0 failed" in told, "last: 4 passed, 0 failed" in told) == (True, True), told
+
+
+def test_a_chosen_test_that_is_gone_fails_the_step(tmp_path):
+    choice = {"tests/gate/chosen_tests.py": chosen_tests("tests/test_a.py::test_gone")}
+    done = script(tmp_path, GATE.replace("{ tier_", "{ chosen_"), {"tests/test_a.py": "def test_a(): pass"} | choice)
+    assert (done.returncode, "these steps failed: nodes" in done.stdout) == (1, True), done.stdout
+
+
+@pytest.mark.parametrize(("setting", "status"), [("whole=(lint last) whole_scope=part", 0), ("whole=(lint last)", 1)])
+def test_a_run_that_leaves_out_a_test_records_no_costs_and_passes_only_as_a_part(tmp_path, setting, status):
+    files = {"tests/test_a.py": "def test_a(): pass", "tests/gate/costs.txt": "1 1 quick tests/old"}
+    done = script(tmp_path, setting + GATE, files)
+    assert (done.returncode, steps_of(done)) == (status, ["lint", "last"]), done.stdout
+    assert [cost.tests for cost in read_costs(tmp_path / "project")] == ["tests/old"]
+
+
+def test_a_run_of_all_tests_records_their_costs_in_the_repository(tmp_path):
+    tests = "@pytest.mark.default\ndef test_a(): pass\n@pytest.mark.root\ndef test_b(): pass"
+    done = script(tmp_path, GATE.replace("{ true;", '{ run_tier "$PYTHON" root -n 2;'), {"tests/test_a.py": tests})
+    rows = [cost[1:] for cost in read_costs(tmp_path / "project")]
+    overhead = [(0, "overhead", step) for step in ("install", "last", "lint", "nodes")]
+    assert rows == [*overhead, (1, "quick", "tests"), (1, "root", "tests/test_a.py")], done.stdout
+    assert re.search(r"^  \.ci/run takes \d+ s of 1200 s", done.stdout, re.MULTILINE)
+
+
+@pytest.mark.parametrize(
+    ("markers", "status", "told"),
+    [("slow", 1, "0 passed, 1 failed"), ("slow and not pure", 0, "0 passed, 0 failed")],
+)
+def test_a_step_runs_the_slow_tests_with_its_markers(tmp_path, markers, status, told):
+    tests = {"tests/core/test_a.py": "def test_quick(): pass\ndef test_slow(): assert False"}
+    costs = {"tests/gate/costs.txt": "9 1 slow tests/core/test_a.py::test_slow"}
+    commands = f'open_environment fresh\nstep slow run_slow "$PYTHON" "{markers}"\nfinish "$PYTHON" part'
+    done = script(tmp_path, commands, tests | costs)
+    assert (done.returncode, f"slow: exit code {status}" in done.stdout, told in done.stdout) == (status, True, True)
+
+
+@pytest.mark.parametrize(("recorders", "is_given"), [("a b", True), ("a b c", False), ("", False)])
+def test_the_replay_gets_the_recordings_only_if_they_are_whole(tmp_path, recorders, is_given):
+    commands = f"""recorders=({recorders}) && open_environment fresh
+        for name in a b; do step $name recording sh -c 'touch "$PEERCRON_TEST_RECORDINGS/steps.msgpack"'; done
+        replaying sh -c 'test -z "$PEERCRON_TEST_RECORDINGS" || find "$PEERCRON_TEST_RECORDINGS"'"""
+    done = script(tmp_path, commands, {})
+    assert (done.returncode, done.stdout.count("steps.msgpack")) == (0, 2 * is_given), done.stderr
 
 
 def test_a_step_that_fails_outside_of_a_test_fails_the_script_after_the_other_steps(tmp_path):

@@ -59,6 +59,12 @@ def test_the_options_select_the_tests(tmp_path, arguments, selected):
     assert set(outcomes(tmp_path, TESTS, *arguments.split())[0]) == set(selected.split())
 
 
+@pytest.mark.parametrize(("markers", "selected"), [("not slow", "plain cluster"), ("slow", "seeds[0]")])
+def test_the_file_of_the_costs_says_which_tests_without_a_marker_are_slow(tmp_path, markers, selected):
+    costs = "9 1 slow tests/test_a.py::test_seeds\n9 1 slow tests/e2e/test_b.py::test_cluster\n"
+    assert set(outcomes(tmp_path, TESTS | {"tests/gate/costs.txt": costs}, "-m", markers)[0]) == set(selected.split())
+
+
 def test_a_test_without_a_tier_fails_if_it_starts_a_process(tmp_path):
     tests = """
 import subprocess

@@ -3,6 +3,8 @@
 import pytest
 
 from tests.gate import touched_tests
+from tests.gate.chosen_tests import REPLAY
+from tests.gate.cost_file import is_within
 
 
 @pytest.mark.parametrize(
@@ -13,7 +15,10 @@ from tests.gate import touched_tests
         (["peercron/execution/guardian/deleted.py"], ["tests/execution"]),
         (["peercron/dashboard/index.html", "tests/dashboard/test_home.py"], ["tests/dashboard"]),
         (["peercron/units.py", "tests/e2e/test_locks.py"], ["tests/e2e/test_locks.py", "tests/test_units.py"]),
-        (["tests/gate/touched_tests.py"], ["tests/gate/test_touched_tests.py"]),
+        (
+            ["tests/gate/touched_tests.py"],
+            [f"tests/gate/test_{name}.py" for name in ("budgets", "record_costs", "touched_tests")],
+        ),
         (["tests/upgrade/conftest.py", "tests/dashboard/layout.js"], ["tests/dashboard", "tests/upgrade"]),
         ([".ci/run"], ["tests/gate", "tests/style/test_scripts.py"]),
     ],
@@ -34,8 +39,16 @@ def test_a_file_also_leads_to_tests_that_do_not_import_it(changed, test):
     assert test in touched_tests.paths_for([changed])
 
 
+@pytest.mark.parametrize("changed", ["peercron/core/apply/attempts.py", "peercron/core/rules.py", "peercron/core/a.py"])
+def test_each_change_of_the_core_gets_the_replay_and_real_nodes(changed):
+    paths = touched_tests.paths_for([changed])
+    assert sum(is_within(REPLAY, path) for path in paths) == 1
+    assert any(path.startswith("tests/e2e/") for path in paths)
+
+
 def test_each_package_has_tests_and_each_further_path_exists():
     root = touched_tests.ROOT
     paths = [f"tests/{path.parent.name}" for path in root.glob("peercron/*/__init__.py")]
     paths += [path for folder, tests in touched_tests.FURTHER.items() for path in (folder, *tests)]
+    paths = [path.partition("::")[0] for path in paths]
     assert [path for path in paths if not (root / path).exists()] == []

@@ -11,6 +11,9 @@ from typing import Any
 
 import pytest
 
+from tests.gate.cost_file import SLOW, read_costs
+from tests.gate.pure_packages import is_measured
+
 DEFAULT = "default"
 #: Tier -> what its tests need. Each tier is a marker too. A test with several is in the first of them.
 TIERS = {
@@ -44,6 +47,9 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"{EXHAUSTIVE}: too long for the gate, such as a further seed")
     config.addinivalue_line("markers", "alone: needs the processors for itself; the gate runs no other test beside it")
     config.addinivalue_line("markers", "long: takes about a minute or more, so with -n it begins before the others")
+    config.addinivalue_line("markers", f"{SLOW}: is set by the file of the costs; the README's command leaves it out")
+    config.addinivalue_line("markers", "pure: is set by the path; the gate runs the test under coverage")
+    config.pluginmanager.register(DerivedMarkers(config.rootpath))
     config.pluginmanager.register(ProcessGuard())
     if worker := getattr(config, "workerinput", None):
         config.pluginmanager.register(LongTestsFirst(worker["workercount"]))
@@ -68,10 +74,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     only = config.getoption("only_exhaustive")
     exhaustive = {True} if only else {False, config.getoption("exhaustive")}
     named = {argument.partition("::")[2] for argument in config.args}
-    has_ordinary_case = {_function_of(item) for item in items if not item.get_closest_marker(EXHAUSTIVE)}
+    has_ordinary_case = {function_of(item.nodeid) for item in items if not item.get_closest_marker(EXHAUSTIVE)}
 
     def is_selected(item: pytest.Item) -> bool:
-        function = _function_of(item)
+        function = function_of(item.nodeid)
         is_named = item.name in named or (function.partition("::")[2] in named and function not in has_ordinary_case)
         fits = bool(item.get_closest_marker(EXHAUSTIVE)) in exhaustive or (is_named and not only)
         return fits and ("all" in tiers or tier_of(item) in tiers)
@@ -80,8 +86,21 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = filter(is_selected, items)
 
 
-def _function_of(item: pytest.Item) -> str:
-    return item.nodeid.partition("[")[0]
+def function_of(test: str) -> str:
+    return test.partition("[")[0]
+
+
+class DerivedMarkers:
+    """Sets the markers `slow` and `pure`. A test with the marker of a tier is never slow, and neither is a new test."""
+
+    def __init__(self, root: Path) -> None:
+        self._slow = {cost.tests for cost in read_costs(root) if cost.kind == SLOW}
+
+    def pytest_itemcollected(self, item: pytest.Item) -> None:
+        if function_of(item.nodeid) in self._slow and not marked_tier(item):
+            item.add_marker(SLOW)
+        if is_measured(item.nodeid):
+            item.add_marker("pure")
 
 
 class LongTestsFirst:
@@ -101,11 +120,15 @@ class LongTestsFirst:
 
 
 class FileLister:
-    """Lists the test files of each tier in TIER and TIER-alone, so that a step need not collect all tests again."""
+    """Lists the test files of each tier in TIER and TIER-alone, so that a step need not collect all tests again.
+
+    The files with slow tests also stand in `slow`. Where the command line names single tests, so do the lists.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._files: dict[str, dict[str, None]] = {tier + ending: {} for tier in TIERS for ending in ("", "-alone")}
+        self._files[SLOW] = {}
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.skipped:  # another Python may find tests of any tier in this module
@@ -113,9 +136,12 @@ class FileLister:
                 files[report.nodeid] = None
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
+        in_part = {argument.partition("::")[0] for argument in session.config.args if "::" in argument}
         for item in session.items:
             ending = "-alone" if item.get_closest_marker("alone") else ""
-            self._files[tier_of(item) + ending][item.nodeid.partition("::")[0]] = None
+            file = item.nodeid.partition("::")[0]
+            for name in [tier_of(item) + ending, *([SLOW] if item.get_closest_marker(SLOW) else [])]:
+                self._files[name][item.nodeid if file in in_part else file] = None
         self._folder.mkdir(parents=True, exist_ok=True)
         for name, files in self._files.items():
             (self._folder / name).write_text("".join(f"{file}\n" for file in files), encoding="utf-8")

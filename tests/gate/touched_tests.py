@@ -1,4 +1,4 @@
-"""Prints the folders and files of tests that belong to the changed files on the command line. `.ci/check` runs them."""
+"""Prints the folders, files and functions of tests for the changed files on the command line. `.ci/check` runs them."""
 
 from __future__ import annotations
 
@@ -6,6 +6,9 @@ import re
 import sys
 from collections.abc import Iterable
 from pathlib import Path
+
+from tests.gate.chosen_tests import FOR_CORE
+from tests.gate.cost_file import is_within
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = "tests/style/test_scripts.py"
@@ -16,7 +19,7 @@ FURTHER = {
     "benchmarks": ("tests/benchmarks",),
     "deploy": ("tests/deploy", SCRIPTS),
     "docs": ("tests/style/test_site.py",),
-    "peercron/core": ("tests/upgrade/test_same_state_as_releases.py",),
+    "peercron/core": FOR_CORE,
     "peercron/core/rules.py": ("tests/upgrade/test_recorded_commands.py",),
     "peercron/embedded": ("tests/e2e/test_embedded.py",),
     "peercron/worker": ("tests/e2e/test_worker_process.py",),
@@ -37,8 +40,8 @@ def paths_for(changed: Iterable[str], root: Path = ROOT) -> list[str]:
                 found.add(path.as_posix())
             case ["tests", folder, _, *_] if not _is_imported_by_tests(path):
                 found.add(f"tests/{folder}")
-    outermost = (path for path in found if not found.intersection(map(str, Path(path).parents)))
-    return sorted(path for path in outermost if (root / path).exists())
+    outermost = (path for path in found if not any(is_within(path, other) for other in found - {path}))
+    return sorted(path for path in outermost if (root / path.partition("::")[0]).exists())
 
 
 def _is_imported_by_tests(path: Path) -> bool:

@@ -47,13 +47,25 @@ def test_actionlint_would_report_an_error_in_a_command(tmp_path: Path) -> None:
     assert "SC2086" in lint("actionlint", broken).stdout
 
 
-@pytest.mark.parametrize(("name", "script"), [("tests", ".ci/run"), ("release", ".ci/release")])
-def test_a_workflow_only_calls_its_script_and_can_only_read(name: str, script: str) -> None:
-    workflow = yaml.safe_load((ROOT / ".github" / "workflows" / f"{name}.yml").read_text(encoding="utf-8"))
+def workflow_named(name: str):
+    return yaml.safe_load((ROOT / ".github" / "workflows" / f"{name}.yml").read_text(encoding="utf-8"))
+
+
+@pytest.mark.parametrize(
+    ("name", "script", "options"),
+    [("tests", ".ci/run", []), ("all-tests", ".ci/run", ["--all"]), ("release", ".ci/release", [])],
+)
+def test_a_workflow_only_calls_its_script_and_can_only_read(name: str, script: str, options: list[str]) -> None:
+    workflow = workflow_named(name)
     (job,) = workflow["jobs"].values()
-    assert [step["run"].split()[-1] for step in job["steps"] if "run" in step] == [script]
+    assert [step["run"].split()[-1 - len(options) :] for step in job["steps"] if "run" in step] == [[script, *options]]
     assert os.access(ROOT / script, os.X_OK)
     assert job.get("permissions", workflow["permissions"]) == {"contents": "read"}
+
+
+def test_all_tests_run_each_day() -> None:
+    (schedule,) = workflow_named("all-tests")[True]["schedule"]  # YAML reads the key `on` as true
+    assert schedule["cron"].split()[2:] == ["*", "*", "*"]
 
 
 @pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.stem)
