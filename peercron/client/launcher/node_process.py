@@ -25,6 +25,9 @@ PROGRAM: Final = "peercron.cli.host_node"
 SYSTEMD_VARIABLES: Final = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS"})
 #: Initial and maximum time between two starts of a node that fails. The time doubles with each start.
 RESTART_S, RESTART_S_MAX = 1.0, 30.0
+#: The lock file has the time and the pause in its first bytes, and the settings of that start after them. Earlier
+#: releases read only the first part.
+TIMES_BYTES, RECORD_BYTES_MAX = 100, 1_024
 #: So much of the end of a failed node's standard error is logged.
 STDERR_BYTES_MAX: Final = 8_192
 
@@ -120,19 +123,21 @@ class NodeStarter:
         """Note this start in the lock file, which a node empties when it ends normally. False: it is too early.
 
         The pause is shared, so that 32 processes do not start a failing node 32 times. A new process does not wait,
-        because it may bring the remedy.
+        because it may bring the remedy. So may a process with other settings, which waits only half of the pause.
         """
-        now_s = SystemClock().monotonic()
+        now_s, identity = SystemClock().monotonic(), self._spec["identity"]
+        record, settings = os.pread(lock, RECORD_BYTES_MAX, 0), f"{identity['version']} {identity['digest']}\n".encode()
         try:
-            last_s, pause_s = map(float, os.pread(lock, 100, 0).split())
+            last_s, pause_s = map(float, record[:TIMES_BYTES].split())
         except ValueError:
             last_s = pause_s = 0.0
-        if not self._spec["identity"]["began_s"] < last_s <= now_s or now_s > last_s + pause_s + RESTART_S_MAX:
+        if not identity["began_s"] < last_s <= now_s or now_s > last_s + pause_s + RESTART_S_MAX:
             pause_s = 0.0
-        elif now_s < last_s + pause_s:
+        elif now_s < last_s + (pause_s if record.startswith(settings, TIMES_BYTES) else pause_s / 2):
             return False
+        times = f"{now_s:20.6f} {min(2 * pause_s, RESTART_S_MAX) or RESTART_S:5.1f}\n".encode()
         with suppress(OSError):  # if the disk is full, the node says so
-            os.pwrite(lock, f"{now_s:20.6f} {min(2 * pause_s, RESTART_S_MAX) or RESTART_S:5.1f}\n".encode(), 0)
+            os.pwrite(lock, times.ljust(TIMES_BYTES) + settings, 0)
         return True
 
     def _spawn(self, lock: int, listener: int) -> None:

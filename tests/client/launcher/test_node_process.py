@@ -99,6 +99,31 @@ def test_a_failing_node_is_reported_once_and_restarted_after_growing_pauses(
     assert NodeStarter(tmp_path, spec()).try_start(), "a new process may bring the remedy"
 
 
+@pytest.mark.processes
+def test_after_a_failed_node_a_process_with_other_settings_starts_the_next_one_first(
+    script, tmp_path, monkeypatch
+) -> None:
+    """Otherwise processes with wrong options can win each start, and an older process with valid ones runs no job."""
+    script("exit 2")
+    clock = ManualClock(monotonic=100.0)
+    for module in (node_process, node_spec):
+        monkeypatch.setattr(module, "SystemClock", lambda: clock)
+    older = NodeStarter(tmp_path, spec())
+    wrong, sibling = (NodeStarter(tmp_path, spec(options=["--log-levle", "info"])) for _ in range(2))
+    clock.advance(1)
+    assert wrong.try_start()
+    assert wait_for(wrong.exit_status, "the end of the node") == 2
+    clock.advance(0.5)
+    assert [starter.try_start() for starter in (wrong, sibling, older)] == [False, False, True]
+    assert wait_for(older.exit_status, "the end of the node") == 2
+    clock.advance(0.75)
+    assert not wrong.try_start(), "if both settings fail, the pauses still grow"
+    clock.advance(0.25)
+    assert [starter.try_start() for starter in (older, wrong)] == [False, True]
+    last_s, pause_s = map(float, (tmp_path / START_LOCK).read_bytes()[:100].split())  # as release 0.6.0 reads it
+    assert (last_s, pause_s) == (102.5, 4)
+
+
 def test_the_socket_is_private_and_works_with_a_long_path(tmp_path) -> None:
     folder = tmp_path / ("long" * 50)
     folder.mkdir()
