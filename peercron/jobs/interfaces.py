@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
@@ -13,9 +13,20 @@ from peercron.units import Duration
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
     from peercron.jobs.job_class import Job
+    from peercron.system.serialization.json_conversion import JsonValue
 
 #: The statuses of a call that has no outcome yet.
 PENDING: Final = frozenset({"queued", "running"})
+
+
+class TaskCall(NamedTuple):
+    """A call of another framework's task, as its caller has made it."""
+
+    #: The job that runs the task.
+    job: type[Job]
+    task: object
+    arguments: dict[str, JsonValue]
+    at: datetime | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +45,8 @@ class Options:
     has_one_run: bool = False
     #: The texts that the hooks around `enqueue` send to the run; see `hooks`.
     headers: Mapping[str, str] = field(default_factory=dict)
+    #: Only `InlineCalls` calls this, and only for a call without a `callee`, such as a task of Django.
+    describe: Callable[[], TaskCall] | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         if self.at is not None and self.delay is not None:

@@ -13,7 +13,6 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from importlib import import_module
 from typing import TYPE_CHECKING, Final, cast
 
 from peercron.client.request_encoding import as_json, seconds
@@ -217,8 +216,10 @@ class _InlineQueues:
         call.key, call.priority, call.headers = options.key, options.priority, dict(options.headers)
         call.group = options.group or None
         _note_time(call, options)
-        # Only Django's backend names no function. Its package is in a higher layer, and imports Django.
-        kind = options.callee or import_module("peercron.contrib.django.recorded_tasks").describe(queue, call)
+        if (kind := options.callee) is None:
+            assert options.describe is not None
+            kind, call.function, call.arguments, call.at = options.describe()
+            call.delay = None
         with self.held.lock:  # other threads must find no waiting call without its entry
             if kind not in self._checked:
                 self._checked.add(kind)

@@ -9,6 +9,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import sync_to_async
@@ -20,7 +21,7 @@ from peercron.contrib.django.moved_tasks import namesakes
 from peercron.contrib.django.task_results import Payload, find_task, new_result, result_of_call
 from peercron.errors import Refused
 from peercron.jobs.calls import LOCAL_QUEUES, check_size, own_queues
-from peercron.jobs.interfaces import Options, has_one_run
+from peercron.jobs.interfaces import Options, TaskCall, has_one_run
 from peercron.jobs.keys import JobKeys
 
 if TYPE_CHECKING:
@@ -98,8 +99,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc] # Django has no type hints
             "id_prefix": _checksum(queue) + secrets.token_hex(12),
         }
         check_size(task.module_path, payload)
+        describe = partial(_describe, self, queue, payload)
         is_once = has_one_run(self.options.get("retry"), self.options.get("guarantee"))
-        options = Options(priority=payload["priority"], has_one_run=is_once)
+        options = Options(priority=payload["priority"], has_one_run=is_once, describe=describe)
         if task.run_after is None:
             return queue, payload, options
         if LOCAL_QUEUES:  # the clock of a LocalCluster is not the one from which the test has computed `run_after`
@@ -140,3 +142,9 @@ def _name_part(name: str) -> str:
 
 def _checksum(text: str) -> str:
     return f"{zlib.crc32(text.encode()):08x}"
+
+
+def _describe(backend: Backend, queue: str, payload: Payload) -> TaskCall:
+    from peercron.contrib.django.recorded_tasks import describe  # imported here, because only tests need it
+
+    return describe(backend, queue, payload)
