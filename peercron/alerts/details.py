@@ -17,14 +17,14 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
 from peercron.core.model.triggers import CronTrigger, timezone_of
 from peercron.core.names import short_name
-from peercron.core.queries.disconnected_attempts import disconnected_on
-from peercron.core.queries.expectations import duration_of_flow, expected_start_ms
-from peercron.core.queries.history_rows import row_of_run
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_flows import find_flow
-from peercron.core.queries.packed_runs import has_outcome, unpack_entry
-from peercron.core.queries.runs import find_run
-from peercron.core.queries.workers import workers_of
+from peercron.core.queries.alerts.expectations import duration_of_flow, expected_start_ms
+from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import workers_of
+from peercron.core.queries.runs.history_rows import row_of_run
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.runs.packed_runs import has_outcome, unpack_entry
 from peercron.core.struct_rows import as_struct
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable

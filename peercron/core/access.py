@@ -15,9 +15,9 @@ from peercron.core.model.task_kinds import ApplicationTask, ClassTask, SecretSou
 from peercron.core.model.tokens import INCLUDED_SCOPES, Scope, allowed, scope_text
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
 from peercron.core.names import is_valid_name
-from peercron.core.queries.health_checks import is_probed_by_members
-from peercron.core.queries.jobs_by_topic import keys_of_condition
+from peercron.core.queries.jobs.jobs_by_topic import keys_of_condition
 from peercron.core.queries.namespaces import namespace_of_resource
+from peercron.core.queries.nodes.health_checks import is_probed_by_members
 from peercron.core.struct_rows import as_struct
 
 

@@ -71,12 +71,12 @@ class ClusterState:
     job_uids: dict[str, str] = field(default_factory=Table)
     #: Job uid -> the job's cursor: the time up to which each slot has got a run, or was skipped or missed.
     cursors: dict[str, Cursor] = field(default_factory=Table)
-    #: Run id -> live run or shard, in order of creation. `queries.runs.find_run` also finds ended runs.
+    #: Run id -> live run or shard, in order of creation. `queries.runs.lookups.find_run` also finds ended runs.
     runs: dict[str, Run] = field(default_factory=Table)
     #: Job uid -> ids of its live runs, in order of creation (absent: none).
     live_runs: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: Job uid -> its last ended runs (at most RUNS_KEPT_PER_JOB), packed (see `queries.packed_runs`), in order of their
-    #: end.
+    #: Job uid -> its last ended runs (at most RUNS_KEPT_PER_JOB), packed (see `queries.runs.packed_runs`), in order of
+    #: their end.
     ended_runs: dict[str, tuple[bytes, ...]] = field(default_factory=Table)
     #: Job uid -> its last ledger entries (at most LEDGER_KEPT_PER_JOB), packed, oldest first. The entries of a deleted
     #: job are kept as long as its row in `deleted_jobs`.
@@ -158,7 +158,7 @@ class ClusterState:
     #: Job uid -> (check, member id of the checked node, member id of the observer) -> result. A result is dropped when
     #: the session of its observer expires.
     health: dict[str, dict[tuple[str, str, str], Opinion]] = since(2, default_factory=dict)
-    #: The jobs that listen to each topic: topic -> job uid -> job revision. See `queries.jobs_by_topic`.
+    #: The jobs that listen to each topic: topic -> job uid -> job revision. See `queries.jobs.jobs_by_topic`.
     listening: dict[str, dict[str, int]] = since(2, default_factory=dict)
     #: Index of the last command that may have changed the health checks or the probe of a job.
     watch_revision: int = since(2, default=0)
@@ -173,7 +173,7 @@ class ClusterState:
     #: The outcomes that downstream jobs have collected: downstream job uid -> upstream job key -> last outcome. Once a
     #: downstream job has an outcome from each upstream job, it is run or skipped, and its row is removed.
     joins: dict[str, dict[str, Heard]] = since(2, default_factory=dict)
-    #: Pool -> how many live attempts its jobs can have in total. See `queries.capacity`.
+    #: Pool -> how many live attempts its jobs can have in total. See `queries.pools.capacity`.
     pools: dict[str, int] = since(2, default_factory=dict)
     #: Pool -> run id -> index at which the run joined the pool's queue (absent: no run waits).
     pool_lines: dict[str, dict[str, int]] = since(2, default_factory=dict)
@@ -284,7 +284,7 @@ class ClusterState:
     worker_queues: dict[str, dict[str, int]] = since(4, default_factory=dict)
     #: Run id -> the keys of `worker_queues` under which the run waits (absent: none).
     awaited_workers: dict[str, tuple[str, ...]] = since(4, default_factory=dict)
-    #: Id of a live run -> the counts of its shards. Only some runs have a row; see `queries.counted_shards`.
+    #: Id of a live run -> the counts of its shards. Only some runs have a row; see `queries.runs.counted_shards`.
     shard_counts: dict[str, ShardCounts] = since(4, default_factory=dict)
     #: Token -> id of the shard whose live attempt has it, for the runs in `shard_counts`.
     shard_tokens: dict[int, str] = since(4, default_factory=dict)
@@ -320,7 +320,8 @@ class ClusterState:
     pause_set_ms: int = since(6, default=0)
     #: The last rewind of the time. None: there was none.
     rewind: Rewind | None = since(6, default=None)
-    #: When this cluster took over from another, by a recovery or a restore. 0: never. See `queries.unknown_attempts`.
+    #: When this cluster took over from another, by a recovery or a restore. 0: never.
+    #: See `queries.attempts.unknown_attempts`.
     took_over_ms: int = since(6, default=0)
     #: The last RECOVERIES_KEPT forced recoveries, the oldest first.
     last_recoveries: tuple[Recovery, ...] = since(6, default=())
@@ -339,11 +340,11 @@ class ClusterState:
     resource_owners: dict[str, str] = since(6, default_factory=dict)
     #: Pool -> its rate (absent: it has none).
     pool_rates: dict[str, Rate] = since(6, default_factory=dict)
-    #: Pool with a rate -> consecutive number -> when a start was recorded, oldest first. See `queries.pool_rates`.
+    #: Pool with a rate -> consecutive number -> when a start was recorded, oldest first. See `queries.pools.rates`.
     pool_starts: dict[str, dict[int, int]] = since(6, default_factory=dict)
     #: Pool with a rate -> run id -> token of a live attempt that is not known to have started (absent: none).
     pool_grants: dict[str, dict[str, int]] = since(6, default_factory=dict)
-    #: Pool -> run id -> rank, in order of arrival (absent: no run needs a place). See `queries.pool_queues`.
+    #: Pool -> run id -> rank, in order of arrival (absent: no run needs a place). See `queries.pools.queues`.
     pool_ranks: dict[str, dict[str, Rank]] = since(6, default_factory=dict)
     #: Name -> settings of a team's namespace. Each change replaces the dict, so readers can cache by its identity.
     namespaces: dict[str, Namespace] = since(6, default_factory=dict)
@@ -357,7 +358,7 @@ class ClusterState:
     call_result_index: CallResultIndex | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )
-    #: Transient: lookup tables for the workers; see `queries.workers.worker_index`. None: not computed yet.
+    #: Transient: lookup tables for the workers; see `queries.nodes.workers.worker_index`. None: not computed yet.
     worker_index: WorkerIndex | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: ids of workers whose rows or live attempts changed since this member last looked. None: it serves no
     #: workers.
@@ -380,11 +381,11 @@ class ClusterState:
     changed_queues: dict[str, None] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )
-    #: Transient: "namespace/name" -> lookup tables for the queue's items; see `queries.queue_item_runs.queue_index`.
+    #: Transient: "namespace/name" -> lookup tables for the queue's items; see `queries.queues.item_runs.queue_index`.
     queue_indexes: dict[str, QueueIndex] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}
     )
-    #: Transient: pool -> its waiting runs in order; see `queries.pool_queues.pool_index`.
+    #: Transient: pool -> its waiting runs in order; see `queries.pools.queues.pool_index`.
     pool_indexes: dict[str, PoolIndex] = field(
         default_factory=dict, compare=False, repr=False, metadata={"transient": True}
     )
@@ -393,12 +394,13 @@ class ClusterState:
     #: Transient: the snapshot that is being restored. The state machine decodes it from the parts in `staged`.
     #: None: no AdoptSnapshot is being applied, or the parts form no valid snapshot.
     staged_state: ClusterState | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
-    #: Transient: numbers of live attempts, for example of a job or a pool; see `queries.capacity.count_all`.
+    #: Transient: numbers of live attempts, for example of a job or a pool; see `queries.pools.capacity.count_all`.
     #: None: not counted yet.
     occupied: dict[str, int] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
     #: Transient: uids of all jobs in order of creation; see `views.job_pagination`. None: not computed yet.
     job_order: list[str] | None = field(default=None, compare=False, repr=False, metadata={"transient": True})
-    #: Transient: namespace -> uids of its jobs, oldest first; see `queries.namespace_jobs`. None: not computed yet.
+    #: Transient: namespace -> uids of its jobs, oldest first. None: not computed yet.
+    #: See `queries.jobs.namespace_jobs`.
     namespace_jobs: dict[str, list[str]] | None = field(
         default=None, compare=False, repr=False, metadata={"transient": True}
     )

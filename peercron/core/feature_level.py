@@ -19,7 +19,7 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.model.members import VOTING, MemberInfo, Seat
-from peercron.core.queries.late_founders import is_placeholder, joined_member, joined_members
+from peercron.core.queries.nodes.late_founders import is_placeholder, joined_member, joined_members
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.stored_format import SINCE as SINCE

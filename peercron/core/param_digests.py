@@ -1,4 +1,4 @@
-"""How an attempt learns whether the cluster has its defaults; see `queries.signature_defaults`."""
+"""How an attempt learns whether the cluster has its defaults; see `queries.flows.signature_defaults`."""
 
 from __future__ import annotations
 

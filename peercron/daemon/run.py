@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import signal
 import sys
+import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
@@ -18,7 +20,6 @@ from peercron.core import rules
 from peercron.core.command_result import Refusal
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.damaged_data import advice_for
-from peercron.daemon.disconnect_when_killed import free_memory_last
 from peercron.daemon.http.app import Server, serve
 from peercron.daemon.http.route_table import route_names
 from peercron.daemon.listening import Listeners, Port
@@ -59,6 +60,7 @@ from peercron.system.config.own_service import own_steps, require_own_disk
 from peercron.system.config.settings import OPEN_HTTP, Settings
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.open_files_limit import raise_soft_limit
+from peercron.system.linux import close_all_but, unshare_files
 from peercron.system.net.host_addresses import cannot_listen
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.telemetry.logging_setup import rename_node
@@ -88,6 +90,9 @@ FOUNDING_S: Final = 30.0
 #: With --expect, a founder exits if no leader is elected within this time after its start. At its next start it looks
 #: up the founders in DNS again, because some of them may have been replaced.
 FIRST_LEADER_S: Final = 60.0
+
+THREAD_NAME: Final = "frees-memory"
+LOWEST_PRIORITY: Final = 19
 
 
 class RunningNode(NamedTuple):
@@ -508,3 +513,29 @@ def _exit(error: Exception, code: int) -> int:
     text = str(error) if isinstance(error, PeercronError) else f"{type(error).__name__}: {error}"
     sys.stderr.writelines(f"peercron: {line}\n" for line in (text, *own_steps(text)))
     return code
+
+
+def free_memory_last() -> None:
+    """Make the kernel close this process's files before it frees the memory, in case the process is killed.
+
+    When a process is killed, the kernel first frees its memory, which takes about 0.1 ms per MB, and then closes its
+    files. Until then the other members see open connections to a node that no longer exists.
+
+    To reverse the order, this starts an idle thread that shares the process's memory but not its file descriptors. The
+    thread has the lowest priority, so it ends last. The kernel closes the files when the other threads have ended, and
+    frees the memory when this thread ends.
+
+    Some containers forbid the system call `unshare`. There the thread ends at once and has no effect.
+    """
+    threading.Thread(target=_outlive_the_others, name=THREAD_NAME, daemon=True).start()
+
+
+def _outlive_the_others() -> None:
+    # Block all signals in this thread, so that other threads receive them. Python's signal handler wakes the event loop
+    # by writing to a file descriptor, and this thread is about to close its copies of all descriptors.
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    if not unshare_files():
+        return
+    close_all_but()
+    os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), LOWEST_PRIORITY)
+    threading.Event().wait()

@@ -6,12 +6,14 @@ This module does not use the package `sdnotify`, because that has had no release
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
+import signal
 import socket
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from peercron.daemon.idle_restart import IdleRestart
-from peercron.system.background_tasks import start_task
+from peercron.system.background_tasks import Tasks, start_task
 
 if TYPE_CHECKING:  # a worker must not load the node's modules
     from peercron.node import NodeApi
@@ -26,6 +28,31 @@ STATUS_S: Final = 10.0
 LOAD_S: Final = 600
 #: Stop timeout that the node requests from systemd, on top of the time for which it waits for its runs.
 STOP_S: Final = 90
+
+log = logging.getLogger(__name__)
+
+IDLE_CHECK_S: Final = 0.1
+#: Slices and standby runs never end by themselves, and the process must get the update all the same.
+WAIT_MAX_S: Final = 3_600
+
+
+class IdleRestart:
+    """Handles SIGUSR1 until `close`. `ends_runs` says whether a restart would now end a run.
+
+    needrestart sends that signal, to restart a node or a worker at a moment when that ends no run.
+
+    Commands outlive a restart, but HTTP calls and runs without a `lost_after` do not. An update of a library is no
+    reason to end them. The process goes on as usual meanwhile. At last it exits, and `Restart=always` starts it again.
+    """
+
+    def __init__(self, ends_runs: Callable[[], bool]) -> None:
+        self._tasks, loop, wanted = Tasks(), asyncio.get_running_loop(), asyncio.Event()
+        signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(wanted.set))
+        self._tasks.start(_restart_when_idle(wanted, ends_runs))
+
+    def close(self) -> None:
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)
+        self._tasks.cancel()
 
 
 def notify(state: str) -> None:
@@ -117,3 +144,13 @@ class SystemdReporter:
             return "is starting, or waits for its cluster"
         leader = self.api.leader()
         return f"member {self.api.name}, {f'leader {leader}, term {self.api.term}' if leader else 'no leader'}"
+
+
+async def _restart_when_idle(wanted: asyncio.Event, ends_runs: Callable[[], bool]) -> None:
+    await wanted.wait()
+    log.info("restart_requested", extra={"waits_for_runs": ends_runs()})
+    for _ in range(round(WAIT_MAX_S / IDLE_CHECK_S)):
+        if not ends_runs():
+            break
+        await asyncio.sleep(IDLE_CHECK_S)
+    signal.raise_signal(signal.SIGUSR2)

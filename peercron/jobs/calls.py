@@ -5,13 +5,14 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, cast
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX, KEY_BYTES_MAX
 from peercron.errors import CallFailed, ResultDropped, ResultExpired
-from peercron.jobs.hooked_queues import HookedQueues
-from peercron.jobs.hooks import ENQUEUE_HOOKS
-from peercron.jobs.interfaces import PENDING, Queues
+from peercron.jobs.hooks import ENQUEUE_HOOKS, enqueue_hooks
+from peercron.jobs.interfaces import PENDING, Options, Put, Queues
+from peercron.jobs.job_class import name_of
 from peercron.system.serialization.json_conversion import to_param
 from peercron.units import Duration
 
@@ -22,6 +23,23 @@ R = TypeVar("R", covariant=True)
 Status = Literal["queued", "running", "succeeded", "failed", "cancelled", "expired"]
 #: The open LocalClusters. The last one gets all calls of this process.
 LOCAL_QUEUES: Final[list[Queues]] = []
+
+
+class HookedQueues:
+    """Implements `interfaces.Queues` with other queues."""
+
+    def __init__(self, queues: Queues) -> None:
+        self._queues = queues
+        self.change, self.change_sync = queues.change, queues.change_sync
+        self.read, self.read_sync = queues.read, queues.read_sync
+
+    async def put(self, queue: str, arguments: object, options: Options) -> Put:
+        with enqueue_hooks(_job_of(queue, options)) as headers:
+            return await self._queues.put(queue, arguments, replace(options, headers=headers))
+
+    def put_sync(self, queue: str, arguments: object, options: Options) -> Put:
+        with enqueue_hooks(_job_of(queue, options)) as headers:
+            return self._queues.put_sync(queue, arguments, replace(options, headers=headers))
 
 
 def own_queues() -> Queues:
@@ -135,3 +153,9 @@ def call_of(id_: int, queue: str, from_json: Callable[[Any], Any]) -> Call[Any]:
     call: Call[Any] = Call(id_)
     call._queue, call._from_json = queue, from_json  # noqa: SLF001 - the constructor is that of int
     return call
+
+
+def _job_of(queue: str, options: Options) -> str:
+    """Return the key of the job that is called. The job of a task of Django has the key of its queue."""
+    kind = options.callee
+    return queue if kind is None else f"{getattr(kind, 'namespace', 'default')}/{name_of(kind)}"

@@ -1,8 +1,8 @@
 """Names the function of a call, and tells its caller at once if another function has its name or its queue.
 
-The cluster lets no other function run the call (`core.queries.calls.callee_mismatch`). But it cannot tell a rival from
-a function whose move it has not seen yet, so it fails the call only after its last delivery. A caller that has both
-functions in its code knows better.
+The cluster lets no other function run the call (`core.queries.queues.calls.callee_mismatch`). But it cannot tell a
+rival from a function whose move it has not seen yet, so it fails the call only after its last delivery. A caller that
+has both functions in its code knows better.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tells the cluster the defaults in a function's signature; see `core.queries.signature_defaults`.
+"""Tells the cluster the defaults in a function's signature; see `core.queries.flows.signature_defaults`.
 
 Params are readable for all who can read runs. So text is passed on only if it stands in the function's source file:
 any other text may be a secret from the environment or from a file.

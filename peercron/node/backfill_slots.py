@@ -13,8 +13,8 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import UNREPORTED_STATES, RunState
 from peercron.core.names import short_name
-from peercron.core.queries.runs import entries_of, find_entry
-from peercron.core.queries.slot_outcomes import (
+from peercron.core.queries.runs.lookups import entries_of, find_entry
+from peercron.core.queries.slots.outcomes import (
     Outcome,
     has_succeeded,
     jobs_of_slot,

@@ -23,7 +23,7 @@ OWN_SECRET: Final = "root.secret"
 OWN_SECRET_BYTES: Final = 32
 #: If a file with this name exists, the directory must not be used any more. The file contains the reason.
 RETIRED: Final = "retired"
-#: Name of the file with the events that a snapshot covers; see `saved_events`.
+#: Name of the file with the events that a snapshot covers; see `early_snapshots`.
 EVENTS: Final = "events.json"
 #: This file exists while the state comes from a leader's snapshot and no majority has confirmed it.
 STATE_COPIED: Final = "state-copied"

@@ -10,17 +10,20 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from operator import attrgetter
 from typing import Final
+
+import msgspec
 
 from peercron.consensus.driver import Driver
 from peercron.core.model.alerts import ProblemKind
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.streaks import problem_of
+from peercron.core.model.event_log import Event, EventLog, Position
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.errors import DataDirError
 from peercron.node.data_dir import EVENTS, DataDir
 from peercron.node.history_writer import History
 from peercron.node.membership.disk_use import DiskUse
-from peercron.node.saved_events import events_from, events_text
 from peercron.node.state_machine import StateMachine
 from peercron.system.background_tasks import Tasks
 
@@ -31,6 +34,10 @@ STOP_BYTES_MAX: Final = 4 << 20
 STOP_S: Final = 0.5
 #: The disk must have this much room, beyond twice the size of the last snapshot and the journal.
 SPARE_BYTES: Final = 64 << 20
+
+_Row = tuple[int, int, int, str, str, str, tuple[tuple[str, str | int | bool], ...]]
+_Saved = tuple[int, list[tuple[Position, list[_Row]]]]
+_row_of = attrgetter("index", "n", "at_ms", "kind", "what", "name", "facts")
 
 
 class EarlySnapshots:
@@ -95,3 +102,27 @@ class EarlySnapshots:
                 self._data_dir.write_note(EVENTS, text)
             except DataDirError as error:
                 log.warning("events_not_saved", extra={"reason": str(error)})
+
+
+def events_text(events: EventLog, index: int) -> str:
+    """Return the events of the state with this index as JSON.
+
+    A starting node gets its events by applying the log again, so it would lack all those that its snapshot covers.
+    """
+    parts = [(part.floor, list(map(_row_of, part.after(part.floor) or ()))) for part in events.parts]
+    return msgspec.json.encode((index, parts), enc_hook=str).decode()  # a reason is a subclass of str
+
+
+def events_from(text: str, index: int) -> EventLog:
+    """Return the saved events. If they are unreadable, or belong to another index, return an empty log."""
+    events = EventLog(index)
+    try:
+        saved_index, parts = msgspec.json.decode(text, type=_Saved)
+    except msgspec.DecodeError:
+        return events
+    if saved_index == index and len(parts) == len(events.parts):
+        for part, (floor, saved) in zip(events.parts, parts, strict=True):
+            part.floor = floor
+            for row in saved:
+                part.append(Event(*row))
+    return events

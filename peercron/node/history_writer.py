@@ -32,7 +32,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_JOBS_KEPT, GENERATION_SHIFT
 from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident, Unwritten
 from peercron.core.model.rewinds import Rewind
-from peercron.core.queries.history_rows import known_moves, known_rows
+from peercron.core.queries.runs.history_rows import known_moves, known_rows
 from peercron.errors import Refused
 from peercron.node.history.audit_backlog import AuditBacklog
 from peercron.node.history.audit_table import AuditGap, audit_gaps

@@ -27,7 +27,7 @@ from peercron.core.feature_level import (
 )
 from peercron.core.model.members import MemberInfo
 from peercron.core.names import is_valid_name
-from peercron.core.queries.late_founders import PLACEHOLDER_VERSION, joined_members
+from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION, joined_members
 from peercron.errors import NoLeader
 from peercron.formats.wire.codec import pack_proposal
 

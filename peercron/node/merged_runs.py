@@ -16,8 +16,8 @@ from typing import Final
 from peercron.core.limits import GENERATION_SHIFT, LEDGER_KEPT_PER_JOB
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import UNREPORTED_STATES, LedgerEntry, Run
-from peercron.core.queries.runs import entries_of, find_run, runs_of
-from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
+from peercron.core.queries.runs.lookups import entries_of, find_run, runs_of
+from peercron.core.queries.slots.outcomes import ledger_lacks_through_ms
 from peercron.errors import Refused
 from peercron.node.history.history_file import Question
 from peercron.node.history.queries import foreign_runs, rows_of_runs

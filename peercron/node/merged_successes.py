@@ -21,9 +21,9 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import Success
 from peercron.core.model.runs import UNREPORTED_STATES, RunState
-from peercron.core.queries.admission import retry_of
-from peercron.core.queries.runs import find_entry, find_run
-from peercron.core.queries.slot_outcomes import jobs_of_slot, ledger_lacks_through_ms
+from peercron.core.queries.runs.lookups import find_entry, find_run
+from peercron.core.queries.slots.admission import retry_of
+from peercron.core.queries.slots.outcomes import jobs_of_slot, ledger_lacks_through_ms
 from peercron.errors import Refused
 from peercron.node.commit import TIMEOUT_S
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively

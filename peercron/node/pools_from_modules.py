@@ -16,7 +16,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.rates import NO_RATE, format_rate
 from peercron.core.model.resources import DeclaredPool
-from peercron.core.queries.resources import owner_of, present_resource
+from peercron.core.queries.jobs.resources import owner_of, present_resource
 from peercron.core.row_copies import replace
 from peercron.execution.interfaces import ImportedModule
 from peercron.formats.jobspec.declared_pools import contradictions, limits_of

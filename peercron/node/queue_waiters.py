@@ -18,7 +18,7 @@ from typing import Final
 from peercron.clock import Clock
 from peercron.core.command_result import Done
 from peercron.core.commands.message_queues import NackItems, ReceiveItems
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError
 from peercron.node.commit import TIMEOUT_S

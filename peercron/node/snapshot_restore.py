@@ -19,7 +19,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
-from peercron.core.queries.disconnected_attempts import attempts_before_restore, inherited_tokens
+from peercron.core.queries.attempts.disconnected_attempts import attempts_before_restore, inherited_tokens
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
 from peercron.formats.wire.snapshot import SnapshotChecker

@@ -17,15 +17,15 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.names import RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
-from peercron.core.queries.call_retries import progress_of
-from peercron.core.queries.calls import reports_any_value
-from peercron.core.queries.elements import params_with_element, typed_params_json
-from peercron.core.queries.flow_step_results import earlier_results
-from peercron.core.queries.incoming_payloads import payload_of
-from peercron.core.queries.local_slots import local_slot
-from peercron.core.queries.queue_item_runs import item_facts
-from peercron.core.queries.run_params import inherited_names
-from peercron.core.queries.signature_defaults import variables_for_report
+from peercron.core.queries.flows.elements import params_with_element, typed_params_json
+from peercron.core.queries.flows.signature_defaults import variables_for_report
+from peercron.core.queries.flows.step_results import earlier_results
+from peercron.core.queries.queues.call_retries import progress_of
+from peercron.core.queries.queues.calls import reports_any_value
+from peercron.core.queries.queues.item_runs import item_facts
+from peercron.core.queries.runs.incoming_payloads import payload_of
+from peercron.core.queries.runs.params import inherited_names
+from peercron.core.queries.slots.local_slots import local_slot
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.errors import LeaseLost, Refused
 from peercron.execution.flow_result_files import encode_result

@@ -31,8 +31,8 @@ from peercron.core.model.params import Params
 from peercron.core.model.runs import LIVE_RUN_STATES, AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.planner.planner import Planner
-from peercron.core.queries import runs as run_queries
-from peercron.core.queries.packed_flows import places_of_flows
+from peercron.core.queries.flows.packed_flows import places_of_flows
+from peercron.core.queries.runs import lookups as run_queries
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import AttemptRows, assignments, attempt_rows
 from peercron.core.reconciler.attempts import (

@@ -28,8 +28,8 @@ from peercron.core.model.flows import RESULT_DROPPED
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.runs import AttemptState
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.call_retries import progress_of
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.call_retries import progress_of
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.row_copies import replace as replace_row

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.names import short_name
-from peercron.core.queries import runs as run_queries
-from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.runs import lookups as run_queries
 from peercron.core.reasons import words
 from peercron.errors import RunNotFound
 from peercron.system.serialization.json_conversion import JsonValue

@@ -11,7 +11,7 @@ from peercron.core.error_lines import with_error_line
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.history_rows import Repeats
 from peercron.core.model.runs import RunState
-from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
+from peercron.core.queries.runs.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.core.reasons import code_of
 from peercron.core.struct_rows import as_struct
 from peercron.units import span

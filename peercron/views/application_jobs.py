@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.application_jobs import ENDED
-from peercron.core.queries.application_jobs import changed_since, count_servers, deleted_since, is_held, task_of
+from peercron.core.queries.jobs.application_jobs import changed_since, count_servers, deleted_since, is_held, task_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.application_jobs import ApplicationJob, Changes

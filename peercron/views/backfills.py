@@ -8,7 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import timezone_of
-from peercron.core.queries.admission import has_begun, holds_backfills
+from peercron.core.queries.slots.admission import has_begun, holds_backfills
 from peercron.core.reasons import code_of, words
 from peercron.views.json_rows import instant
 

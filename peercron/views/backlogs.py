@@ -9,9 +9,9 @@ from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
 from peercron.core.part_names import part_name
 from peercron.core.placement.shard_actions import live_shards
-from peercron.core.queries.pool_queues import rank_of
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.pools.queues import rank_of
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.runs.lookups import live_runs
 from peercron.formats.api.overview import Backlog
 from peercron.units import counted
 from peercron.views.json_rows import instant

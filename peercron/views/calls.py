@@ -10,8 +10,8 @@ from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
 from peercron.core.model.call_results import CallResult, CallStatus, Tries
 from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import Run
-from peercron.core.queries.calls import CANCELLED, consumer_of, tries_with
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.calls import CANCELLED, consumer_of, tries_with
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
 from peercron.views.sight import sight_of

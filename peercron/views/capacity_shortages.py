@@ -10,9 +10,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run
 from peercron.core.model.workers import group_of_queue
 from peercron.core.placement import members_to_wait_for
-from peercron.core.queries.capacity import places_left
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.workers import worker_index
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.workers import worker_index
+from peercron.core.queries.pools.capacity import places_left
 from peercron.core.struct_rows import as_struct
 from peercron.units import counted
 from peercron.views.name_lists import NAMES_SHOWN, first_names

@@ -8,7 +8,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine, find_error_line, shortened
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
 

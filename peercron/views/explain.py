@@ -32,15 +32,15 @@ from peercron.core.placement import ineligibility
 from peercron.core.placement.missing_job_classes import lacks, target_of
 from peercron.core.placement.shard_actions import live_shards
 from peercron.core.planner.joins import waiting_join_slots
-from peercron.core.queries.application_jobs import is_abandoned
-from peercron.core.queries.capacity import pool_use
-from peercron.core.queries.jobs_of_flow import awaited, steps_behind
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.pauses import paused_until_ms, shown_end_ms
-from peercron.core.queries.pool_queues import rank_of
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.runs import last_entry
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.flows.jobs_of_flow import awaited, steps_behind
+from peercron.core.queries.jobs.application_jobs import is_abandoned
+from peercron.core.queries.jobs.pauses import paused_until_ms, shown_end_ms
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import nodes_for
+from peercron.core.queries.pools.capacity import pool_use
+from peercron.core.queries.pools.queues import rank_of
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.runs.lookups import last_entry
 from peercron.core.reasons import words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.calendars import left_out

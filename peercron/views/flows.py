@@ -12,13 +12,13 @@ from peercron.core.model.flow_states import FlowState, StepState
 from peercron.core.model.flows import Step
 from peercron.core.model.runs import Run
 from peercron.core.names import short_name
-from peercron.core.queries.history_rows import NODES_NAMED_MAX
-from peercron.core.queries.jobs_of_flow import awaited, remaining_steps, steps_behind
+from peercron.core.queries.flows.jobs_of_flow import awaited, remaining_steps, steps_behind
+from peercron.core.queries.flows.next_steps import steps_to_retry, without_successes
+from peercron.core.queries.flows.packed_flows import KnownFlow, start_of_flow, start_of_run
 from peercron.core.queries.locks import lock_of
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.next_flow_steps import steps_to_retry, without_successes
-from peercron.core.queries.packed_flows import KnownFlow, start_of_flow, start_of_run
-from peercron.core.queries.runs import attempts_of, find_entry, find_run
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.runs.history_rows import NODES_NAMED_MAX
+from peercron.core.queries.runs.lookups import attempts_of, find_entry, find_run
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.row_copies import replace

@@ -8,7 +8,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import LIVE_RUN_STATES, LedgerEntry, Run, RunState
-from peercron.core.queries.history_rows import named_nodes
+from peercron.core.queries.runs.history_rows import named_nodes
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.views.error_lines import FAILURES, error_line

@@ -10,10 +10,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import NO_RUN_STATES, Run, RunState
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_runs import unpack_entry
-from peercron.core.queries.runs import live_runs
-from peercron.core.queries.workers import workers_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import workers_of
+from peercron.core.queries.runs.lookups import live_runs
+from peercron.core.queries.runs.packed_runs import unpack_entry
 from peercron.core.reasons import words
 from peercron.views.error_lines import error_line
 from peercron.views.json_rows import instant

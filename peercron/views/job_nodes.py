@@ -7,7 +7,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import Run
 from peercron.core.placement.edited_jobs import definition_for_placement
 from peercron.core.placement.eligibility import ineligibility
-from peercron.core.queries.workers import nodes_for, worker_index
+from peercron.core.queries.nodes.workers import nodes_for, worker_index
 
 
 def has_eligible(state: ClusterState, definition: Definition) -> bool:

@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.queries.job_keys import creation_of
+from peercron.core.queries.flows.job_keys import creation_of
 
 _UID = re.compile(r"[0-9a-f]{1,16}(-[0-9]{1,6})?")
 

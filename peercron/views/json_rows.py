@@ -13,15 +13,15 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, Attempt, LedgerEntry, Run, RunState
 from peercron.core.placement.modes.turns import turn_order
 from peercron.core.placement.shard_actions import shard_id
-from peercron.core.queries.disconnected_attempts import disconnected_on, is_disconnected
-from peercron.core.queries.elements import element_of
-from peercron.core.queries.incoming_payloads import payload_of
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_flows import flow_of_slot
-from peercron.core.queries.pauses import shown_end_ms
-from peercron.core.queries.queue_item_runs import item_of
-from peercron.core.queries.revisions import last_change
-from peercron.core.queries.runs import find_entry, find_run, last_entry
+from peercron.core.queries.attempts.disconnected_attempts import disconnected_on, is_disconnected
+from peercron.core.queries.flows.elements import element_of
+from peercron.core.queries.flows.packed_flows import flow_of_slot
+from peercron.core.queries.jobs.pauses import shown_end_ms
+from peercron.core.queries.jobs.revisions import last_change
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.queues.item_runs import item_of
+from peercron.core.queries.runs.incoming_payloads import payload_of
+from peercron.core.queries.runs.lookups import find_entry, find_run, last_entry
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
 from peercron.core.schedule.moved_slots import upcoming_slot_of

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run
-from peercron.core.queries.packed_flows import start_of_run
+from peercron.core.queries.flows.packed_flows import start_of_run
 
 #: A run is too long if its duration exceeds both LONG_MS_MIN and `LONG_FACTOR * longest`, where `longest` is the
 #: longest duration of the job's recent successful runs.

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run
-from peercron.core.queries.packed_runs import id_of_packed, outcome_and_times, unpack_entry, unpack_run
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.runs.lookups import live_runs
+from peercron.core.queries.runs.packed_runs import id_of_packed, outcome_and_times, unpack_entry, unpack_run
 from peercron.views.json_rows import instant
 
 if TYPE_CHECKING:

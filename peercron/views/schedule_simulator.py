@@ -34,10 +34,10 @@ from peercron.core.model.runs import NO_RUN_STATES, Attempt, AttemptState, Ledge
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.workers import Worker
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.packed_runs import unpack_entry
-from peercron.core.queries.pool_rates import awaits_start
-from peercron.core.queries.runs import runs_of
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.nodes.workers import worker_named
+from peercron.core.queries.pools.rates import awaits_start
+from peercron.core.queries.runs.lookups import runs_of
+from peercron.core.queries.runs.packed_runs import unpack_entry
 from peercron.core.reasons import words
 from peercron.core.reconciler.assignments import assignments
 from peercron.core.reconciler.attempts import (

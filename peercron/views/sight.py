@@ -11,7 +11,7 @@ from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.resources import DeclaredCalendar, DeclaredPool, Resource
 from peercron.core.model.tokens import Scope
 from peercron.core.queries.namespaces import namespace_of_resource, namespace_of_uid, namespaces_of_flow
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.nodes.workers import worker_named
 
 
 class Sight:

@@ -12,7 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import MOVE_DAYS_MAX
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.jobs.application_jobs import is_application_job
 from peercron.core.reasons import code_of, words
 from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import end_of_day_ms, zone_of

@@ -21,10 +21,10 @@ from peercron.core.model.flows import FlowGraph
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import WorkerIndex
 from peercron.core.placement.shard_actions import live_shards
-from peercron.core.queries.capacity import attempt_counts
-from peercron.core.queries.namespace_jobs import uids_in
-from peercron.core.queries.runs import live_runs
-from peercron.core.queries.workers import worker_index
+from peercron.core.queries.jobs.namespace_jobs import uids_in
+from peercron.core.queries.nodes.workers import worker_index
+from peercron.core.queries.pools.capacity import attempt_counts
+from peercron.core.queries.runs.lookups import live_runs
 from peercron.views.sight import Sight, sight_of
 
 #: Returns the reader's keys, given the visible state and a whole table.

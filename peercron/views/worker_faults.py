@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.workers import FaultKind, Worker
-from peercron.core.queries.workers import workers_of
+from peercron.core.queries.nodes.workers import workers_of
 from peercron.views.name_lists import first_names
 
 if TYPE_CHECKING:

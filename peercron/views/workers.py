@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.workers import Worker
-from peercron.core.queries.disconnected_attempts import disconnected_on
-from peercron.core.queries.workers import gets_work, worker_index, workers_of
+from peercron.core.queries.attempts.disconnected_attempts import disconnected_on
+from peercron.core.queries.nodes.workers import gets_work, worker_index, workers_of
 from peercron.views.json_rows import instant
 from peercron.views.worker_faults import fault_views
 

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import fcntl
+import os
 import random
 import secrets
+import shutil
+import tempfile
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from peercron.clock import Clock, SystemClock
+from peercron.errors import DataDirError
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
 from peercron.execution.guardian_client import unit as guardian_unit
@@ -18,16 +24,37 @@ from peercron.execution.probes.schedule import ProberProtocol
 from peercron.execution.probes.single_probe import Prober
 from peercron.execution.supervisor import Supervisor
 from peercron.system.config.worker_settings import WorkerSettings
+from peercron.system.host.file_status import exists
 from peercron.system.host.locked_directory import LockedDirectory
 from peercron.system.telemetry.job_log import JOB_LOG
+from peercron.worker import identity
 from peercron.worker.authorities import WorkerAuthorities
 from peercron.worker.connections import Connector
 from peercron.worker.host_faults import disk_fault
-from peercron.worker.temporary_directory import TemporaryDirectory
 from peercron.worker.websockets import WebSocketConnector
 
 OnStarted = Callable[[str, int, int], None]
 OnFinished = Callable[[AttemptResult], None]
+
+_EPHEMERAL_PREFIX: Final = "peercron-ephemeral-"
+
+
+class TemporaryDirectory(LockedDirectory):
+    """A new directory in `parent`, which `close` deletes. Those that killed workers have left there are deleted too."""
+
+    def __init__(self, parent: Path) -> None:
+        try:
+            parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for other in parent.glob(f"{_EPHEMERAL_PREFIX}*"):
+                _delete_if_abandoned(other)
+            path = tempfile.mkdtemp(prefix=_EPHEMERAL_PREFIX, dir=parent)
+        except OSError as error:
+            raise DataDirError(f"{parent} cannot be used: {error.strerror}; give another --data-dir") from error
+        super().__init__(Path(path))
+
+    def close(self) -> None:
+        shutil.rmtree(self.path, ignore_errors=True)
+        super().close()
 
 
 class WorkerDependencies:
@@ -89,3 +116,12 @@ class WorkerDependencies:
             job_log=JOB_LOG.log,
         )
         return Supervisor(guardian_unit.checked(config), self.clock, on_started, on_finished)
+
+
+def _delete_if_abandoned(path: Path) -> None:
+    with suppress(OSError):
+        # A worker writes its identity only after it has taken the lock. Other users may have directories here too.
+        if path.lstat().st_uid == os.geteuid() and exists(path / identity.FILE):
+            with (path / "lock").open("rb") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                shutil.rmtree(path)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -12,29 +12,34 @@ from typing import Final
 from peercron.client.pins import given_url, pin_in
 from peercron.core.commands.members import ExpireSession, StopSession
 from peercron.core.feature_level import LEVEL
+from peercron.core.limits import WORKERS_MAX
 from peercron.core.model.members import MemberInfo
+from peercron.core.model.task_kinds import Task
 from peercron.core.model.workers import FaultKind
+from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.errors import ConfigError, PeercronError, Problem, ProposalError, Refused
 from peercron.execution.interfaces import AttemptResult
+from peercron.execution.probes.schedule import ProberProtocol, target
+from peercron.execution.reconciler.health_reports import Duty, HealthReports
 from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.execution.supervisor import application_of
 from peercron.formats.wire import worker_messages as wire
+from peercron.formats.wire.worker_messages import Checks
 from peercron.system.background_tasks import Tasks, failures_to
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.host.machine import own_account
 from peercron.version import __version__
 from peercron.worker import output_files
-from peercron.worker.health_checks import WorkerHealth
+from peercron.worker.connections import ConnectFailed, Connector
 from peercron.worker.host_faults import HostFaults
 from peercron.worker.identity import IdentityFile
 from peercron.worker.injected_dependencies import WorkerDependencies
-from peercron.worker.last_report import send_last_report
 from peercron.worker.output_deliveries import OutputDeliveries
 from peercron.worker.output_limits import OutputLimits
 from peercron.worker.received_assignments import ReceivedAssignments
+from peercron.worker.reports import Reports
 from peercron.worker.session import ForOwner, WorkerSession
-from peercron.worker.start_reports import start_report_delay_s
 from peercron.worker.voter_addresses import VoterAddresses
 
 log = logging.getLogger(__name__)
@@ -55,6 +60,46 @@ NEEDS_TOKEN: Final = (
     "required until this worker has joined its cluster; create a token with "
     "`peercron token create NAME --scope worker --group GROUP --out FILE`"
 )
+
+
+#: The worker tries for LAST_REPORT_S, and waits LAST_ASK_S for each voter.
+LAST_REPORT_S, LAST_ASK_S, LAST_PAUSE_S = 8.0, 3.0, 0.2
+
+#: About the time in which the voters grant one shard and send it to its worker.
+DELAY_PER_SHARD_S: Final = 0.0003
+
+
+class WorkerHealth:
+    """The `HealthSource` of a worker. That protocol documents the methods."""
+
+    def __init__(self, worker_id: str, reports: Reports, prober: ProberProtocol) -> None:
+        self._id = worker_id
+        self._reports = HealthReports(worker_id, self, reports.submit, prober)
+        self._session: int | None = None
+        self._known: dict[tuple[str, str], bool | None] = {}
+        self._tasks: dict[str, Task] = {}
+
+    def replace_all(self, message: Checks, session: int) -> None:
+        checks, self._session = message.checks, session
+        self._known = {(each.job_uid, each.check.name): each.well for each in checks}
+        self._tasks = {each.job_uid: each.task for each in checks if each.task is not None}
+        self._reports.keep(Duty(each.job_uid, each.check.name, self._id, target(each.check, "")) for each in checks)
+
+    def end_session(self) -> None:
+        """Report nothing until the next list. The probes go on, so the next session gets their verdicts at once."""
+        self._session = None
+
+    async def close(self) -> None:
+        await self._reports.close()
+
+    def open_session(self) -> int | None:
+        return self._session
+
+    def known(self, duty: Duty) -> bool | None:
+        return self._known.get((duty.job_uid, duty.name))
+
+    def task_of(self, job_uid: str) -> Task | None:
+        return self._tasks.get(job_uid)
 
 
 class Worker:
@@ -365,3 +410,33 @@ class Worker:
         await self._health.close()
         await self._connector.close()
         self._data_dir.close()
+
+
+async def send_last_report(hello: wire.Hello, urls: Sequence[str], connector: Connector) -> None:
+    """Send a `Hello` with `ended` until a voter confirms the removal. Failures are only logged."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(LAST_REPORT_S):
+            while True:
+                for url in urls:
+                    with suppress(TimeoutError, ConnectFailed, wire.MalformedMessage):
+                        if await asyncio.wait_for(_is_taken(hello, url, connector), LAST_ASK_S):
+                            return
+                await asyncio.sleep(LAST_PAUSE_S)
+    log.warning("ends_not_reported", extra={"attempts": len(hello.ended or ()), "reason": "no voter has taken them"})
+
+
+async def _is_taken(hello: wire.Hello, url: str, connector: Connector) -> bool:
+    connection = await connector.connect(url)
+    try:
+        connection.send(wire.pack(hello))
+        data = await connection.receive()
+    finally:
+        connection.close()
+    answer = None if data is None else wire.unpack_from_voter(data)
+    return isinstance(answer, wire.Rejected) and not answer.retry and answer.code != wire.OTHER_CLUSTER
+
+
+def start_report_delay_s(spec: AttemptSpec) -> float:
+    """Return how much longer than usual the report of this attempt's start waits. It is less than a second."""
+    shards = spec.env.get("PEERCRON_SHARD_COUNT", "")
+    return min(int(shards), WORKERS_MAX) * DELAY_PER_SHARD_S if shards.isdecimal() else 0.0

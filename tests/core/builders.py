@@ -19,7 +19,7 @@ from peercron.core.model.runs import Attempt, AttemptState, LedgerEntry, Run
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.runs import entries_of, find_run, recent_runs
+from peercron.core.queries.runs.lookups import entries_of, find_run, recent_runs
 from peercron.core.reasons import words
 
 NOW = 1_000_000

@@ -52,11 +52,11 @@ from peercron.core.model.runs import (
 )
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ProbeTrigger, QueueTrigger, Trigger
-from peercron.core.queries import namespace_jobs
-from peercron.core.queries.capacity import count_all
-from peercron.core.queries.disconnected_attempts import is_of_old_cluster
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.packed_runs import unpack_entry, unpack_run
+from peercron.core.queries.attempts.disconnected_attempts import is_of_old_cluster
+from peercron.core.queries.jobs import namespace_jobs
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.pools.capacity import count_all
+from peercron.core.queries.runs.packed_runs import unpack_entry, unpack_run
 from peercron.core.reasons import code_of
 from peercron.core.row_copies import replace
 from tests.core.application_invariants import application_violations

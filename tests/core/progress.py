@@ -18,7 +18,7 @@ from peercron.core.commands import Command
 from peercron.core.commands.runs import PlaceRun
 from peercron.core.model.runs import RunState
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.admission import turn_has_come
+from peercron.core.queries.slots.admission import turn_has_come
 
 
 def overlooked(state: ClusterState, now_ms: int) -> list[str]:

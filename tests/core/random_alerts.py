@@ -21,7 +21,7 @@ from peercron.core.commands.jobs import PutJob
 from peercron.core.feature_level import level_of
 from peercron.core.model.alerts import ChannelKind, PingSignal, ProblemKind, ProblemReport
 from peercron.core.model.policies import Notify
-from peercron.core.queries.pings import pending_pings
+from peercron.core.queries.alerts.pings import pending_pings
 from tests.core.builders import HOUR
 
 CHANNELS = ("ops", "chat", "x")

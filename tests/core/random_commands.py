@@ -126,8 +126,8 @@ from peercron.core.model.triggers import (
     QueueTrigger,
 )
 from peercron.core.planner.joins import JoinSlots
-from peercron.core.queries.jobs_by_topic import CHECKED
-from peercron.core.queries.packed_flows import unpack_flow
+from peercron.core.queries.flows.packed_flows import unpack_flow
+from peercron.core.queries.jobs.jobs_by_topic import CHECKED
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from tests.core.builders import HOUR, SECOND, all_runs, definition, info

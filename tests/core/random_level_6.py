@@ -15,7 +15,7 @@ from peercron.core.model.policies import Concurrency, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.core.queries.packed_flows import unpack_flow
+from peercron.core.queries.flows.packed_flows import unpack_flow
 from tests.core import random_commands
 from tests.core.apply.flows.part_cluster import CONVERT
 from tests.core.builders import definition

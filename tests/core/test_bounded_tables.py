@@ -14,7 +14,7 @@ from benchmarks.scale.memory_growth import SimulatedCluster, grown
 from peercron.core import apply
 from peercron.core.apply import ledger, runs
 from peercron.core.planner import planner
-from peercron.core.queries import runs as run_queries
+from peercron.core.queries.runs import lookups as run_queries
 from tests.core.invariants import violations
 
 JOBS, FEW_JOBS = 60, 20

@@ -24,7 +24,7 @@ from peercron.core.model.policies import Concurrency, MaxFailures, Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.workers import with_room
+from peercron.core.queries.nodes.workers import with_room
 from tests.core.builders import NOW, done, finished, put, refused, run_row, started
 from tests.core.random_commands import CHECKS
 from tests.core.worker_builders import by_worker, expiry, hosts, opening, run_on_workers, with_workers

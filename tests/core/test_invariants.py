@@ -21,8 +21,8 @@ from peercron.core.command_result import Refusal, Refused
 from peercron.core.model.message_queues import QueueIndex
 from peercron.core.placement import eligibility
 from peercron.core.queries import locks
-from peercron.core.queries.misfire_and_overlap import Admission
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.slots.misfire_and_overlap import Admission
 from tests.core import invariant_scenes as scenes
 from tests.core.builders import NOW, cluster, internal_error
 from tests.core.invariants import History

@@ -8,7 +8,7 @@ from peercron.core.apply import runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Command
 from peercron.core.commands.runs import RetryFlow, RunJob
-from peercron.core.queries.misfire_and_overlap import Admission
+from peercron.core.queries.slots.misfire_and_overlap import Admission
 from tests.core.apply.flows.test_flows import FAILED, MONDAY, TUESDAY, begin, end, pipeline
 from tests.core.builders import done
 from tests.core.invariants import History

@@ -19,7 +19,7 @@ from peercron.core.model import params
 from peercron.core.model.locks import Claim, LockKind
 from peercron.core.model.task_kinds import CommandTask, HttpTask
 from peercron.core.portable_text import is_printable, is_too_deep, quoted
-from peercron.core.queries.flow_step_results import EarlierResults
+from peercron.core.queries.flows.step_results import EarlierResults
 from peercron.core.reasons import coded
 from peercron.core.validation.jobs import flaw
 from tests.core.builders import NOW, cluster, definition

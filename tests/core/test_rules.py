@@ -67,7 +67,7 @@ COMPATIBILITY: dict[str, set[str]] = {
         "worker.info.level < LEVEL",
         "worker.info.level < _level_to_run(definition)",
     },
-    "core/queries/packed_runs.py": {"level_of_field(field) > 2"},
+    "core/queries/runs/packed_runs.py": {"level_of_field(field) > 2"},
     "core/validation/members.py": {"info.level < 1"},
     "formats/wire/snapshot_parts_reader.py": {"state.level > LEVEL"},
     "node/cluster_status.py": {"level < LEVEL"},

@@ -12,7 +12,7 @@ from peercron.core.commands.tokens import CreateToken
 from peercron.core.commands.workers import OpenWorkerSession, WorkerReport
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from tests.core.builders import attempt_of, cluster, done, info, put
 
 GROUPS = ("web", "db")

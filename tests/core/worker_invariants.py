@@ -10,9 +10,9 @@ from peercron.core.expressions.node_filter import matches
 from peercron.core.limits import REMOVED_WORKERS_KEPT, WORKERS_MAX
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.runs import RunState
-from peercron.core.queries.capacity import room_on
-from peercron.core.queries.counted_shards import counts_shards
-from peercron.core.queries.workers import index_all
+from peercron.core.queries.nodes.workers import index_all
+from peercron.core.queries.pools.capacity import room_on
+from peercron.core.queries.runs.counted_shards import counts_shards
 
 
 def worker_violations(state: ClusterState) -> Iterator[str]:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from peercron.daemon.disconnect_when_killed import THREAD_NAME, free_memory_last
+from peercron.daemon.run import THREAD_NAME, free_memory_last
 from tests.polling import until
 
 

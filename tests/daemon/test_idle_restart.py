@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from peercron.daemon.idle_restart import WAIT_MAX_S, IdleRestart
+from peercron.daemon.systemd import WAIT_MAX_S, IdleRestart
 from tests.manual_time_loop import run_in_manual_time
 
 

@@ -27,7 +27,7 @@ from urllib.parse import quote
 from zoneinfo import ZoneInfo
 
 from peercron.clock import SystemClock
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from tests.dashboard import scene_jobs as jobs
 from tests.dashboard.browser import Page
 from tests.dashboard.scene_past import CLUSTER, TOKENS, Past

@@ -43,7 +43,7 @@ from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.model.tokens import Scope
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.execution.outputs.output import text_tail
 from peercron.execution.process_attempts import file_stem
 from peercron.formats.api.credentials import digest_of

@@ -15,7 +15,7 @@ import pytest
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.shared_state import Key
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader, SnapshotFileWriter, decompress_chunk
 from peercron.views.json_rows import instant

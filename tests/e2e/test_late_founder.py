@@ -13,7 +13,7 @@ from contextlib import closing
 import pytest
 
 from peercron.core.feature_level import LEVEL
-from peercron.core.queries.late_founders import PLACEHOLDER_VERSION
+from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION
 from tests.e2e.processes import PEERCRON, Cluster
 from tests.style.docs_pages import code_blocks
 from tests.upgrade.releases import WITH_WHEEL

@@ -7,13 +7,13 @@ import asyncio
 import pytest
 
 from peercron.clock import ManualClock
-from peercron.embedded import loop_watch
-from peercron.embedded.loop_watch import BLOCK_MS, Watched
+from peercron.embedded import job_runs
+from peercron.embedded.job_runs import BLOCK_MS, Watched
 
 
 async def test_only_steps_that_block_the_loop_longer_than_before_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     clock, reports = ManualClock(), list[int]()
-    monkeypatch.setattr(loop_watch, "SystemClock", lambda: clock)
+    monkeypatch.setattr(job_runs, "SystemClock", lambda: clock)
 
     async def busy() -> str:
         for step_ms in (BLOCK_MS, 300, 200, 400):

@@ -180,24 +180,24 @@ def test_a_shepherd_wakes_when_the_lease_ends_and_then_for_each_kill(shepherd: S
 
 
 def test_a_shepherd_uses_the_attempt_s_own_deadline_instead_of_the_lease(shepherd: Shepherd) -> None:
-    shepherd._launch["until"] = [lease.now() + 20, lease.now() + 30]
+    shepherd._attempt.launch["until"] = [lease.now() + 20, lease.now() + 30]
     shepherd._context.lease.set(stop_at=0.0, kill_at=0.0)
     shepherd._enforce_deadlines()
-    assert shepherd._kill_at == math.inf
+    assert shepherd._tree.kill_at == math.inf
     assert shepherd._wait_s() == pytest.approx(30, abs=1)
-    shepherd._launch["until"] = [0.0, lease.now()]
+    shepherd._attempt.launch["until"] = [0.0, lease.now()]
     shepherd._enforce_deadlines()
-    assert shepherd._end_reason == "its deadline passed"
+    assert shepherd._attempt.end.reason == "its deadline passed"
 
 
 @pytest.mark.parametrize(("status", "why"), [(None, "the node's lease ended"), (0, "")])
 def test_the_end_of_the_lease_does_not_change_the_result_of_a_command_that_has_exited(
     shepherd: Shepherd, status: int | None, why: str
 ) -> None:
-    shepherd._status = status
+    shepherd._tree.status = status
     shepherd._context.lease.set(stop_at=0.0, kill_at=0.0)
     shepherd._enforce_deadlines()
-    assert shepherd._end_reason == why
+    assert shepherd._attempt.end.reason == why
 
 
 def test_a_lease_that_was_never_set_has_ended() -> None:

@@ -18,7 +18,7 @@ from peercron.execution import (
 from peercron.execution.outputs import copies as output_copies
 from peercron.execution.outputs import output
 from peercron.execution.outputs import search as output_search
-from peercron.execution.shepherd import command_start, shepherd
+from peercron.execution.shepherd import command_process, command_start
 from peercron.formats.outputs import short_form
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -98,7 +98,7 @@ LIMITS: dict[ModuleType, dict[str, object]] = {
         "GAP_LINE_BYTES_MAX": 256,
         "HEAD_BYTES_MAX": MIB - 64 * KIB - 256,
     },
-    shepherd: {"PIPE_BYTES_MAX": MIB},
+    command_process: {"PIPE_BYTES_MAX": MIB},
     tcp_exchange: {"POLL_S": 0.01},
     class_process: {"CANCELLED": 143, "FAILED": 1, "NICE": 5, "IDLE_S": 0.5, "LEFT_TASKS_S": 1.0},
 }

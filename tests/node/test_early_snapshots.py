@@ -15,9 +15,9 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.event_log import EventLog
 from peercron.node import early_snapshots
+from peercron.node.early_snapshots import events_from, events_text
 from peercron.node.history_writer import History
 from peercron.node.membership.disk_use import DiskUse
-from peercron.node.saved_events import events_from, events_text
 from tests.core.random_commands import some_command
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster

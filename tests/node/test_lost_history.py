@@ -14,7 +14,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from peercron.daemon.doctor.history import REPAIRED_MS, history_findings
+from peercron.daemon.doctor.node import REPAIRED_MS, history_findings
 from peercron.node import history_writer
 from peercron.node.history.damage import Damaged, aside_path
 from peercron.node.history.history_file import Gap, HistoryFile, Retention

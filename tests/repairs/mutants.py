@@ -12,7 +12,8 @@ import pytest
 from peercron.core.apply import runs
 from peercron.core.apply.alerts import edited_jobs as alerts
 from peercron.core.placement import edited_jobs as placement
-from peercron.core.queries import admission, flow_step_results
+from peercron.core.queries.flows import step_results as flow_step_results
+from peercron.core.queries.slots import admission
 from peercron.core.row_copies import replace
 from peercron.core.schedule import job_slots, pins
 from tests.repairs import scenes

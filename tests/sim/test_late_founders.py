@@ -15,7 +15,7 @@ from peercron.core.commands.snapshot_restore import BeginRestore
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.late_founders import real_problems
+from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.errors import NoLeader, Refused
 from peercron.formats.wire.codec import pack_proposal
 from peercron.node.first_token import FirstToken

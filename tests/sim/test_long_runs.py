@@ -18,7 +18,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.runs import Attempt
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.errors import Refused
 from tests.sim.nodes import host as hosts
 from tests.sim.nodes.clients import write

@@ -20,8 +20,8 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.placement import shard_actions
-from peercron.core.queries import repeated_runs
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.attempts import repeated_runs
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reconciler import lost_after
 from peercron.execution.reconciler.reconciler import Reconciler
 from peercron.node import lease_length

@@ -14,7 +14,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.node import Node
 from peercron.node.rewinds import AutomaticRewinds
 from peercron.node.slice_mode import runner

@@ -24,8 +24,8 @@ from peercron.cli.service import commands as service
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_statistics import Statistics
 from peercron.daemon.http.errors import title_of
+from peercron.daemon.http.openapi.document import TAG_OF
 from peercron.daemon.http.openapi.errors import STATUSES, codes_of
-from peercron.daemon.http.openapi.tags import TAG_OF
 from peercron.daemon.http.routes.monitoring.metrics import MetricsRegistry
 from peercron.daemon.metrics.cluster import cluster_metrics
 from peercron.daemon.metrics.node import all_metrics

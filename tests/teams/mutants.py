@@ -31,7 +31,7 @@ from tests.teams.team import ADMIN
 
 PACKAGE = Path(peercron.__file__).parent
 SEARCHED = ("core/access.py", "daemon/http/**/*.py", "daemon/overview/*.py", "views/**/*.py")
-SEARCHED += ("core/queries/*.py", "core/apply/triggers/*.py", "core/apply/job_file_uploads.py")
+SEARCHED += ("core/queries/**/*.py", "core/apply/triggers/*.py", "core/apply/job_file_uploads.py")
 #: Modules in which each `yield` and each `raise` is a rule.
 RULES = re.compile(r"\w*access\.py|rights\.py|worker_runs\.py")
 

@@ -39,7 +39,7 @@ TESTS: Final = {
         "core/apply/flows/test_late_backfills.py::test_at_level_5_such_a_flow_takes_no_time",
         "core/apply/test_restored_tokens.py::test_a_new_cluster_at_level_5_keeps_to_its_own_tokens",
         "core/apply/workers/test_workers_of_old_clusters.py::test_a_known_attempt_is_awaited_as_if_its_node_was_restarting",
-        "core/queries/test_namespace_jobs.py::test_no_foreign_holder_is_stored_even_without_a_team",
+        "core/queries/jobs/test_namespace_jobs.py::test_no_foreign_holder_is_stored_even_without_a_team",
         "core/placement/modes/test_fixed_shards.py::test_a_large_run_records_its_silent_shards",
         "core/planner/test_one_off_jobs.py::test_at_level_5_a_failed_job_has_a_problem_and_does_not_stay",
         "e2e/test_run_on_hosts.py::test_the_job_does_not_stay_at_level_5",

@@ -19,7 +19,7 @@ from peercron.consensus.messages import Message
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core.cluster_state import ClusterState
-from peercron.core.queries.runs import entries_of, recent_runs
+from peercron.core.queries.runs.lookups import entries_of, recent_runs
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.node.state_machine import StateMachine
 from tests.consensus.replica_harness import Timing

@@ -27,7 +27,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.locks import Claim
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import first_code
 from peercron.formats.wire.codec import pack_proposal
 from peercron.formats.wire.snapshot import digest

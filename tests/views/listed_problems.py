@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.core.queries.history_rows import known_rows
+from peercron.core.queries.runs.history_rows import known_rows
 from peercron.node.history.failed_slots import Trouble
 from peercron.views.activity_report import ReportLine, problem_line
 from peercron.views.doctor.finding import Finding

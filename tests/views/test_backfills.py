@@ -6,7 +6,7 @@ from peercron.core.commands.jobs import PauseJob
 from peercron.core.commands.runs import Backfill, CancelBackfill
 from peercron.core.model.runs import AttemptState
 from peercron.views.backfills import backfill_view
-from tests.core.queries.test_admission import BILL, NIGHTS, after_three_failures, finish
+from tests.core.queries.slots.test_admission import BILL, NIGHTS, after_three_failures, finish
 
 
 def begun():

@@ -11,7 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.history_rows import row_of_run
+from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.reasons import words
 from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, error_line, error_line_by_id
 from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, only_run, place, put, run_row

@@ -10,7 +10,7 @@ from peercron.core.commands.runs import CancelFlow, RetryFlow, RunJob
 from peercron.core.model.policies import FlowPolicy, Mode, Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
-from peercron.core.queries.packed_flows import find_flow, flows_of
+from peercron.core.queries.flows.packed_flows import find_flow, flows_of
 from peercron.views.flows import flow_view, flow_view_in_parts
 from tests.core.builders import NOW, SECOND, cluster, done, finished, job, only_run, place, put, started
 from tests.daemon.http.large_state import add_failed_flow

@@ -16,9 +16,9 @@ from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.pools import SetPool
 from peercron.core.model.alerts import OpenAlert, ProblemKind
 from peercron.core.model.event_log import KINDS, Event, EventLog, audit_event
-from peercron.core.queries.capacity import count_all
-from peercron.core.queries.packed_flows import find_flow
-from peercron.core.queries.resources import all_resources
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.jobs.resources import all_resources
+from peercron.core.queries.pools.capacity import count_all
 from peercron.formats.api.repairs import RepairKind
 from peercron.views.explain import explain
 from peercron.views.flows import flow_view_in_parts

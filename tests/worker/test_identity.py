@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from peercron.core.limits import NAME_LENGTH_MAX
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.worker.identity import IdentityFile
 from tests.core.builders import cluster
 

@@ -9,7 +9,7 @@ import pytest
 from peercron.execution.reconciler.reconciler import SHORT_S
 from peercron.system.config.timeouts import PROFILES
 from peercron.worker.lease import HEARTBEAT_SHARE, STOP_SHARE
-from peercron.worker.start_reports import start_report_delay_s
+from peercron.worker.worker import start_report_delay_s
 
 
 def delay_s(**env):

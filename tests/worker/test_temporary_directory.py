@@ -1,7 +1,7 @@
 """An ephemeral worker deletes the directories of killed workers, and no others."""
 
 from peercron.system.host.locked_directory import LockedDirectory
-from peercron.worker.temporary_directory import TemporaryDirectory
+from peercron.worker.injected_dependencies import TemporaryDirectory
 
 
 def test_only_the_directory_of_a_killed_ephemeral_worker_is_deleted(tmp_path):

@@ -81,7 +81,7 @@ from peercron.core.commands import COMMANDS, Command, Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.feature_level import level_of, objection
 from peercron.core.limits import RESULTS_PER_SESSION_MAX
-from peercron.core.queries.unknown_attempts import NOT_YET
+from peercron.core.queries.attempts.unknown_attempts import NOT_YET
 from peercron.core.reasons import stored
 from peercron.core.row_copies import replace
 

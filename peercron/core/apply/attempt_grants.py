@@ -14,13 +14,13 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.placement.shard_actions import SHARED, shard_before
-from peercron.core.queries.admission import review_pending
-from peercron.core.queries.capacity import job_full, occupy, pool_full
-from peercron.core.queries.counted_shards import is_event
+from peercron.core.queries.attempts.retries import start_delay
+from peercron.core.queries.jobs.revisions import number_for_run
 from peercron.core.queries.locks import lock_taken
-from peercron.core.queries.member_names_and_sessions import name_to_store
-from peercron.core.queries.retries import start_delay
-from peercron.core.queries.revisions import number_for_run
+from peercron.core.queries.nodes.member_names_and_sessions import name_to_store
+from peercron.core.queries.pools.capacity import job_full, occupy, pool_full
+from peercron.core.queries.runs.counted_shards import is_event
+from peercron.core.queries.slots.admission import review_pending
 from peercron.core.reasons import coded, stored
 from peercron.core.reconciler.lost_after import granted_lost_after_ms
 from peercron.core.row_copies import replace

@@ -30,16 +30,16 @@ from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState,
 from peercron.core.placement.failure_budget import is_over_budget
 from peercron.core.placement.missing_job_classes import add_missing_class, class_missing_everywhere, target_of
 from peercron.core.placement.shard_actions import at_barrier, does_work_of_slot, substitute_for
-from peercron.core.queries import retries
-from peercron.core.queries.call_retries import call_of_run, waits_after_loss
-from peercron.core.queries.calls import keep_result_ms
-from peercron.core.queries.capacity import count_as_started, release
-from peercron.core.queries.counted_shards import find_for_report
-from peercron.core.queries.elements import element_fact, element_of
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.packed_runs import is_of, pack_run
-from peercron.core.queries.retries import due_ms
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.attempts import retries
+from peercron.core.queries.attempts.retries import due_ms
+from peercron.core.queries.flows.elements import element_fact, element_of
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.pools.capacity import count_as_started, release
+from peercron.core.queries.queues.call_retries import call_of_run, waits_after_loss
+from peercron.core.queries.queues.calls import keep_result_ms
+from peercron.core.queries.runs.counted_shards import find_for_report
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.runs.packed_runs import is_of, pack_run
 from peercron.core.reasons import coded, free_text, shortened, stored
 from peercron.core.row_copies import replace
 

@@ -24,7 +24,7 @@ from peercron.core.commands.workers import RemoveWorker
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.event_log import MOVE, MOVED_TO
 from peercron.core.model.resources import NOUNS
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.reasons import shortened
 from peercron.units import counted
 

@@ -19,9 +19,9 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.repairs import BackfillRow, Repair
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.runs import entries_of, live_runs
-from peercron.core.queries.slot_outcomes import jobs_of_slot, live_slots
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.runs.lookups import entries_of, live_runs
+from peercron.core.queries.slots.outcomes import jobs_of_slot, live_slots
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.params import flaw_of_run

@@ -13,9 +13,9 @@ from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import ReviewBackfill
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.admission import has_begun, waiting_backfills
-from peercron.core.queries.queue_item_runs import queue_index, waits_in_queue
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.queues.item_runs import queue_index, waits_in_queue
+from peercron.core.queries.runs.lookups import live_runs
+from peercron.core.queries.slots.admission import has_begun, waiting_backfills
 from peercron.core.row_copies import replace
 
 

@@ -17,8 +17,8 @@ from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import refusal_of_existence
-from peercron.core.queries.runs import newest_slot_ms, oldest_slot_of_trigger_ms, runs_of
-from peercron.core.queries.slot_outcomes import ledger_lacks_through_ms
+from peercron.core.queries.runs.lookups import newest_slot_ms, oldest_slot_of_trigger_ms, runs_of
+from peercron.core.queries.slots.outcomes import ledger_lacks_through_ms
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import has_moves

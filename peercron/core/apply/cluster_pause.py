@@ -8,9 +8,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.cluster_pause import PauseCluster, ResumeCluster
 from peercron.core.limits import PAUSE_MS_MAX
-from peercron.core.queries.admission import has_repairs
-from peercron.core.queries.pauses import paused_until_ms
-from peercron.core.queries.rewinds import set_now_ms
+from peercron.core.queries.jobs.pauses import paused_until_ms
+from peercron.core.queries.slots.admission import has_repairs
+from peercron.core.queries.slots.rewinds import set_now_ms
 
 
 @applies(PauseCluster)

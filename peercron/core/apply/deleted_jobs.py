@@ -20,9 +20,9 @@ from peercron.core.limits import (
 from peercron.core.model.deleted_jobs import DeletedJob, return_key
 from peercron.core.model.jobs import Backlog, Job
 from peercron.core.model.slice_mode import is_leaderless
-from peercron.core.queries.deleted_jobs import can_return
-from peercron.core.queries.job_keys import creation_of, current_key
-from peercron.core.queries.revisions import current_revision
+from peercron.core.queries.flows.job_keys import creation_of, current_key
+from peercron.core.queries.jobs.deleted_jobs import can_return
+from peercron.core.queries.jobs.revisions import current_revision
 from peercron.core.row_copies import replace
 
 

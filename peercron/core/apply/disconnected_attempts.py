@@ -20,13 +20,13 @@ from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import at_barrier, live_shards, needed_at_barrier, substitute_for
-from peercron.core.queries.disconnected_attempts import (
+from peercron.core.queries.attempts.disconnected_attempts import (
     disconnected_on,
     is_disconnected,
     is_of_old_cluster,
     is_only_member,
 )
-from peercron.core.queries.member_names_and_sessions import find_node, name_of, node_of
+from peercron.core.queries.nodes.member_names_and_sessions import find_node, name_of, node_of
 from peercron.core.reasons import coded
 from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.core.row_copies import replace

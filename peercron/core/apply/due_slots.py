@@ -22,11 +22,11 @@ from peercron.core.model.rewinds import Span
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import AtTrigger
-from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.misfire_and_overlap import Gap, misses, window_ms
-from peercron.core.queries.pauses import paused_until_ms
-from peercron.core.queries.rewinds import has_run_early
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.jobs.pauses import paused_until_ms
+from peercron.core.queries.runs.lookups import entries_of
+from peercron.core.queries.slots.misfire_and_overlap import Gap, misses, window_ms
+from peercron.core.queries.slots.rewinds import has_run_early
 from peercron.core.reasons import code_of, coded
 from peercron.core.row_copies import replace
 from peercron.core.schedule.dropped_slots import is_rescheduled

@@ -9,7 +9,11 @@ from peercron.core.apply.runs import update_turns
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.repairs import BackfillRow, Repair, backfill_of
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.admission import (
+from peercron.core.queries.flows.packed_flows import flows_of
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.runs.lookups import entries_of, find_run, packed_since
+from peercron.core.queries.runs.packed_runs import has_outcome, slot_ms_of
+from peercron.core.queries.slots.admission import (
     WAITS_FOR_FLOWS,
     has_repairs,
     is_under_way,
@@ -17,10 +21,6 @@ from peercron.core.queries.admission import (
     success_of,
     waits_for_flow,
 )
-from peercron.core.queries.packed_flows import flows_of
-from peercron.core.queries.packed_runs import has_outcome, slot_ms_of
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.runs import entries_of, find_run, packed_since
 from peercron.core.reasons import first_code, stored
 from peercron.core.row_copies import replace
 

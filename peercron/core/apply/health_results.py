@@ -14,8 +14,8 @@ from peercron.core.limits import HEALTH_DETAIL_LENGTH_MAX, HEALTH_REPORTS_MAX
 from peercron.core.model.health_checks import TRIGGER_CHECK
 from peercron.core.model.health_results import HealthReport, Opinion
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.queries.health_checks import health_problem, is_probed_by_members
-from peercron.core.queries.member_names_and_sessions import find_node, has_open_session, node_of
+from peercron.core.queries.nodes.health_checks import health_problem, is_probed_by_members
+from peercron.core.queries.nodes.member_names_and_sessions import find_node, has_open_session, node_of
 from peercron.core.reasons import free_text
 
 #: Called with (check, member id of the checked node, member id of the observer, passing). Returns whether to drop this

@@ -11,7 +11,7 @@ from peercron.core.commands import Command
 from peercron.core.commands.external_triggers import CallHook
 from peercron.core.limits import ANSWERS_KEPT, NAME_LENGTH_MAX
 from peercron.core.model.idempotency import Answered, Once
-from peercron.core.queries.runs import skip_reason
+from peercron.core.queries.runs.lookups import skip_reason
 
 #: Maximum length of `Once.request`, the hash of a request.
 REQUEST_BYTES_MAX = 32

@@ -19,7 +19,7 @@ from peercron.core.limits import (
 )
 from peercron.core.model.incoming_payloads import Payload, PayloadUpload
 from peercron.core.portable_text import is_printable
-from peercron.core.queries.packed_runs import id_of_packed
+from peercron.core.queries.runs.packed_runs import id_of_packed
 from peercron.core.row_copies import replace
 
 

@@ -13,9 +13,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LOCK_DELAY_MS
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
-from peercron.core.queries.capacity import job_full, pool_full
+from peercron.core.queries.attempts.retries import start_delay
 from peercron.core.queries.locks import can_queue, claim_of, lock_of, lock_taken, waiter_id_of
-from peercron.core.queries.retries import start_delay
+from peercron.core.queries.pools.capacity import job_full, pool_full
 
 
 def join_lock_queue(state: ClusterState, job: Job, run: Run) -> None:

@@ -11,8 +11,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_log import MOVED_TO
 from peercron.core.model.history_rows import JobMove
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.queries.admission import waiting_backfills
-from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.slots.admission import waiting_backfills
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

@@ -70,32 +70,32 @@ from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.names import CRONTAB_OWNER, short_name
 from peercron.core.preconditions import is_expected
-from peercron.core.queries.admission import has_repairs, retry_of
-from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.calls import former_targets
-from peercron.core.queries.deleted_jobs import returning_job
-from peercron.core.queries.file_pauses import (
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.flows.part_plans import obstacle_to_retry
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.file_pauses import (
     is_exported_as_paused_by_hand,
     is_paused_by_hand,
     pause_after_file,
     present_pause,
 )
-from peercron.core.queries.job_statuses import pause_after
-from peercron.core.queries.locks import lock_of
-from peercron.core.queries.namespace_jobs import enter_namespace, leave_namespace
-from peercron.core.queries.owners import (
+from peercron.core.queries.jobs.namespace_jobs import enter_namespace, leave_namespace
+from peercron.core.queries.jobs.owners import (
     new_resource_owners,
     overwrites,
     own_moves,
     owner_conflicts,
     pruning,
 )
-from peercron.core.queries.packed_flows import find_flow
-from peercron.core.queries.part_plans import obstacle_to_retry
-from peercron.core.queries.revisions import find_revision, restored_definition, revisions_of
-from peercron.core.queries.rewinds import set_now_ms
-from peercron.core.queries.run_params import RunParams, kept_params, lacks_given_params
-from peercron.core.queries.runs import find_entry, find_run, live_runs
+from peercron.core.queries.jobs.revisions import find_revision, restored_definition, revisions_of
+from peercron.core.queries.jobs.statuses import pause_after
+from peercron.core.queries.locks import lock_of
+from peercron.core.queries.queues.calls import former_targets
+from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
+from peercron.core.queries.runs.params import RunParams, kept_params, lacks_given_params
+from peercron.core.queries.slots.admission import has_repairs, retry_of
+from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.for_each import flaw_of_request

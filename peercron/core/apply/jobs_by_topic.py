@@ -9,7 +9,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import CHECKED_JOBS_MAX, JOBS_MAX, LISTENERS_MAX
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.queries.jobs_by_topic import CHECKED, EXPECTING, OF_SECRET, topics
+from peercron.core.queries.jobs.jobs_by_topic import CHECKED, EXPECTING, OF_SECRET, topics
 from peercron.core.reasons import coded
 
 #: Topic -> maximum number of jobs that listen to it. For all other topics, the maximum is LISTENERS_MAX.

@@ -21,9 +21,9 @@ from peercron.core.model.flows import ALONE, End
 from peercron.core.model.parts import result_of_run
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import LedgerEntry, Run, RunState
-from peercron.core.queries.admission import origin_in_ledger, result_of
-from peercron.core.queries.history_rows import row_of_entry, row_of_run
-from peercron.core.queries.packed_runs import (
+from peercron.core.queries.attempts.repeated_runs import is_repeated
+from peercron.core.queries.runs.history_rows import row_of_entry, row_of_run
+from peercron.core.queries.runs.packed_runs import (
     has_outcome,
     id_of_packed,
     is_of_request,
@@ -32,7 +32,7 @@ from peercron.core.queries.packed_runs import (
     prefix_of,
     unpack_run,
 )
-from peercron.core.queries.repeated_runs import is_repeated
+from peercron.core.queries.slots.admission import origin_in_ledger, result_of
 from peercron.core.reasons import coded, stored
 from peercron.core.row_copies import replace
 

@@ -39,7 +39,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.queries.deadlocks import deadlock
 from peercron.core.queries.locks import can_grant, first_waiter, grant_due_ms, holder_in_refusal
-from peercron.core.queries.member_names_and_sessions import has_open_session
+from peercron.core.queries.nodes.member_names_and_sessions import has_open_session
 from peercron.core.reasons import coded, shortened
 from peercron.core.row_copies import replace
 

@@ -26,8 +26,8 @@ from peercron.core.limits import (
 )
 from peercron.core.model.members import Member, MemberInfo
 from peercron.core.model.workers import Worker
-from peercron.core.queries.late_founders import is_placeholder
-from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.late_founders import is_placeholder
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.members import flaw_of_info

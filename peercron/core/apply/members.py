@@ -12,8 +12,8 @@ from peercron.core.commands.members import DrainMember, Invite, Uninvite
 from peercron.core.limits import ADDRESS_LENGTH_MAX, MEMBERS_MAX, NAME_LENGTH_MAX
 from peercron.core.model.members import VOTING, Invitation
 from peercron.core.names import is_valid_name
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import worker_named
 
 
 @applies(Invite)

@@ -11,7 +11,7 @@ from peercron.core.commands.merged_histories import RaiseGeneration, RecordSucce
 from peercron.core.limits import GENERATION_MAX, GENERATION_SHIFT, OLD_SUCCESSES_MAX
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.repairs import work_key
-from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.reasons import coded
 
 

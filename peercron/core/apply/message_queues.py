@@ -52,8 +52,8 @@ from peercron.core.model.message_queues import DEAD_LETTER_SUFFIX, Item, Queue
 from peercron.core.model.runs import RunState
 from peercron.core.names import is_valid_name
 from peercron.core.preconditions import is_expected
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.rewinds import set_now_ms
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

@@ -11,8 +11,8 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.message_queues import MoveCalls
 from peercron.core.limits import NAME_LENGTH_MAX, REPLAYED_MAX
 from peercron.core.model.jobs import Job
-from peercron.core.queries.calls import consumer_of, takes_items, target_of
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.calls import consumer_of, takes_items, target_of
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.row_copies import replace
 
 

@@ -18,7 +18,7 @@ from peercron.core.placement import eligible
 from peercron.core.placement.fail_back_delay import after_failure
 from peercron.core.placement.modes.standby import in_order, incumbent_of, suspect_incumbent
 from peercron.core.placement.modes.turns import moved_back, turn_order
-from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.row_copies import replace
 
 

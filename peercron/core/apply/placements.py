@@ -15,10 +15,10 @@ from peercron.core.limits import REASON_LENGTH_MAX, SHARDS_PER_PLACEMENT_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import shard_id
-from peercron.core.queries.admission import turn_has_come
-from peercron.core.queries.capacity import awaited_members, blocks_pool
 from peercron.core.queries.locks import blocks_free_lock, must_join_lock_queue
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.pools.capacity import awaited_members, blocks_pool
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.slots.admission import turn_has_come
 from peercron.core.reasons import shortened
 
 

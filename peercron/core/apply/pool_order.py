@@ -15,10 +15,10 @@ from peercron.core.limits import POOL_RUNS_COMPARED_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
 from peercron.core.placement.shard_actions import shard_problem
-from peercron.core.queries.admission import turn_has_come
-from peercron.core.queries.capacity import has_room_for, job_full, node_full
 from peercron.core.queries.locks import waits_in_lock_queue
-from peercron.core.queries.pool_queues import pool_index, rank_of
+from peercron.core.queries.pools.capacity import has_room_for, job_full, node_full
+from peercron.core.queries.pools.queues import pool_index, rank_of
+from peercron.core.queries.slots.admission import turn_has_come
 
 
 def earlier_run(state: ClusterState, job: Job, run: Run, *, can_start: bool = False) -> Run | None:

@@ -1,4 +1,4 @@
-"""Runs join and leave the queues of their pools; see `queries.pool_queues`."""
+"""Runs join and leave the queues of their pools; see `queries.pools.queues`."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
 from peercron.core.placement.shard_actions import SHARED
-from peercron.core.queries.admission import review_pending
-from peercron.core.queries.capacity import job_full, pool_full
-from peercron.core.queries.pool_queues import comes_last, pool_index, priority_of, rank_of
-from peercron.core.queries.retries import start_delay
+from peercron.core.queries.attempts.retries import start_delay
+from peercron.core.queries.pools.capacity import job_full, pool_full
+from peercron.core.queries.pools.queues import comes_last, pool_index, priority_of, rank_of
+from peercron.core.queries.slots.admission import review_pending
 
 
 def join_pool_queue(state: ClusterState, run: Run) -> None:

@@ -1,4 +1,4 @@
-"""Records the grants and starts that count against the rate of a pool; see `queries.pool_rates`."""
+"""Records the grants and starts that count against the rate of a pool; see `queries.pools.rates`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RATE_COUNT_MAX
 from peercron.core.model.rates import Rate
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.queries.pool_rates import awaits_start, recent_starts, start_numbers
+from peercron.core.queries.pools.rates import awaits_start, recent_starts, start_numbers
 
 
 def store_rate(state: ClusterState, name: str, rate: Rate | None) -> None:

@@ -38,11 +38,11 @@ from peercron.core.model.leases import Lease, LeaseKind
 from peercron.core.model.message_queues import Delivery, Item, Queue
 from peercron.core.model.policies import Retry
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.call_retries import NextTry, call_of_run, next_try, progress_after
-from peercron.core.queries.calls import has_had_its_run
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.retries import asked_pause_ms, has_failed_for_good, item_pause_ms
-from peercron.core.queries.rewinds import set_now_ms
+from peercron.core.queries.attempts.retries import asked_pause_ms, has_failed_for_good, item_pause_ms
+from peercron.core.queries.queues.call_retries import NextTry, call_of_run, next_try, progress_after
+from peercron.core.queries.queues.calls import has_had_its_run
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded, free_text, shortened, stored
 from peercron.core.row_copies import replace
 
@@ -205,7 +205,7 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
 
     - The item was created for the run (mode queue). It becomes a dead letter if a node had received it and the run
       neither succeeded nor was cancelled. Otherwise it is deleted.
-    - The item is a call. It is deleted after a success, and otherwise `queries.call_retries` decides.
+    - The item is a call. It is deleted after a success, and otherwise `queries.queues.call_retries` decides.
     - The run was created for another item. The item is deleted after a success. After any other outcome, `return_items`
       returns it to the queue. But it becomes a dead letter at once if the exit code is not worth a retry, or if it
       was put for one run only.

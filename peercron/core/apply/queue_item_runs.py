@@ -3,7 +3,7 @@
 If the run succeeds, the item is done. Otherwise the item returns to the queue, and after a failure it waits there for
 a growing pause. After the queue's maximum number of attempts, the item becomes a dead letter. A live run holds its item
 without a lease, so all attempts of the run work on the same item, even on different nodes. The item of a Python job
-is a call; `queries.call_retries` decides about its retries.
+is a call; `queries.queues.call_retries` decides about its retries.
 
 In mode queue, each slot of the job puts an item into the queue (see `queue_mode`). Such an item starts no new run,
 because the slot has a run already. The slot's run continues each time that the job receives the item. The run ends when
@@ -38,12 +38,18 @@ from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement.modes.queue import free_capacity
-from peercron.core.queries.admission import success_of
-from peercron.core.queries.calls import callee_mismatch
-from peercron.core.queries.queue_item_runs import posted_run, queue_index, run_to_continue, slot_of_item, waits_in_queue
-from peercron.core.queries.retries import has_failed_for_good
-from peercron.core.queries.run_params import RunParams, flaw_in_command, kept_params, with_params
-from peercron.core.queries.runs import find_run, live_runs
+from peercron.core.queries.attempts.retries import has_failed_for_good
+from peercron.core.queries.queues.calls import callee_mismatch
+from peercron.core.queries.queues.item_runs import (
+    posted_run,
+    queue_index,
+    run_to_continue,
+    slot_of_item,
+    waits_in_queue,
+)
+from peercron.core.queries.runs.lookups import find_run, live_runs
+from peercron.core.queries.runs.params import RunParams, flaw_in_command, kept_params, with_params
+from peercron.core.queries.slots.admission import success_of
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

@@ -16,8 +16,8 @@ from peercron.core.apply.workers.rows import return_name
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, RECOVERIES_KEPT, REMOVED_KEPT
 from peercron.core.model.members import Configuration, Recovery, Seat
-from peercron.core.queries.disconnected_attempts import all_disconnected
-from peercron.core.queries.unknown_attempts import NOT_YET
+from peercron.core.queries.attempts.disconnected_attempts import all_disconnected
+from peercron.core.queries.attempts.unknown_attempts import NOT_YET
 from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.core.row_copies import replace
 

@@ -14,7 +14,7 @@ from peercron.core.command_result import Refusal, Refused, refuse
 from peercron.core.limits import CALENDARS_MAX, CHANNELS_MAX, NAME_LENGTH_MAX, NAMESPACES_MAX, POOLS_MAX
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
-from peercron.core.queries.resources import present_resource
+from peercron.core.queries.jobs.resources import present_resource
 from peercron.core.validation.resources import flaw_of_resource
 
 
@@ -63,7 +63,7 @@ def store_resources(state: ClusterState, resources: Sequence[Resource], *, only_
 
 
 def store_owners(state: ClusterState, owners: Mapping[str, str]) -> None:
-    """Store the result of `queries.owners.new_resource_owners`."""
+    """Store the result of `queries.jobs.owners.new_resource_owners`."""
     for key, owner in owners.items():
         if owner:
             state.resource_owners[key] = owner

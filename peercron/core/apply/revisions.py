@@ -13,7 +13,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import REVISIONS_KEPT_BYTES, REVISIONS_KEPT_PER_JOB
 from peercron.core.model.jobs import Job
 from peercron.core.model.revisions import Revision
-from peercron.core.queries.revisions import current_revision
+from peercron.core.queries.jobs.revisions import current_revision
 from peercron.core.row_copies import replace
 
 #: About the memory of a revision without its texts.

@@ -7,9 +7,9 @@ from peercron.core.apply.runs import end, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.queue_item_runs import payload_of, queue_index
-from peercron.core.queries.run_params import RunParams, flaw_in_command, kept_params, params_of_step, with_params
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.queues.item_runs import payload_of, queue_index
+from peercron.core.queries.runs.lookups import live_runs
+from peercron.core.queries.runs.params import RunParams, flaw_in_command, kept_params, params_of_step, with_params
 from peercron.core.row_copies import replace
 
 

@@ -73,7 +73,17 @@ from peercron.core.placement.shard_actions import (
     live_shards,
     shard_id,
 )
-from peercron.core.queries.admission import (
+from peercron.core.queries.attempts.retries import jittered_start_ms
+from peercron.core.queries.flows.elements import element_fact
+from peercron.core.queries.flows.part_plans import is_success_outdated, plan_parts
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.locks import lock_taken
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.pools.capacity import has_room_for, job_full, node_full, room_on
+from peercron.core.queries.queues.item_runs import waits_in_queue
+from peercron.core.queries.runs.lookups import find_run, live_runs
+from peercron.core.queries.runs.params import RunParams, flaw_in_command, with_params
+from peercron.core.queries.slots.admission import (
     WAITS_FOR_FLOWS,
     backfill_hold,
     has_begun,
@@ -88,17 +98,7 @@ from peercron.core.queries.admission import (
     unblocked_runs,
     waits_for_flow,
 )
-from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.capacity import has_room_for, job_full, node_full, room_on
-from peercron.core.queries.elements import element_fact
-from peercron.core.queries.locks import lock_taken
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.misfire_and_overlap import Admission, admission
-from peercron.core.queries.part_plans import is_success_outdated, plan_parts
-from peercron.core.queries.queue_item_runs import waits_in_queue
-from peercron.core.queries.retries import jittered_start_ms
-from peercron.core.queries.run_params import RunParams, flaw_in_command, with_params
-from peercron.core.queries.runs import find_run, live_runs
+from peercron.core.queries.slots.misfire_and_overlap import Admission, admission
 from peercron.core.reasons import coded, stored, words
 from peercron.core.row_copies import replace
 
@@ -280,7 +280,7 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
 
 
 def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_rerun: bool) -> Run:
-    """Return a new run with the fields that `queries.admission` reads.
+    """Return a new run with the fields that `queries.slots.admission` reads.
 
     A backfill can be faster than the leader. The scheduled run then counts as a repair, so that it yields to that one.
     """

@@ -23,13 +23,13 @@ from peercron.core.model.runs import Run, RunState, Shard, ShardCounts
 from peercron.core.placement.eligibility import exclusion, is_candidate
 from peercron.core.placement.modes.parallel import absent_nodes, shard_members
 from peercron.core.placement.shard_actions import member_of_shard, shard_id
-from peercron.core.queries.counted_shards import counts_shards, has_failed_on_node
-from peercron.core.queries.late_results import is_shard_done
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.part_plans import PartPlan
-from peercron.core.queries.revisions import number_for_run
-from peercron.core.queries.runs import find_entry, find_run
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.attempts.late_results import is_shard_done
+from peercron.core.queries.flows.part_plans import PartPlan
+from peercron.core.queries.jobs.revisions import number_for_run
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.workers import worker_named
+from peercron.core.queries.runs.counted_shards import counts_shards, has_failed_on_node
+from peercron.core.queries.runs.lookups import find_entry, find_run
 from peercron.core.reasons import coded, joined, stored
 from peercron.core.row_copies import replace
 
@@ -137,7 +137,7 @@ def _add_ended(state: ClusterState, run_id: str, rows: Sequence[Shard]) -> None:
 def shards_to_repeat(state: ClusterState, job: Job, run_id: str) -> tuple[tuple[str, bool], ...] | Refused:
     """Return `Run.earlier` for a run that repeats the failed shards of this ended run, or why there can be none.
 
-    With `for_each`, it is empty, because `queries.part_plans` finds the failed parts when the run begins.
+    With `for_each`, it is empty, because `queries.flows.part_plans` finds the failed parts when the run begins.
     """
     run = find_run(state, run_id)
     if job.definition.for_each is not None:

@@ -1,4 +1,4 @@
-"""Records the defaults in the signature of a job's function; see `queries.signature_defaults`."""
+"""Records the defaults in the signature of a job's function; see `queries.flows.signature_defaults`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from peercron.core.commands.runs import ReportDefaults
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.params import Params, flaw
 from peercron.core.placement.missing_job_classes import target_of
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.row_copies import replace
 
 

@@ -48,8 +48,8 @@ from peercron.core.limits import (
 )
 from peercron.core.model.alerts import OF_JOBS, OpenAlert
 from peercron.core.model.snapshot_restore import Stage
-from peercron.core.queries.disconnected_attempts import attempts_before_restore, inherited_tokens
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.attempts.disconnected_attempts import attempts_before_restore, inherited_tokens
+from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.units import counted

@@ -15,9 +15,9 @@ from peercron.core.limits import DELAY_MS_MAX, KEY_BYTES_MAX, NAME_LENGTH_MAX
 from peercron.core.model.flows import ALONE
 from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.calls import CANCELLED
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.rewinds import set_now_ms
+from peercron.core.queries.queues.calls import CANCELLED
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

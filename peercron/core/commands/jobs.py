@@ -74,7 +74,8 @@ class ApplyJobs(Command):
     more_prune_owners: tuple[str, ...] = since(5, default=())
     #: Pairs of (former key, key in `definitions`). A job that has the former key is moved, as by MoveJob.
     moves: tuple[tuple[str, str], ...] = since(5, default=())
-    #: True: the jobs are from files, and not from an import. `queries.owners` and `queries.file_pauses` then apply.
+    #: True: the jobs are from files, and not from an import. `queries.jobs.owners` and
+    #: `queries.jobs.file_pauses` then apply.
     is_file: bool = since(6, default=False)
     #: True: the files may replace the jobs and resources of other owners.
     take_over: bool = since(6, default=False)
@@ -187,8 +188,8 @@ class Fire(Command):
     backlog: Backlog | None = since(5, default=None)
     #: The slots that the edit at the end of `backlog` has cost the job; see `schedule.dropped_slots`.
     dropped: tuple[int, ...] = since(5, default=())
-    #: Since when the slots have waited for a process of the application; see `planner.held_slots`. This wait does not
-    #: count towards the misfire window. 0: they have not waited.
+    #: Since when the slots have waited for a process of the application; see `planner.planner.waits_for_application`.
+    #: This wait does not count towards the misfire window. 0: they have not waited.
     held_since_ms: int = since(5, default=0)
 
     @property

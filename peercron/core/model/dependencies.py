@@ -1,6 +1,6 @@
 """Dependencies: jobs that run after other jobs.
 
-Within a flow, `queries.next_flow_steps` decides whether a job runs. The rules here are for a job whose upstream jobs
+Within a flow, `queries.flows.next_steps` decides whether a job runs. The rules here are for a job whose upstream jobs
 belong to no flow, or to different flows in a cluster that does not pair them by slot yet; see `model.joins`.
 
 Such a job waits until each upstream job has an outcome, and then runs or is

@@ -89,7 +89,7 @@ class Statistics:
         self.attempts: Counter[str] = Counter()
         #: Outcome of an attempt -> number of retries after such an attempt.
         self.retries: Counter[str] = Counter()
-        #: Answer of `queries.repeated_runs.is_repeated` -> number of ended runs.
+        #: Answer of `queries.attempts.repeated_runs.is_repeated` -> number of ended runs.
         self.repeated: Counter[bool | None] = Counter()
         #: (`Event.kind`, `Event.what`) -> number of events.
         self.events: Counter[tuple[str, str]] = Counter()

@@ -91,7 +91,7 @@ class End:
 
 @dataclass(slots=True)
 class FlowGraph:
-    """Cached results of `queries.jobs_of_flow`. The cache is cleared when a job's `after` setting changes."""
+    """Cached results of `queries.flows.jobs_of_flow`. The cache is cleared when a job's `after` setting changes."""
 
     #: Maps the key of a job to the key of the job that begins its flows.
     first_jobs: dict[str, str] = field(default_factory=dict)

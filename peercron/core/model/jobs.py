@@ -242,7 +242,7 @@ class Job:
     pause_source: PauseSource | None = since(6, default=None)
     #: When the job last returned after a deletion. Undecided slots up to then get no run. 0: never.
     returned_ms: int = since(6, default=0)
-    #: As an attempt has last reported them; see `queries.signature_defaults`. They are no part of a revision.
+    #: As an attempt has last reported them; see `queries.flows.signature_defaults`. They are no part of a revision.
     signature_defaults: tuple[tuple[str, str], ...] = since(6, default=())
     #: The other parameters of that signature.
     signature_names: tuple[str, ...] = since(6, default=())
@@ -272,7 +272,7 @@ class Cursor:
     paused_through_ms: int = 0
     #: If the due slots do not fit into one Fire command, the leader proposes a series of commands. This field counts
     #: the slots that the misfire policy has decided so far in the series. It is 0 if no series is under way. See
-    #: `queries.misfire_and_overlap.Gap`.
+    #: `queries.slots.misfire_and_overlap.Gap`.
     gap_walked: int = 0
     #: How many of the `gap_walked` slots the misfire policy has allowed to run.
     gap_fired: int = 0

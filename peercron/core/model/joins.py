@@ -13,7 +13,7 @@ from peercron.core.model.runs import RunState
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
 
-#: In `UpstreamEnd.results`, in the place of a JSON object: see `queries.joins.replaced_list`.
+#: In `UpstreamEnd.results`, in the place of a JSON object: see `queries.flows.joins.replaced_list`.
 LIST_NOT_KEPT = "null"
 
 

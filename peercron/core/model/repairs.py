@@ -1,6 +1,6 @@
 """Repairs: runs that do the work of a past slot, because a backfill or a retry has asked for it.
 
-`queries.admission` decides when a repair may start.
+`queries.slots.admission` decides when a repair may start.
 """
 
 from __future__ import annotations

@@ -73,13 +73,14 @@ class Attempt:
     #: Processor time of all processes of the attempt, and the peak memory of the largest process. 0: unknown.
     cpu_ms: int = since(3, default=0)
     peak_bytes: int = since(3, default=0)
-    #: How long the attempt outlives its session; see `queries.disconnected_attempts`. It never falls.
+    #: How long the attempt outlives its session; see `queries.attempts.disconnected_attempts`. It never falls.
     lost_after_ms: int = since(4, default=0)
     #: The session of the scheduler that has claimed the run. `member` then names its process. 0: none has.
     scheduler: int = since(4, default=0)
     #: See `commands.runs.AttemptFinished`.
     retry_after_ms: int = since(6, default=0)
-    #: In a run with many shards: `output_tail` was reported empty, and not dropped. See `queries.written_outputs`.
+    #: In a run with many shards: `output_tail` was reported empty, and not dropped.
+    #: See `queries.attempts.written_outputs`.
     had_no_tail: bool = since(6, default=False)
 
 
@@ -97,7 +98,10 @@ class Shard:
 
 @as_struct
 class ShardCounts:
-    """The progress of a live run that may have too many shards to examine them all; see `queries.counted_shards`."""
+    """The progress of a live run that may have too many shards to examine them all.
+
+    See `queries.runs.counted_shards`.
+    """
 
     #: The shards with smaller numbers have had their turn.
     next: int = 0
@@ -169,7 +173,7 @@ class Run:
     #: When the barrier opened. 0: it has not opened.
     opened_ms: int = since(2, default=0)
     #: Mode queue: "namespace/name" of the queue that holds the run's own item. The key of that item is the run's id.
-    #: Empty: the run has no such item. See `queries.queue_item_runs`.
+    #: Empty: the run has no such item. See `queries.queues.item_runs`.
     posted: str = since(2, default="")
     #: Size of the payload of the webhook call that started the run. 0: no payload.
     payload_bytes: int = since(3, default=0)
@@ -184,7 +188,7 @@ class Run:
     #: Number of the job's revision with which the run began. 0: unknown, or the run has not begun.
     revision_number: int = since(4, default=0)
     #: True: a backfill or a retry has asked for the run or its flow, or for its slot before it came due. See
-    #: `queries.admission`.
+    #: `queries.slots.admission`.
     is_repair: bool = since(5, default=False)
     #: True: the run does its work although its slot has succeeded, because the request said so.
     is_forced: bool = since(5, default=False)
@@ -198,7 +202,7 @@ class Run:
     given_count: int = since(6, default=-1)
     #: For a later step: the `Flow.defaults` of its flow. None: the run is no later step, or no params are involved.
     inherited: tuple[tuple[str, str], ...] | None = since(6, default=None)
-    #: See `queries.signature_defaults`. None: those of its job.
+    #: See `queries.flows.signature_defaults`. None: those of its job.
     signature_defaults: tuple[tuple[str, str], ...] | None = since(6, default=None)
     #: With `for_each`: the element of each shard, by its number, as the text of a param. None: there is no such list.
     elements: tuple[str, ...] | None = since(6, default=None)
@@ -206,7 +210,7 @@ class Run:
     list_source: tuple[str, ...] = since(6, default=())
     #: The result of each element, or an empty text. None: they were dropped, because no flow could keep them all.
     part_results: tuple[str, ...] | None = since(6, default=())
-    #: True: the run leaves out the elements that have succeeded in the run before it; see `queries.part_plans`.
+    #: True: the run leaves out the elements that have succeeded in the run before it; see `queries.flows.part_plans`.
     keeps_successes: bool = since(6, default=False)
     #: For each of `elements`: True if it is JSON, and False if the list had this text. Empty: there was no list.
     elements_are_json: tuple[bool, ...] = since(6, default=())

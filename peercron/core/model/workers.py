@@ -70,13 +70,14 @@ class WorkerIndex:
     by_name: dict[str, str] = field(default_factory=dict)
     #: Group -> sorted ids of its workers (absent: none).
     groups: dict[str, list[str]] = field(default_factory=dict)
-    #: Group -> sorted ids of its workers that get new work (absent: none); see `queries.workers.gets_work`.
+    #: Group -> sorted ids of its workers that get new work (absent: none); see `queries.nodes.workers.gets_work`.
     available: dict[str, list[str]] = field(default_factory=dict)
     #: Group -> sorted ids of its available workers that have room (absent: none). Read it with
-    #: `queries.workers.with_room`, which first checks the workers in `unchecked`.
+    #: `queries.nodes.workers.with_room`, which first checks the workers in `unchecked`.
     with_room: dict[str, list[str]] = field(default_factory=dict)
     unchecked: dict[str, None] = field(default_factory=dict)
-    #: Group -> recently used `where` filter -> sorted ids of the workers that match it; see `queries.workers.matching`.
+    #: Group -> recently used `where` filter -> sorted ids of the workers that match it.
+    #: See `queries.nodes.workers.matching`.
     matching: dict[str, dict[str, list[str]]] = field(default_factory=dict)
 
 

@@ -23,8 +23,8 @@ from peercron.core.placement.result import Choice, joined_names
 from peercron.core.placement.shard_actions import SHARED, shard_problem
 from peercron.core.placement.suspect_members import trusted_for
 from peercron.core.placement.workers import some_workers, takes_any_worker
-from peercron.core.queries.capacity import has_room_for, node_full
-from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.pools.capacity import has_room_for, node_full
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

@@ -14,7 +14,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.runs import Run
 from peercron.core.model.secrets import secrets_of_task
-from peercron.core.queries.revisions import has_other_task
+from peercron.core.queries.jobs.revisions import has_other_task
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

@@ -14,9 +14,9 @@ from peercron.core.model.secrets import is_stored
 from peercron.core.model.task_kinds import ClassTask, HttpTask
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.model.workers import Worker
-from peercron.core.queries.capacity import node_full
-from peercron.core.queries.health_checks import health_problem, is_probed_by_members
-from peercron.core.queries.workers import each_node_for
+from peercron.core.queries.nodes.health_checks import health_problem, is_probed_by_members
+from peercron.core.queries.nodes.workers import each_node_for
+from peercron.core.queries.pools.capacity import node_full
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

@@ -7,7 +7,7 @@ from peercron.core.limits import FAILBACK_HOLD_MS_MAX, FLAP_DOUBLINGS_MAX, FLAP_
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.placement_history import Wellness
-from peercron.core.queries.health_checks import results_of
+from peercron.core.queries.nodes.health_checks import results_of
 from peercron.core.row_copies import replace
 
 

@@ -21,8 +21,8 @@ from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.placement.edited_jobs import definition_for_placement
 from peercron.core.placement.eligibility import is_candidate
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.workers import each_node_for
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.workers import each_node_for
 from peercron.core.reasons import coded, joined
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from peercron.core.model.jobs import Definition
 from peercron.core.model.members import Member
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.queries.retries import prefer_by_policy
+from peercron.core.queries.attempts.retries import prefer_by_policy
 from peercron.core.struct_rows import as_struct
 
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from peercron.core.model.members import Member
 from peercron.core.model.policies import RetryOn
 from peercron.core.model.runs import Run
-from peercron.core.queries.retries import prefer_by_policy
+from peercron.core.queries.attempts.retries import prefer_by_policy
 
 
 def without_suspects(members: Sequence[Member]) -> Sequence[Member]:

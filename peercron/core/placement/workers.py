@@ -12,9 +12,9 @@ from peercron.core.model.members import Member
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import ineligibility
 from peercron.core.placement.missing_job_classes import lacks, refused
-from peercron.core.queries.capacity import room_on
-from peercron.core.queries.retries import hash_below
-from peercron.core.queries.workers import matching, with_room, worker_index
+from peercron.core.queries.attempts.retries import hash_below
+from peercron.core.queries.nodes.workers import matching, with_room, worker_index
+from peercron.core.queries.pools.capacity import room_on
 
 
 def takes_any_worker(definition: Definition) -> bool:

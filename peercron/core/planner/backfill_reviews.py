@@ -9,7 +9,7 @@ from peercron.core.commands.runs import ReviewBackfill
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.planner.constants import AT_ONCE, REST_MS
-from peercron.core.queries.admission import waiting_backfills
+from peercron.core.queries.slots.admission import waiting_backfills
 from peercron.core.reasons import coded, stored
 from peercron.core.schedule.calendars import day_of
 from peercron.core.schedule.job_slots import slots_of

@@ -8,8 +8,8 @@ from itertools import islice
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.placement.shard_actions import live_shards
-from peercron.core.queries.capacity import job_full, pool_full
 from peercron.core.queries.locks import lock_taken, waiter_id_of
+from peercron.core.queries.pools.capacity import job_full, pool_full
 
 
 class BlockedShards:

@@ -9,12 +9,12 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
 from peercron.core.model.triggers import AtTrigger
-from peercron.core.queries.application_jobs import overdue_since_ms
-from peercron.core.queries.expectations import broken_expectations
-from peercron.core.queries.jobs_by_topic import EXPECTING
-from peercron.core.queries.runs import last_entry
-from peercron.core.queries.stalled_jobs import is_by_calendar, may_go_on, stall_of
-from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.alerts.expectations import broken_expectations
+from peercron.core.queries.alerts.stalled_jobs import is_by_calendar, may_go_on, stall_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.jobs.application_jobs import overdue_since_ms
+from peercron.core.queries.jobs.jobs_by_topic import EXPECTING
+from peercron.core.queries.runs.lookups import last_entry
 from peercron.core.reasons import code_of, coded, first_code
 from peercron.core.row_copies import replace
 from peercron.core.schedule.calendars import next_included_slot, schedule_of

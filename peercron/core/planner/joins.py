@@ -12,8 +12,8 @@ from peercron.core.limits import NIGHTS_PER_PAIRING_MAX, PARTNER_WAIT_MS
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import Pairing, UpstreamEnd
 from peercron.core.model.runs import RunState
-from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.joins import find_join_slot, is_same_end, job_of, outcomes_by_slot, scheduled_jobs
+from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.flows.joins import find_join_slot, is_same_end, job_of, outcomes_by_slot, scheduled_jobs
 from peercron.core.schedule.pairing import (
     is_slot,
     join_slots_of,

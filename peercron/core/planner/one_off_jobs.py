@@ -9,7 +9,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import DeleteJob
 from peercron.core.model.one_off_jobs import RETRY_MS_MAX, is_one_off
 from peercron.core.model.runs import RunState
-from peercron.core.queries.runs import last_ended_run, live_runs
+from peercron.core.queries.runs.lookups import last_ended_run, live_runs
 from peercron.core.timer_queue import TimerQueue
 
 #: A one-off job has this long to begin its run. A command must not surprise a host that comes back days later.

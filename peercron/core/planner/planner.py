@@ -6,7 +6,9 @@ An outdated command is refused when it is applied. A new leader builds a new pla
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator
 from itertools import islice
+from typing import Final
 
 from peercron.core import placement, rules
 from peercron.core.cluster_state import ClusterState
@@ -27,11 +29,16 @@ from peercron.core.limits import (
     MORE_SHARDS_PER_PLAN_MAX,
     PLACEMENTS_PER_PLAN_MAX,
     PLANS_IN_FLIGHT_MAX,
+    RESTORE_IDLE_MS_MAX,
     SLOTS_LISTED_PER_PLAN_MAX,
 )
-from peercron.core.model.policies import Mode
+from peercron.core.model.jobs import Definition
+from peercron.core.model.members import Member
+from peercron.core.model.policies import MisfirePolicy, Mode, Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
+from peercron.core.model.task_kinds import ClassTask
+from peercron.core.placement.eligibility import is_candidate, may_run
 from peercron.core.placement.shard_actions import (
     SHARED,
     barriers,
@@ -44,23 +51,20 @@ from peercron.core.planner.backfill_reviews import BackfillPlanner
 from peercron.core.planner.blocked_shards import BlockedShards
 from peercron.core.planner.constants import AT_ONCE, REST_MS, SESSION_REST_MS
 from peercron.core.planner.cursors import backlog_fire, is_pending, next_fire
-from peercron.core.planner.held_slots import lacks_process, waits_for_application
 from peercron.core.planner.joins import JoinPlanner
 from peercron.core.planner.lock_grants import LockPlanner
-from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
 from peercron.core.planner.one_off_jobs import OneOffPlanner
 from peercron.core.planner.pause_ends import PausePlanner
 from peercron.core.planner.placements import Placements, placed_by
 from peercron.core.planner.pools import PoolPlanner
 from peercron.core.planner.queue_item_runs import QueuePlanner
 from peercron.core.planner.slice_mode import SlicePlanner
-from peercron.core.planner.stalled_restores import RestorePlanner
 from peercron.core.planner.workers import WorkerPlanner
-from peercron.core.queries.admission import review_pending
-from peercron.core.queries.capacity import awaited_members, blocks_pool, job_full, node_full, pool_full
-from peercron.core.queries.disconnected_attempts import waits_for_workers
+from peercron.core.queries.attempts.disconnected_attempts import waits_for_workers
+from peercron.core.queries.attempts.unknown_attempts import unknown_attempts_end_ms
 from peercron.core.queries.locks import blocks_free_lock, finds_lock_queue_full, lock_taken, waiter_id_of
-from peercron.core.queries.unknown_attempts import unknown_attempts_end_ms
+from peercron.core.queries.pools.capacity import awaited_members, blocks_pool, job_full, node_full, pool_full, room_on
+from peercron.core.queries.slots.admission import review_pending
 from peercron.core.reasons import code_of, stored, words
 from peercron.core.row_copies import replace
 from peercron.core.schedule.moved_slots import last_origin_ms, skipped_slots
@@ -78,6 +82,48 @@ REST_AFTER_MS = {
 }
 #: No command wakes a run that finds the queue of its lock full. So the planner looks at such a run this often.
 FULL_QUEUE_REST_MS = 1_000
+
+#: Below `rules.HELD_SLOTS`, a shorter misfire window could end during a reload of the application.
+HELD_WINDOW_MS_MIN: Final = 60_000
+
+
+class RestorePlanner:
+    """Plans the end of a stalled restore. A part of `planner.Planner`."""
+
+    def __init__(self, state: ClusterState) -> None:
+        self._state = state
+        #: The command that `plan` returned last, so that `plan` does not return it again. `settle` sets this to None if
+        #: the command must be proposed again.
+        self._planned: AbandonRestore | None = None
+        #: End of the pause after a refusal. Nothing is proposed before this instant.
+        self._rest_until_ms = 0
+
+    def plan(self, now_ms: int) -> list[AbandonRestore]:
+        """Return the commands to propose now."""
+        due_ms, stage = self.next_ms(), self._state.stage
+        if stage is None or due_ms is None or due_ms > now_ms:
+            return []
+        self._planned = AbandonRestore(stage.restore_id, stage.touched_ms)
+        return [self._planned]
+
+    def settle(self, command: AbandonRestore, verdict: Verdict | None, rest_ms: int) -> None:
+        """Process the result of a command from `plan`.
+
+        `verdict` is None if the result is unknown, or if the command was not proposed. `rest_ms` is how long to wait
+        before another try.
+        """
+        if command == self._planned and (verdict is None or rest_ms):
+            self._planned, self._rest_until_ms = None, self._state.now_ms + rest_ms
+
+    def next_ms(self) -> int | None:
+        """Return when the restore will be abandoned if no more of its data arrives.
+
+        Return None if there is no restore, or if the command that abandons it was already proposed.
+        """
+        stage = self._state.stage
+        if stage is None or self._planned == AbandonRestore(stage.restore_id, stage.touched_ms):
+            return None
+        return max(stage.touched_ms + RESTORE_IDLE_MS_MAX, self._rest_until_ms)
 
 
 class Planner:
@@ -150,7 +196,7 @@ class Planner:
         self._queues.close()
 
     def follow_application(self, *, is_absent: bool) -> None:
-        """Hold slots while the only node has no process of its application; see `held_slots`."""
+        """Hold slots while the only node has no process of its application; see `waits_for_application`."""
         lacks = is_absent and len(self._state.members) == 1 and not self._state.workers
         if self._lacks_process and not lacks:
             self._unseen_jobs.extend(self._held)
@@ -537,3 +583,44 @@ class Planner:
 def _runs_to_examine(state: ClusterState) -> deque[str]:
     """Return the ids of the runs that wait for a node, and of those whose shards wait at a barrier."""
     return deque([*state.unplaced, *barriers(state)])
+
+
+def waits_for_application(definition: Definition, level: int) -> bool:
+    """Return whether the job needs an attached process, and a run that waits for one would displace its latest slot.
+
+    A run for the first such slot would wait for a process, and make the later slots skip. But the latest one must run.
+    """
+    misfire = definition.misfire
+    return (
+        isinstance(definition.task, ClassTask)
+        and definition.overlap in (Overlap.FORBID, Overlap.QUEUE_ONE)
+        and misfire.policy is MisfirePolicy.LATEST
+        and (level in rules.HELD_SLOTS or not 0 < misfire.window_ms < HELD_WINDOW_MS_MIN)
+    )
+
+
+def lacks_process(state: ClusterState, definition: Definition) -> bool:
+    """Return whether no member may run the job, and one of its candidates is online without an attached process."""
+    members = state.members.values()
+    is_awaited = any(each.open and not each.processes and is_candidate(state, definition, each) for each in members)
+    return is_awaited and not any(may_run(state, each, definition) for each in members)
+
+
+def free_places(state: ClusterState) -> int:
+    """Return how many more attempts the cluster can take now."""
+    return sum(room_on(state, member.info.id) for member in _takers(state))
+
+
+def runs_with_room(state: ClusterState) -> Iterator[str]:
+    """Yield the first runs from each member's queue of waiting runs, as many as the member has room for.
+
+    The command that ends an attempt on a full node also starts the first run that waits for this node, if possible. If
+    a node still has room after that, or if a new node joins, the planner proposes PlaceRun commands for waiting runs.
+    """
+    for member in _takers(state) if state.room_queues else ():
+        yield from islice(state.room_queues.get(member.info.id, ()), room_on(state, member.info.id))
+
+
+def _takers(state: ClusterState) -> Iterator[Member]:
+    online = (member for member in state.members.values() if member.open and not member.stopping)
+    return (member for member in online if member.info.id not in state.drained)

@@ -9,9 +9,9 @@ from __future__ import annotations
 from itertools import islice
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.queries.capacity import pool_room, pool_use
-from peercron.core.queries.pool_queues import pool_queue
-from peercron.core.queries.pool_rates import rate_room_ms
+from peercron.core.queries.pools.capacity import pool_room, pool_use
+from peercron.core.queries.pools.queues import pool_queue
+from peercron.core.queries.pools.rates import rate_room_ms
 from peercron.core.timer_queue import TimerQueue
 
 

@@ -10,8 +10,8 @@ from peercron.core.commands.message_queues import TakeItem
 from peercron.core.limits import TAKEN_PER_JOB_MAX, TAKEN_PER_PLAN_MAX
 from peercron.core.placement.modes.queue import free_capacity, next_priority
 from peercron.core.planner.constants import AT_ONCE, REST_MS, SESSION_REST_MS
-from peercron.core.queries.capacity import pool_room
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.pools.capacity import pool_room
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.timer_queue import TimerQueue
 
 

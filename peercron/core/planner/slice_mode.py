@@ -17,9 +17,9 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.planner.constants import AT_ONCE, REST_MS
-from peercron.core.queries.job_nodes import slice_nodes
-from peercron.core.queries.pauses import paused_until_ms
-from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_entry
+from peercron.core.queries.jobs.pauses import paused_until_ms
+from peercron.core.queries.nodes.job_nodes import slice_nodes
+from peercron.core.queries.slots.slice_pauses import cluster_pause_after_ms, paused_entry
 from peercron.core.reasons import coded, stored
 from peercron.core.row_copies import replace
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, stands_for_all

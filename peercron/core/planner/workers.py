@@ -9,8 +9,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import JOBS_SEEN_PER_PLAN_MAX, PLACEMENTS_PER_PLAN_MAX
 from peercron.core.model.workers import group_of_queue
 from peercron.core.placement import members_to_wait_for
-from peercron.core.queries.capacity import room_on
-from peercron.core.queries.workers import gets_work, with_room
+from peercron.core.queries.nodes.workers import gets_work, with_room
+from peercron.core.queries.pools.capacity import room_on
 
 
 class WorkerPlanner:

@@ -14,7 +14,7 @@ from peercron.core.model.locks import Claim, Lock, LockKind, Waiter, has_room
 from peercron.core.model.params import variable
 from peercron.core.model.runs import Run
 from peercron.core.names import is_valid_name
-from peercron.core.queries.elements import element_of, params_with_element
+from peercron.core.queries.flows.elements import element_of, params_with_element
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.reasons import coded
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.queries.jobs_of_flow import remaining_steps, steps_behind
-from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.flows.jobs_of_flow import remaining_steps, steps_behind
+from peercron.core.queries.flows.packed_flows import find_flow
 
 
 def namespace_of_uid(state: ClusterState, uid: str) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.secrets import Ciphertext, StoredSecret
-from peercron.core.queries.jobs_by_topic import secret_topic
+from peercron.core.queries.jobs.jobs_by_topic import secret_topic
 
 
 def find_secret(state: ClusterState, namespace: str, name: str) -> StoredSecret | None:

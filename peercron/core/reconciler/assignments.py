@@ -9,8 +9,8 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import Attempt, AttemptState, Run
 from peercron.core.placement.shard_actions import at_barrier
-from peercron.core.queries.capacity import is_repeatable_call
-from peercron.core.queries.member_names_and_sessions import has_open_session, node_of
+from peercron.core.queries.nodes.member_names_and_sessions import has_open_session, node_of
+from peercron.core.queries.pools.capacity import is_repeatable_call
 from peercron.core.reasons import words
 from peercron.core.reconciler.lost_after import LostAfterRange, lost_after_range
 

@@ -14,7 +14,7 @@ from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState
 from peercron.core.placement import eligible
 from peercron.core.placement.edited_jobs import definition_for_placement
-from peercron.core.queries.member_names_and_sessions import node_of
+from peercron.core.queries.nodes.member_names_and_sessions import node_of
 from peercron.core.reconciler.assignments import Assignment, Assignments
 from peercron.core.struct_rows import as_struct
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check
 from peercron.core.placement.eligibility import may_probe
-from peercron.core.queries.jobs_by_topic import CHECKED
+from peercron.core.queries.jobs.jobs_by_topic import CHECKED
 from peercron.core.struct_rows import as_struct
 
 

@@ -13,7 +13,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Guarantee, Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.workers import Worker
-from peercron.core.queries.member_names_and_sessions import node_of
+from peercron.core.queries.nodes.member_names_and_sessions import node_of
 from peercron.core.schedule.slot_distance import slot_distance_ms
 
 #: The default from the grant on. Hosts stall more often than they die, and a repeated run does its first part twice.

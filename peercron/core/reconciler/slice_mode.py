@@ -15,9 +15,9 @@ from peercron.core.model.members import Role
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import Share, SliceEntry, Slices, is_leaderless
-from peercron.core.queries.health_checks import health_problem
-from peercron.core.queries.misfire_and_overlap import Gap, misses
-from peercron.core.queries.slice_pauses import cluster_pause_after_ms, paused_entry
+from peercron.core.queries.nodes.health_checks import health_problem
+from peercron.core.queries.slots.misfire_and_overlap import Gap, misses
+from peercron.core.queries.slots.slice_pauses import cluster_pause_after_ms, paused_entry
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, Slice, TimeLeft, slice_at, time_left

@@ -13,15 +13,15 @@ from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask
 from peercron.core.placement.shard_actions import does_work_of_slot
-from peercron.core.queries.call_retries import progress_of
-from peercron.core.queries.calls import reports_any_value
-from peercron.core.queries.elements import params_with_element, typed_params_json
-from peercron.core.queries.flow_step_results import earlier_results
-from peercron.core.queries.incoming_payloads import event_variables, payload_of, with_payload
-from peercron.core.queries.local_slots import local_slot
-from peercron.core.queries.queue_item_runs import with_item
-from peercron.core.queries.run_params import inherited_names
-from peercron.core.queries.signature_defaults import variables_for_report
+from peercron.core.queries.flows.elements import params_with_element, typed_params_json
+from peercron.core.queries.flows.signature_defaults import variables_for_report
+from peercron.core.queries.flows.step_results import earlier_results
+from peercron.core.queries.queues.call_retries import progress_of
+from peercron.core.queries.queues.calls import reports_any_value
+from peercron.core.queries.queues.item_runs import with_item
+from peercron.core.queries.runs.incoming_payloads import event_variables, payload_of, with_payload
+from peercron.core.queries.runs.params import inherited_names
+from peercron.core.queries.slots.local_slots import local_slot
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 

@@ -57,7 +57,7 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger, Trigger, dates_of
 from peercron.core.names import is_valid_job_name, is_valid_name
 from peercron.core.portable_text import is_printable, quoted
-from peercron.core.queries.queue_item_runs import flaw_of_queue
+from peercron.core.queries.queues.item_runs import flaw_of_queue
 from peercron.core.reasons import coded
 from peercron.core.schedule.calendars import flaw_of_calendars
 from peercron.core.validation.application_jobs import flaw_of_application_job

@@ -9,6 +9,7 @@ from peercron.core import rules
 from peercron.core.limits import (
     ADDRESS_LENGTH_MAX,
     ARGUMENT_BYTES_MAX,
+    CONTAINER_MOUNTS_MAX,
     ENV_ENTRIES_MAX,
     JSON_DEPTH_MAX,
     MEMORY_BYTES_MAX,
@@ -17,6 +18,7 @@ from peercron.core.limits import (
     TARGET_LENGTH_MAX,
     URL_LENGTH_MAX,
 )
+from peercron.core.model.containers import Container
 from peercron.core.model.script_names import SCRIPT_NAME_BYTES_MAX, is_valid_script_name
 from peercron.core.model.task_kinds import (
     ApplicationTask,
@@ -31,7 +33,6 @@ from peercron.core.model.task_kinds import (
 from peercron.core.portable_text import is_printable, is_too_deep
 from peercron.core.reasons import coded
 from peercron.core.validation.application_jobs import flaw_of_application_task
-from peercron.core.validation.containers import flaw_of_container
 from peercron.core.validation.references import flaw_of_reference
 
 _DOTTED = r"[A-Za-z_][A-Za-z0-9_]*(?:\.[A-Za-z_][A-Za-z0-9_]*)*"
@@ -39,6 +40,10 @@ _DOTTED = r"[A-Za-z_][A-Za-z0-9_]*(?:\.[A-Za-z_][A-Za-z0-9_]*)*"
 #: names, and members may run different versions.
 _TARGET = re.compile(f"{_DOTTED}:{_DOTTED}")
 _METHOD = re.compile(r"[A-Z]{1,16}")
+
+_IMAGE = re.compile(r"[A-Za-z0-9\[][A-Za-z0-9._:/@+\[\]-]*")
+_MOUNT = re.compile(r"(/[^:]*|[A-Za-z0-9][A-Za-z0-9_.-]+):/[^:]*(:[A-Za-z]+(,[A-Za-z]+)*)?")
+_WORD = re.compile(r"([A-Za-z0-9_][!-~]*)?")
 
 
 def flaw_of_task(task: Task, level: int) -> str:
@@ -163,3 +168,21 @@ def _is_json(text: str) -> bool:
     except (ValueError, RecursionError):
         return False
     return True
+
+
+def flaw_of_container(container: Container) -> str:
+    """Return the first problem with the container as a reason code, or an empty text."""
+    if not _IMAGE.fullmatch(container.image):
+        return coded("invalid_image", container.image[:NAME_LENGTH_MAX])
+    if len(container.mounts) > CONTAINER_MOUNTS_MAX:
+        return coded("too_many_mounts", len(container.mounts), CONTAINER_MOUNTS_MAX)
+    for mount in container.mounts:
+        if not _MOUNT.fullmatch(mount):
+            return coded("invalid_mount", mount[:NAME_LENGTH_MAX])
+    if not _WORD.fullmatch(container.network):
+        return coded("invalid_container_network", container.network[:NAME_LENGTH_MAX])
+    if not _WORD.fullmatch(container.user):
+        return coded("invalid_container_user", container.user[:NAME_LENGTH_MAX])
+    if container.workdir and not container.workdir.startswith("/"):
+        return coded("invalid_container_workdir", container.workdir[:NAME_LENGTH_MAX])
+    return ""

@@ -22,7 +22,7 @@ from peercron.core import rules
 from peercron.core.commands.alerts import BeginMessage, RecordDelivery
 from peercron.core.model.alerts import Channel, ChannelKind, Notice
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
 from peercron.daemon.background.deferred_mails import DeferredMails
 from peercron.daemon.background.relay import Relay

@@ -22,7 +22,7 @@ from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Definition
 from peercron.core.model.secrets import is_stored
 from peercron.core.model.task_kinds import Reference
-from peercron.core.queries.pings import pending_pings
+from peercron.core.queries.alerts.pings import pending_pings
 from peercron.core.queries.secrets import ciphertext_of
 from peercron.core.row_copies import replace
 from peercron.daemon.background.errands import Beat, Ping

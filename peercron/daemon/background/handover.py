@@ -16,7 +16,7 @@ import aiohttp
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role
-from peercron.core.queries.member_names_and_sessions import stays
+from peercron.core.queries.nodes.member_names_and_sessions import stays
 from peercron.daemon.background.history_handover import only_here
 from peercron.daemon.background.output_sender import OutputSender
 from peercron.errors import Refused

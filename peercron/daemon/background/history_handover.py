@@ -13,7 +13,7 @@ import aiohttp
 
 from peercron.clock import Clock
 from peercron.core.model.members import Member
-from peercron.core.queries.member_names_and_sessions import stays
+from peercron.core.queries.nodes.member_names_and_sessions import stays
 from peercron.daemon.background.history_pages import ALWAYS_MS, NotCopied, NotReady, OtherHistories
 from peercron.errors import Refused
 from peercron.formats.api.history import INDEX_MAX

@@ -11,7 +11,7 @@ import msgspec
 from peercron.clock import Clock
 from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident
 from peercron.core.model.members import Member
-from peercron.core.queries.late_founders import joined_members
+from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.formats.api.credentials import root_credential
 from peercron.formats.api.history import COPY, COPY_AUDIT

@@ -20,7 +20,7 @@ from peercron.alerts.senders import Delivery, Outbox
 from peercron.alerts.wording import title_of
 from peercron.clock import Clock
 from peercron.core.model.alerts import Notice, NoticeKind, OpenAlert, ProblemKind
-from peercron.core.queries.late_founders import joined_members
+from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.core.schedule.quiet_hours import is_quiet
 from peercron.daemon.background.deferred_mails import DeferredMails
 from peercron.daemon.background.outgoing_session import url_of

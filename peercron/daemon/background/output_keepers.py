@@ -17,7 +17,7 @@ from peercron.clock import Clock
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
-from peercron.core.queries.member_names_and_sessions import stays
+from peercron.core.queries.nodes.member_names_and_sessions import stays
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.formats.api.credentials import root_credential
 from peercron.formats.api.runs import (

@@ -17,8 +17,8 @@ from typing import Final, NamedTuple
 from peercron.clock import Clock
 from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt
-from peercron.core.queries.member_names_and_sessions import stays
-from peercron.core.queries.run_finder import RunFinder
+from peercron.core.queries.nodes.member_names_and_sessions import stays
+from peercron.core.queries.runs.run_finder import RunFinder
 from peercron.daemon.background.output_keepers import TRIED_MAX, CannotCheck, KeeperRequests, keepers
 from peercron.execution.outputs.holdings import Holdings, Packed
 from peercron.execution.outputs.search import attempt_of

@@ -13,7 +13,7 @@ from typing import Final
 import aiohttp
 
 from peercron.clock import Clock
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.daemon.background.output_keepers import KeeperRequests
 from peercron.daemon.background.output_mailer import OutputMailer
 from peercron.daemon.background.output_replicator import CHECKSUM_S_MAX, RECENT_S, RETRY_S_MAX, OutputReplicator

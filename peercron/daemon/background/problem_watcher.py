@@ -19,8 +19,8 @@ from peercron.core.commands.alerts import ReportProblems
 from peercron.core.limits import PROBLEM_REPORTS_MAX
 from peercron.core.model.alerts import OF_JOBS, REPORTED, OpenAlert, ProblemKind, ProblemReport
 from peercron.core.planner.job_problems import problems_of_jobs
-from peercron.core.queries.alert_recipients import channels_to_remind, untold_channels
-from peercron.core.queries.late_founders import real_problems
+from peercron.core.queries.alerts.recipients import channels_to_remind, untold_channels
+from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.core.reasons import coded
 from peercron.daemon.doctor.backups import backup_findings
 from peercron.daemon.doctor.certificates import certificate_findings

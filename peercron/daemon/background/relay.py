@@ -19,7 +19,7 @@ import msgspec
 from peercron.alerts.senders import NOT_CONNECTED, Delivery, Outbox
 from peercron.clock import Clock
 from peercron.core.model.members import Member, Role
-from peercron.core.queries.late_founders import joined_members
+from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.daemon.background.errands import Alert, Errand, Outcome, Result, encode_errand
 from peercron.daemon.background.outgoing_session import PEER_CONNECT_S, url_of
 from peercron.errors import PeercronError

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Final
 
 from peercron.alerts.mail import mail_settings
 from peercron.alerts.senders import Outbox
 from peercron.clock import Clock
+from peercron.core.commands.application_jobs import ExpireApplicationJob
+from peercron.core.queries.jobs.application_jobs import has_expired
 from peercron.daemon.background import (
     alert_sender,
-    application_job_expiry,
     backups,
     dead_mans_switch,
     history_copier,
@@ -22,12 +26,48 @@ from peercron.daemon.background import (
 )
 from peercron.daemon.background.handover import Handover
 from peercron.daemon.background.outgoing_session import open_outside_session, open_session
-from peercron.daemon.background.periodic_loop import repeating
+from peercron.daemon.background.output_keepers import TRIED_MAX, keepers
+from peercron.daemon.background.output_sender import OutputSender
 from peercron.daemon.background.relay import Relay
-from peercron.daemon.background.worker_outputs import WorkerOutputs
-from peercron.execution.outputs.copies import OutputCopies
+from peercron.errors import ProposalError
+from peercron.execution.outputs.copies import OutputCopies, check_copy
+from peercron.execution.process_attempts import file_stem
+from peercron.node.cooperative_iteration import filter_cooperatively
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
+
+log = logging.getLogger(__name__)
+
+EXPIRY_EVERY_S: Final = 600.0
+EXPIRY_PROPOSE_S: Final = 5.0
+#: Number of jobs that are deleted together.
+EXPIRY_BATCH: Final = 100
+
+
+class WorkerOutputs:
+    """Passes an output that a worker has uploaded to this voter on to the member that keeps its first copy."""
+
+    def __init__(self, node: NodePort, sender: OutputSender, copies: OutputCopies) -> None:
+        self._node, self._sender, self._copies = node, sender, copies
+
+    async def keep(self, worker_id: str, run_id: str, token: int, data: bytes) -> bool:
+        """Store and archive a compressed output. Returns False if that failed. Raises ValueError if it is invalid."""
+        await asyncio.to_thread(check_copy, data)
+        name = f"{file_stem(run_id, token)}.log"
+        for member in keepers(self._node.state, run_id, worker_id)[:TRIED_MAX]:
+            is_me = member.info.name == self._node.name
+            if await (self._add(name, data) if is_me else self._sender.requests.put(member, name, data)):
+                return await self._sender.archive(run_id, token, data)
+        return False
+
+    async def _add(self, name: str, data: bytes) -> bool:
+        try:
+            await asyncio.to_thread(self._copies.add, name, data)
+        except OSError as error:
+            log.warning("outputs_not_copied", extra={"reason": str(error)})
+            return False
+        self._sender.replicator.note_copy(name, "")
+        return True
 
 
 class BackgroundTasks:
@@ -78,7 +118,7 @@ class BackgroundTasks:
             (pings.look, dead_mans_switch.LOOK_EVERY_S),
             (history.look, history_copier.LOOK_EVERY_S),
             (self.backups.look, backups.LOOK_EVERY_S),
-            (lambda: application_job_expiry.delete_expired_jobs(node, clock), application_job_expiry.LOOK_EVERY_S),
+            (lambda: delete_expired_jobs(node, clock), EXPIRY_EVERY_S),
         )
         if node.settings.secret is not None:
             actions += ((lambda: secret_reencryption.prepare_keys(node), secret_reencryption.PREPARE_EVERY_S),)
@@ -90,3 +130,46 @@ class BackgroundTasks:
     async def close(self) -> None:
         """Stop the tasks, cancel their requests, and close `session`."""
         await self._cleanup.aclose()
+
+
+async def delete_expired_jobs(node: NodePort, clock: Clock) -> None:
+    """Delete the expired jobs if this node leads. After a failure, the next call deletes the rest."""
+    if node.leader() != node.name:
+        return
+    state, now_ms = node.state, clock.wall_ms()
+    expired = await filter_cooperatively(
+        lambda uid: uid in state.jobs and has_expired(state, state.jobs[uid], now_ms), tuple(state.application_jobs)
+    )
+    for start in range(0, len(expired), EXPIRY_BATCH):
+        proposals = [
+            node.propose(ExpireApplicationJob(uid), EXPIRY_PROPOSE_S) for uid in expired[start : start + EXPIRY_BATCH]
+        ]
+        for result in await asyncio.gather(*proposals, return_exceptions=True):
+            if isinstance(result, ProposalError):
+                log.info("application_jobs_not_expired", extra={"reason": str(result)})
+                return
+            if isinstance(result, BaseException):
+                raise result
+
+
+@asynccontextmanager
+async def repeating(action: Callable[[], Awaitable[object]], every_s: float) -> AsyncIterator[None]:
+    """Call an async function repeatedly while the `async with` block runs, with a pause of `every_s` before each call.
+
+    An unexpected error is logged, and the next call follows as usual.
+    """
+
+    async def repeat() -> None:
+        while True:
+            await asyncio.sleep(every_s)
+            try:
+                await action()
+            except Exception:
+                log.exception("background_action_failed", extra={"action": action.__qualname__})
+
+    task = asyncio.get_running_loop().create_task(repeat())
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -15,18 +15,19 @@ from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.daemon.doctor.backups import backup_findings
-from peercron.daemon.doctor.history import history_findings
-from peercron.daemon.doctor.logged_warnings import logged_findings
-from peercron.daemon.doctor.long_turns import long_turn_findings
-from peercron.node.port import NodePort
+from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings
+from peercron.node.history.damage import aside_path
+from peercron.node.injected_dependencies import HISTORY
+from peercron.node.port import HistoryPort, NodePort
 from peercron.system.config.settings import OPEN_HTTP
+from peercron.system.host.file_status import exists
 from peercron.system.host.job_users import install_command, is_named
 from peercron.system.host.machine import own_account
 from peercron.system.host.systems import is_linux
 from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
-from peercron.system.telemetry.recent_warnings import PROBLEMS
-from peercron.units import counted
+from peercron.system.telemetry.recent_warnings import PROBLEMS, LoggedProblem
+from peercron.units import counted, format_instant
 from peercron.views.doctor.finding import Finding, critical, note, warning
 from peercron.views.doctor.namespaces import of_workers_beside_member
 
@@ -46,6 +47,21 @@ OVERDUE_MS_MAX: Final = 10_000
 USERS_NAMED: Final = 5
 #: Checks of /readyz that get no finding `node_not_ready`, because other findings report the same problem.
 REPORTED_ELSEWHERE: Final = ("leader", "clock")
+
+#: How long a lost file is mentioned if other nodes had all of its runs.
+REPAIRED_MS: Final = 86_400_000
+
+#: A turn of this length is a warning, because it can cost the node its session. A shorter one is a note.
+WARNING_MS: Final = 1_000
+#: The field `spent` of a long turn -> what the node did, and the advice.
+_MEANINGS: Final = {
+    "computing": (
+        "it computed",
+        "send heavy requests to another node, and report the line `long_turn` of a log with --log-level debug",
+    ),
+    "waiting_for_cpu": ("it waited for a processor", "check what else runs on the host, and the node's CPU limit"),
+    "waiting": ("it waited", "check the disk of --data-dir, and whether the host swaps or was paused"),
+}
 
 
 def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
@@ -189,3 +205,48 @@ def _slow_share(measured: Histogram) -> float:
     if measured.count < MEASUREMENTS_MIN:
         return 0.0
     return sum(measured.counts[measured.bounds.index(SLOW_S) + 1 :]) / measured.count
+
+
+def history_findings(where: str, history: HistoryPort, data_dir: Path, now_ms: int) -> Iterator[Finding]:
+    """Yield a finding if the history is not written, is not complete, or was lost lately."""
+    if history.problem:
+        advice = "check the disk of --data-dir; as soon as it works again, the node adds the missing runs by itself"
+        yield warning("history_not_written", where, f"the history is not written: {history.problem}", advice)
+    loss, gaps = history.loss, history.gaps
+    cause = f"the history file {loss.why} at {_second(loss.at_ms)}; " if loss is not None else ""
+    whole_from = _second(max((gap.through_ms + 999 for gap in gaps), default=0))
+    lacks_runs = not all(gap.final for gap in gaps)
+    if history.copy_problem and (lacks_runs or not all(gap.final for gap in history.audit_gaps)):
+        what = f"{cause}runs or audit entries may be missing, and the node cannot copy them from other members"
+        yield (note if loss is None else warning)("history_incomplete", where, what, history.copy_problem)
+    elif lacks_runs:
+        what = f"{cause}runs before {whole_from} may be missing until the node has copied them from another node"
+        advice = "wait; if this stays, check that all members are online and reach each other's HTTP ports"
+        yield (note if loss is None else warning)("history_incomplete", where, what, advice)
+    elif loss is not None and (gaps or now_ms - loss.at_ms < REPAIRED_MS):
+        aside = aside_path(data_dir / HISTORY)
+        advice = "check the disk, and programs that clean up --data-dir"
+        advice += f"; the damaged file is {aside}, and may be deleted" * exists(aside)
+        if gaps:
+            what = f"{cause}no other node has all earlier runs, so the history is known from {whole_from} on"
+            yield note("history_lost", where, what, advice)
+        else:
+            yield note("history_repaired", where, f"{cause}the history is complete again", advice)
+
+
+def _second(at_ms: int) -> str:
+    return format_instant(at_ms - at_ms % 1_000)
+
+
+def long_turn_findings(where: str, problems: Iterable[LoggedProblem], now_ms: int) -> Iterator[Finding]:
+    """Yield a finding about the longest recent turn of each kind. `now_ms`: wall clock."""
+    recent = [each for each in problems if each.event == "long_turn" and now_ms - each.last_ms <= RECENT_MS]
+    for spent, (doing, advice) in _MEANINGS.items():
+        turns = [each.fields for each in recent if each.fields["spent"] == spent]
+        if not turns:
+            continue
+        longest = max(turns, key=lambda fields: fields["took_ms"])
+        place = f" in {longest['cause']}, at {longest['at']}" if longest["at"] else ""
+        what = f"the event loop stood still for {longest['took_ms']} ms: {doing}{place}"
+        severity = warning if longest["took_ms"] >= WARNING_MS else note
+        yield severity("long_turn", where, what, advice)

@@ -16,7 +16,7 @@ from peercron.core.commands.jobs import ApplyJobs, MoveJob, PutJob, RollBackJob
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.tokens import Scope
 from peercron.core.preconditions import ANY_REVISION
-from peercron.core.queries.revisions import find_revision, restored_definition
+from peercron.core.queries.jobs.revisions import find_revision, restored_definition
 from peercron.core.row_copies import replace
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.rights import lacks, rights_of

@@ -11,8 +11,8 @@ import msgspec
 from aiohttp import web
 
 from peercron.core.model.members import Member
-from peercron.core.queries.late_founders import joined_members
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.daemon.background.handover import OnlyHere, has_taker
 from peercron.daemon.background.history_pages import copy_problem
 from peercron.daemon.background.outgoing_session import url_of

@@ -13,7 +13,7 @@ from peercron.core import rules
 from peercron.core.apply.jobs import find
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.older_levels import without_pause_source
-from peercron.core.queries.job_statuses import has_effect
+from peercron.core.queries.jobs.statuses import has_effect
 from peercron.daemon.http.body_fields import json_body
 from peercron.daemon.http.errors import BadRequest
 from peercron.errors import ConfigError, Problem

@@ -19,8 +19,8 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.namespaces import Namespace
 from peercron.core.model.resources import NOUNS, DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource, resource_key
 from peercron.core.model.tokens import Scope, scope_text
-from peercron.core.queries.owners import new_resource_owners
-from peercron.core.queries.resources import owner_of, present_resource
+from peercron.core.queries.jobs.owners import new_resource_owners
+from peercron.core.queries.jobs.resources import owner_of, present_resource
 from peercron.core.row_copies import replace
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.rights import lacks, require, rights_of

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from peercron.core.queries.late_founders import joined_members
+from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.daemon.http.auth import SAFE_METHODS, bearer_token
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of

@@ -11,7 +11,7 @@ from aiohttp import web
 from peercron.core.access import sees_calendar, sees_pool
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.jobs_of_flow import steps_behind
+from peercron.core.queries.flows.jobs_of_flow import steps_behind
 from peercron.core.queries.namespaces import namespace_of_resource, namespace_of_uid, namespaces_of_flow
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.interfaces import node_of

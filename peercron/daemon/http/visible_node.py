@@ -11,7 +11,7 @@ from aiohttp import web
 from peercron.core.access import Rights
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.disconnected_attempts import is_disconnected
+from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.request_parameters import fresh_state, with_namespace
 from peercron.daemon.http.rights import require, rights_of

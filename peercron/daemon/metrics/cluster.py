@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from prometheus_client.core import Metric
 
@@ -18,12 +18,15 @@ from peercron.core.model.alerts import OUTAGES, ProblemKind
 from peercron.core.model.event_statistics import ENDS, REASON_LABELS, WITHOUT_RUN, Statistics
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.message_queues import Queue, oldest_ms
-from peercron.core.queries.capacity import pool_use
-from peercron.core.queries.late_founders import joined_members, real_problems
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.nodes.late_founders import joined_members, real_problems
+from peercron.core.queries.pools.capacity import pool_use
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.daemon.metrics.families import MS_PER_S, by_one_label, counter, counters, gauge, gauges, histogram
-from peercron.daemon.metrics.workers import worker_metrics
 from peercron.views.waiting_runs import items_before_pool
+from peercron.views.workers import GROUPS_LISTED, group_views, sum_of
+
+if TYPE_CHECKING:
+    from peercron.formats.api.workers import WorkerCounts
 
 #: Only this many queues have samples of their own: those that were created first. The items of all other queues are
 #: summed into one sample, whose namespace and queue name are those in OTHER.
@@ -36,6 +39,9 @@ ITEMS_COUNTED_MAX: Final = 1_000
 #: Once a run of a job has ended, the job has counters for these outcomes, even if they are 0. Prometheus sees no
 #: increase in a counter that first appears with the value 1, so it would otherwise miss the job's first failure.
 ALWAYS_SHOWN: Final = {"succeeded": 0, "failed": 0}
+
+#: The label of the groups beyond GROUPS_LISTED. No group can have this name.
+OTHER_GROUPS: Final = "(other)"
 
 
 def cluster_metrics(state: ClusterState, statistics: Statistics, now_ms: int) -> Iterator[Metric]:
@@ -238,3 +244,27 @@ def _locks(state: ClusterState, statistics: Statistics) -> Iterator[Metric]:
         ("kind", "what"),
         statistics.events,
     )
+
+
+def worker_metrics(state: ClusterState) -> Iterator[Metric]:
+    rows = sorted(group_views(state), key=lambda group: group["name"])
+    groups: dict[str, WorkerCounts] = {group["name"]: group for group in rows[:GROUPS_LISTED]}
+    if len(rows) > GROUPS_LISTED:
+        groups[OTHER_GROUPS] = sum_of(rows[GROUPS_LISTED:])
+    yield gauges(
+        "peercron_workers",
+        f"Workers, by group and state: online, stopped or lost. At most {GROUPS_LISTED} groups have their own series; "
+        f"the rest are summed as `{OTHER_GROUPS}`.",
+        ("group", "state"),
+        {
+            (name, word): count
+            for name, row in groups.items()
+            for word, count in (("online", row["online"]), ("stopped", row["stopped"]), ("lost", row["lost"]))
+        },
+    )
+    drained = by_one_label({name: row["drained"] for name, row in groups.items()})
+    yield gauges("peercron_workers_drained", "Drained workers, by group.", ("group",), drained)
+    running = by_one_label({name: row["running"] for name, row in groups.items()})
+    yield gauges("peercron_worker_attempts_running", "Live attempts on workers, by group.", ("group",), running)
+    most = by_one_label({name: row["runs_max"] for name, row in groups.items()})
+    yield gauges("peercron_worker_attempts_max", "Sum of runs_max of the workers that get new work.", ("group",), most)

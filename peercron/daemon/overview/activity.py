@@ -9,7 +9,7 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.expectations import long_runs
+from peercron.core.queries.alerts.expectations import long_runs
 from peercron.core.schedule.slots import ScheduleError, mean_period_ms
 from peercron.daemon.overview.next_slots import soonest_slots
 from peercron.daemon.overview.running import COMPARED_MAX, oldest_running, usual_of

@@ -11,9 +11,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
-from peercron.core.queries.packed_runs import quoted_outcome
-from peercron.core.queries.runs import last_entry
-from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.runs.lookups import last_entry
+from peercron.core.queries.runs.packed_runs import quoted_outcome
 from peercron.formats.api.overview import Condition
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.views.error_lines import FAILURES, error_line_by_id

@@ -9,8 +9,14 @@ from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.error_lines import ErrorLine
-from peercron.core.queries.history_rows import LAST_LINE_LENGTH_MAX
-from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows, start_of_first_run
+from peercron.core.queries.flows.packed_flows import (
+    FlowPlace,
+    KnownFlow,
+    find_flow,
+    places_of_flows,
+    start_of_first_run,
+)
+from peercron.core.queries.runs.history_rows import LAST_LINE_LENGTH_MAX
 from peercron.errors import Refused
 from peercron.formats.api import flows as api
 from peercron.node.cooperative_iteration import iterate_cooperatively, list_cooperatively

@@ -26,8 +26,8 @@ from peercron.core.model.triggers import (
     dates_of,
 )
 from peercron.core.placement.eligibility import is_candidate
-from peercron.core.queries.misfire_and_overlap import window_ms
-from peercron.core.queries.workers import each_node_for, worker_index, worker_named
+from peercron.core.queries.nodes.workers import each_node_for, worker_index, worker_named
+from peercron.core.queries.slots.misfire_and_overlap import window_ms
 from peercron.core.schedule.calendars import next_included_slot, schedule_of, zone_of
 from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.in_words import likely_mistake, schedule_in_words

@@ -12,8 +12,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
-from peercron.core.queries.packed_runs import decided_ms_of, has_outcome
-from peercron.core.queries.runs import duration_of_last_run
+from peercron.core.queries.runs.lookups import duration_of_last_run
+from peercron.core.queries.runs.packed_runs import decided_ms_of, has_outcome
 from peercron.daemon.overview.conditions import Unwell, conditions_of
 from peercron.daemon.overview.job_search import matcher
 from peercron.daemon.overview.job_summaries import RECENT

@@ -10,7 +10,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LedgerEntry, RunState
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, Task
-from peercron.core.queries.runs import duration_of_last_run, last_entry, live_runs
+from peercron.core.queries.runs.lookups import duration_of_last_run, last_entry, live_runs
 from peercron.core.reasons import words
 from peercron.core.schedule.in_words import schedule_in_words
 from peercron.daemon.overview.conditions import Unwell, conditions_of, last_error_line

@@ -11,7 +11,7 @@ from peercron.core.model.dependencies import cycle
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.policies import Require
 from peercron.core.names import short_name
-from peercron.core.queries.joins import is_join, job_of, scheduled_jobs
+from peercron.core.queries.flows.joins import is_join, job_of, scheduled_jobs
 from peercron.core.schedule.calendars import next_included_slot, zone_of
 from peercron.core.schedule.pairing import partner_slot, rarest
 from peercron.core.schedule.slots import depends_on_uid

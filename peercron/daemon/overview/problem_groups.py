@@ -15,8 +15,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.runs import Run
 from peercron.core.names import matches
-from peercron.core.queries.packed_flows import has_flow
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.flows.packed_flows import has_flow
+from peercron.core.queries.runs.lookups import find_run
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.views.problems.problem import ListedProblem, error_of
 from peercron.views.sight import sight_of

@@ -16,13 +16,13 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.problem_kinds import RANKS
 from peercron.core.model.runs import RunState
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.queries.history_rows import named_nodes, row_of_run
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.packed_flows import find_flow
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.revisions import last_change
-from peercron.core.queries.runs import find_run, last_entry
-from peercron.core.queries.streaks import last_success_ms, problem_of
+from peercron.core.queries.alerts.streaks import last_success_ms, problem_of
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.jobs.revisions import last_change
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.runs.history_rows import named_nodes, row_of_run
+from peercron.core.queries.runs.lookups import find_run, last_entry
 from peercron.daemon.overview.problem_groups import Cause, Groups, group_problems
 from peercron.daemon.overview.problem_list import ProblemList, verdict_for
 from peercron.daemon.overview.repeated_runs import repeats_since, repeats_view

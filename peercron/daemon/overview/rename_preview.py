@@ -10,7 +10,7 @@ from typing import NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.names import short_name
-from peercron.core.queries.revisions import revisions_of
+from peercron.core.queries.jobs.revisions import revisions_of
 
 
 class Rename(NamedTuple):

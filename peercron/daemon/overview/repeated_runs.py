@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.model.history_rows import Repeats
-from peercron.core.queries.repeated_runs import is_repeated
+from peercron.core.queries.attempts.repeated_runs import is_repeated
 from peercron.core.row_copies import replace
 from peercron.formats.api.history import RepeatedRuns
 from peercron.node.cooperative_iteration import iterate_cooperatively

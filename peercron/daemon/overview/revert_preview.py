@@ -11,10 +11,10 @@ from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.names import short_name
-from peercron.core.queries.deleted_jobs import returning_job
-from peercron.core.queries.file_pauses import is_paused_by_hand, present_pause
-from peercron.core.queries.job_statuses import pause_after
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.file_pauses import is_paused_by_hand, present_pause
+from peercron.core.queries.jobs.statuses import pause_after
+from peercron.core.queries.runs.lookups import live_runs
 from peercron.formats.api.jobs_toml import Change
 from peercron.formats.jobspec.parse import JobSpec
 from peercron.formats.jobspec.render import render_job

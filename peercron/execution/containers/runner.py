@@ -12,7 +12,8 @@ import math
 import os
 import select
 import signal
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from peercron.execution import host_processes, reasons
@@ -25,7 +26,6 @@ from peercron.execution.constants import (
 )
 from peercron.execution.containers import removal
 from peercron.execution.containers.arguments import Creation, creation_of, prepare_mounts
-from peercron.execution.containers.docker_config import without_proxies
 from peercron.execution.containers.engine import (
     PROXY_VARIABLES,
     Engine,
@@ -45,6 +45,10 @@ if TYPE_CHECKING:
 KILL_SIGNAL: Final = signal.SIGUSR1
 #: The name that `ps -o comm` shows.
 PROCESS_NAME: Final = "peercron-ctr"
+
+_DOCKER_CONFIG: Final = "config.json"
+#: Only a pull needs the logins, so they are not copied either.
+_LEFT_OUT: Final = ("proxies", "auths")
 
 
 class Report(NamedTuple):
@@ -238,3 +242,36 @@ def signal_runner(shepherd: int, signum: int) -> None:
     host_processes.send_signal_to_all(
         (each for each in children if host_processes.name_of(each) == PROCESS_NAME), signum
     )
+
+
+@contextmanager
+def without_proxies(engine: Engine) -> Iterator[dict[str, str]]:
+    """Yield the variables that give the client a configuration without proxies. Raises OSError.
+
+    The client would put them into the container, with their passwords, and in place of the job's own. It has no option
+    against that: `--env=HTTP_PROXY` would also remove the value of the job or the image.
+    """
+    home = engine.environment.get("HOME") or os.path.expanduser("~")
+    folder = os.path.join("/", engine.environment.get("DOCKER_CONFIG") or f"{home}/.docker")  # the client runs in /
+    config = _read_docker_config(folder) if engine.name == "docker" else {}
+    if "proxies" not in map(str.lower, config):  # the client ignores the case of keys
+        yield {}
+        return
+    import tempfile  # imported here, because few hosts need it
+
+    with tempfile.TemporaryDirectory(prefix="peercron-docker-") as copy:
+        for name in set(os.listdir(folder)) - {_DOCKER_CONFIG}:  # contexts and certificates lead to the daemon
+            os.symlink(os.path.join(folder, name), os.path.join(copy, name))
+        with open(os.path.join(copy, _DOCKER_CONFIG), "w", encoding="utf-8") as file:
+            json.dump({key: value for key, value in config.items() if key.lower() not in _LEFT_OUT}, file)
+        yield {"DOCKER_CONFIG": copy}
+
+
+def _read_docker_config(folder: str) -> dict[str, Any]:
+    """Return the configuration as the client reads it: the first JSON value, and nothing of an invalid file."""
+    try:
+        with open(os.path.join(folder, _DOCKER_CONFIG), encoding="utf-8", errors="replace") as file:
+            config, _ = json.JSONDecoder().raw_decode(file.read().lstrip())
+    except (OSError, ValueError):
+        return {}
+    return config if isinstance(config, dict) else {}

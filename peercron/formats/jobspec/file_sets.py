@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 from unicodedata import normalize
 
 from peercron.errors import ConfigError, Problem
-from peercron.formats.jobspec.directories import toml_files
 from peercron.formats.jobspec.jobs_file import JobsFile
 from peercron.formats.jobspec.jobs_toml import FILE_BYTES_MAX, open_jobs_file
 from peercron.formats.jobspec.problem_locations import EQUAL_SHOWN, Locator, summarized
@@ -24,6 +23,9 @@ FILES_MAX: Final = 20_000
 #: The keys that apply only to their own file. Each other key is a section, such as `jobs`, which the files share.
 _HEAD_KEYS: Final = ("version", "owner", "defaults")
 _END_OF_KEY = re.compile(r"[.\[]|$")
+
+#: Maximum number of files and folders of any kind below one directory. It ends the search of a wrong path, such as /.
+ENTRIES_MAX: Final = 200_000
 
 
 class Origin(NamedTuple):
@@ -242,3 +244,39 @@ def _name_of(entry: object) -> str | None:
     if not isinstance(entry, dict) or not isinstance(name := entry.get("name"), str):
         return None
     return f"{entry.get('namespace') or 'default'}/{normalize('NFC', name.strip())}".removeprefix("default/")
+
+
+def toml_files(directory: str, skip: Callable[[str], None], named: Container[str] = ()) -> list[str]:
+    """Return the paths of the *.toml files in a directory and below it, in the same order on every machine.
+
+    Hidden files, hidden folders and installed packages are left out. So are links to folders, which may lead anywhere;
+    `skip` gets a message for each, unless its real path is in `named`, which the caller reads anyway.
+    Raises ConfigError if a folder cannot be read, because its jobs would be pruned.
+    """
+    found, folders, entries_left = list[str](), [directory], ENTRIES_MAX
+    while folders:
+        folder = folders.pop()
+        try:
+            with os.scandir(folder) as listing:
+                entries = sorted(listing, key=lambda entry: entry.name)
+        except OSError as error:
+            raise ConfigError([Problem(folder, f"cannot be read: {error.strerror}")]) from None
+        if (entries_left := entries_left - len(entries)) < 0:
+            raise ConfigError([Problem(directory, f"must have at most {ENTRIES_MAX:,} files and folders")])
+        for entry in entries:
+            path = entry.name if folder == os.curdir else entry.path
+            if entry.name.startswith("."):
+                continue
+            if not os.path.isdir(path):
+                found += [path] if entry.name.lower().endswith(".toml") else []
+            elif entry.is_symlink():
+                if os.path.realpath(path) not in named:
+                    skip(f"{path}: is a link to a folder")
+            elif not _has_packages(path):
+                folders.append(path)
+    return sorted(found)
+
+
+def _has_packages(folder: str) -> bool:
+    """Return whether a folder is a virtual environment or a node_modules. Packages may bring examples of job files."""
+    return os.path.basename(folder) == "node_modules" or os.path.exists(os.path.join(folder, "pyvenv.cfg"))

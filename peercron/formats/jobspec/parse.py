@@ -22,7 +22,6 @@ from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
 from peercron.formats.jobspec.health_checks import read_checks
 from peercron.formats.jobspec.modes import read_mode, with_implied_mode
-from peercron.formats.jobspec.moved_from import read_moved_from
 from peercron.formats.jobspec.params import overridden, without_required
 from peercron.formats.jobspec.policies import read_policies
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
@@ -335,3 +334,19 @@ def _with_defaults(table: object, defaults: Mapping[str, object]) -> object:
         if isinstance(value := table.get(key), dict) and isinstance(common := defaults.get(key), dict):
             merged[key] = overridden(common, value) if key == "params" else common | value
     return merged
+
+
+def read_moved_from(table: JobTable, add_problem: AddProblem, *, may_move: bool) -> tuple[str, ...]:
+    """Return the former keys of a job. As in `after`, a name without a namespace is in that of the job."""
+    names = (table.moved_from,) if isinstance(table.moved_from, str) else table.moved_from
+    if names and not may_move:
+        add_problem("moved_from", "allowed only in a file for `peercron apply`; `peercron job move` renames one job")
+    if len(names) > limits.MOVED_FROM_MAX:
+        add_problem("moved_from", f"must have at most {limits.MOVED_FROM_MAX} names")
+        return ()
+    keys = [normalize("NFC", name if "/" in name else f"{table.namespace}/{name}") for name in map(str.strip, names)]
+    for name, key in zip(names, keys, strict=True):
+        namespace, _, short = key.partition("/")
+        if not (is_valid_name(namespace) and is_valid_job_name(short)):
+            add_problem("moved_from", f"must be the name of a job, such as old or ops/old; got {name!r:.80}")
+    return tuple(dict.fromkeys(keys))

@@ -9,13 +9,23 @@ from unicodedata import normalize
 from peercron.core import limits
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Definition
-from peercron.core.model.policies import Backoff, Concurrency, Expect, FlowPolicy, ForEach, Keep, Misfire, Notify, Retry
+from peercron.core.model.policies import (
+    Backoff,
+    Concurrency,
+    ExitCodes,
+    Expect,
+    FlowPolicy,
+    ForEach,
+    Keep,
+    Misfire,
+    Notify,
+    Retry,
+)
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
-from peercron.formats.jobspec.exit_codes import read_exit_codes, render_exit_codes
 from peercron.formats.jobspec.params import read_job_params, render_params
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
 from peercron.formats.jobspec.references import parse_reference, render_reference
-from peercron.formats.jobspec.schema import JobTable, KeepTable, RetryTable
+from peercron.formats.jobspec.schema import ExitCodesTable, JobTable, KeepTable, RetryTable
 from peercron.formats.jobspec.triggers import TIME_KEYS
 from peercron.units import format_duration, format_size, parse_size
 
@@ -23,6 +33,8 @@ EXPECTATIONS: Final = ("start", "end", "success")
 _DAY_MS: Final = 86_400_000
 #: From a first pause of at most this length, the pauses can double twice below the usual cap.
 _SHORT_BASE_MS_MAX: Final = 60_000
+
+_EXIT_CODE_KEYS: Final = ("success", "retry", "no_retry")
 
 
 def read_policies(table: JobTable, add_problem: AddProblem) -> dict[str, Any]:
@@ -252,3 +264,20 @@ def _render_retry(retry: Retry) -> dict[str, Any]:
     if retry.cap_ms != default.cap_ms or retry.cap_ms != _default_cap_ms(retry.backoff, retry.base_ms):
         table["cap"] = format_duration(retry.cap_ms)
     return table | ({} if retry.jitter else {"jitter": False})
+
+
+def read_exit_codes(table: ExitCodesTable | None, add_problem: AddProblem) -> ExitCodes:
+    """Return the codes in order. 0 is always a success, so it is not stored."""
+    table = table or ExitCodesTable()
+    if table.retry == ():
+        add_problem("exit_codes.retry", "must have at least one code; for no retries, leave out the job's `retry`")
+    success, retry, no_retry = (
+        {given} if isinstance(given, int) else set(given or ())
+        for given in (table.success, table.retry, table.no_retry)
+    )
+    return ExitCodes(tuple(sorted(success - {0})), tuple(sorted(retry)), tuple(sorted(no_retry)))
+
+
+def render_exit_codes(codes: ExitCodes) -> dict[str, Any]:
+    table = {key: list(listed) for key in _EXIT_CODE_KEYS if (listed := getattr(codes, key))}
+    return {"exit_codes": table} if table else {}

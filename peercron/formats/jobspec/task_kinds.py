@@ -8,12 +8,14 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import fields, replace
+from enum import StrEnum
 from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
 
 from peercron.core import limits
+from peercron.core.model.containers import Container
 from peercron.core.model.task_kinds import (
     ApplicationTask,
     Background,
@@ -29,7 +31,6 @@ from peercron.core.model.task_kinds import (
 )
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
-from peercron.formats.jobspec.containers import read_container, render_container
 from peercron.formats.jobspec.problems import AddProblem, exactly_one_of
 from peercron.formats.jobspec.references import (
     FORMS,
@@ -42,6 +43,7 @@ from peercron.formats.jobspec.schema import (
     KEYS_OF_TASKS,
     METHODS,
     TASK_KEYS,
+    ContainerTable,
     ExpectResponseTable,
     ExpectTable,
     HttpTable,
@@ -391,3 +393,21 @@ def _rendered_json(text: str) -> Any:
     """
     value = json.loads(text)
     return value if isinstance(value, dict) and "null" not in text else text
+
+
+def read_container(table: ContainerTable) -> Container:
+    return Container(**{field.name: getattr(table, field.name) for field in fields(Container)})
+
+
+def render_container(container: Container) -> dict[str, Any]:
+    """Return a container as its table. Keys with their default value are left out."""
+    values = {
+        field.name: value for field in fields(Container) if (value := getattr(container, field.name)) != field.default
+    }
+    return {name: _plain(value) for name, value in values.items()}
+
+
+def _plain(value: object) -> object:
+    if isinstance(value, tuple):
+        return list(value)
+    return value.value if isinstance(value, StrEnum) else value

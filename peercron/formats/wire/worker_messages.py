@@ -24,7 +24,7 @@ from peercron.core.commands.runs import AttemptFinished, AttemptStarted, ExtendA
 from peercron.core.model.health_checks import Check
 from peercron.core.model.members import MemberInfo
 from peercron.core.model.task_kinds import Task
-from peercron.core.queries.capacity import room_on
+from peercron.core.queries.pools.capacity import room_on
 from peercron.core.reconciler.assignments import Assignment, AttemptTerms, assignments, attempt_terms, is_stopping
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.stored_format import since

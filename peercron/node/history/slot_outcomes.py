@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from peercron.core.model.jobs import Job
-from peercron.core.queries.slot_outcomes import Outcome
+from peercron.core.queries.slots.outcomes import Outcome
 from peercron.node.history.queries import dropped_ms, gaps, too_old_ms
 from peercron.node.history.schema import OUTCOMES
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
-from peercron.core.queries.unfinished_flows import Cause, cause_of
+from peercron.core.queries.flows.unfinished_flows import Cause, cause_of
 from peercron.node.history.history_file import OWN_FLOW
 from peercron.node.history.queries import run_at
 from peercron.node.history.schema import OUTCOMES, columns_of_jobs

@@ -15,7 +15,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import with_missing_members
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import VOTING, Configuration, Role, Seat
-from peercron.core.queries.late_founders import joined_member
+from peercron.core.queries.nodes.late_founders import joined_member
 from peercron.errors import NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests
 from peercron.system.net.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address

@@ -19,7 +19,7 @@ from peercron.core.commands import Command
 from peercron.core.commands.members import ConfirmDown, ExpireSession
 from peercron.core.commands.runs import AttemptFinished
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.struct_rows import as_struct
 from peercron.errors import NoLeader, PeerRejected, ProposalError
 from peercron.execution.outputs.output import without_text

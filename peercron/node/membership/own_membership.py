@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role, Seat
-from peercron.core.queries.late_founders import joined_member
+from peercron.core.queries.nodes.late_founders import joined_member
 from peercron.errors import ProposalError, Refused
 from peercron.formats.wire.frames import Claim
 from peercron.node.data_dir import Identity, cluster_name, is_of_copy

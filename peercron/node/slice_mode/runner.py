@@ -16,7 +16,7 @@ from peercron.clock import Clock
 from peercron.core.limits import GAP_SLOTS_MAX, SLICE_SLOTS_SEARCHED_MAX, TIME_AHEAD_MS_MAX
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.slice_mode import SliceEntry
-from peercron.core.queries.rewinds import has_run_early
+from peercron.core.queries.slots.rewinds import has_run_early
 from peercron.core.reasons import coded, stored
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.slice_mode import LocalNode, SlicePlan, StartSlot, decide, local_ineligibility, plan_of

@@ -5,8 +5,8 @@ from __future__ import annotations
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import CommandProbe
 from peercron.core.placement.eligibility import may_run
-from peercron.core.queries.health_checks import is_probed_by_members
-from peercron.core.queries.jobs_by_topic import CHECKED
+from peercron.core.queries.jobs.jobs_by_topic import CHECKED
+from peercron.core.queries.nodes.health_checks import is_probed_by_members
 from peercron.execution.secrets.check_output import has_references
 from peercron.formats.wire.worker_messages import Checks, WorkerCheck
 from peercron.node.state_machine import StateMachine

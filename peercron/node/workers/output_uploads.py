@@ -11,9 +11,9 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES
-from peercron.core.queries.counted_shards import is_shard_output_copied
-from peercron.core.queries.run_finder import RunFinder
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.runs.counted_shards import is_shard_output_copied
+from peercron.core.queries.runs.lookups import find_entry
+from peercron.core.queries.runs.run_finder import RunFinder
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Answer, UploadOutput
 from peercron.node.state_machine import StateMachine

@@ -30,11 +30,11 @@ from peercron.core.limits import (
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState
 from peercron.core.model.workers import Worker
-from peercron.core.queries.calls import reports_any_value
-from peercron.core.queries.health_checks import is_probed_by_members
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.pool_rates import awaits_start
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.nodes.health_checks import is_probed_by_members
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.pools.rates import awaits_start
+from peercron.core.queries.queues.calls import reports_any_value
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reconciler.lost_after import lost_after_range
 from peercron.execution.flow_result_files import encode_result, parse_result
 from peercron.formats.wire.worker_messages import Reported

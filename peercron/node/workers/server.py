@@ -10,16 +10,19 @@ from typing import Any, Final
 
 from peercron.clock import Clock
 from peercron.consensus.driver import Driver
+from peercron.core import rules
 from peercron.core.command_result import Refusal, Refused, Verdict
 from peercron.core.commands import Command
-from peercron.core.commands.workers import OpenWorkerSession
+from peercron.core.commands.workers import OpenWorkerSession, SetFaults
+from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.members import Role
-from peercron.core.model.workers import Worker
+from peercron.core.model.workers import Fault, FaultKind, Worker
 from peercron.errors import ProposalError
 from peercron.formats.api.credentials import run_credential
 from peercron.formats.wire.worker_messages import (
     REPORTS_IN_FLIGHT_MAX,
     Answer,
+    ClusterTime,
     Expired,
     Heartbeat,
     Hello,
@@ -44,7 +47,6 @@ from peercron.node.workers.check_lists import CheckLists
 from peercron.node.workers.connections import Origin, ServedWorker, WorkerConnection
 from peercron.node.workers.fair_proposals import FairProposals
 from peercron.node.workers.heartbeats import HeartbeatRelay
-from peercron.node.workers.host_reports import HostReports
 from peercron.node.workers.leases import WorkerLeases
 from peercron.node.workers.output_reads import OutputReads
 from peercron.node.workers.output_uploads import OutputUploads
@@ -52,6 +54,7 @@ from peercron.node.workers.report_checks import check_report
 from peercron.node.workers.updates import Updates
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
+from peercron.system.text.control_characters import printable
 
 log = logging.getLogger(__name__)
 
@@ -67,6 +70,31 @@ LEADERLESS_S: Final = 2.0
 #: The voter reads this much from one worker, and then no more until BURST_S after it began. Each message counts as
 #: BURST_MESSAGE_BYTES more than it has.
 BURST_BYTES, BURST_MESSAGE_BYTES, BURST_S = 128 << 10, 4 << 10, 0.02
+
+#: A voter ignores a report that follows the last one of its connection sooner than this.
+HOST_REPORT_PAUSE_S: Final = 5.0
+
+
+class HostReports:
+    """Handles `HostReport`. Only a change enters the log. If its proposal fails, the next report repeats it."""
+
+    def __init__(self, machine: StateMachine, proposals: FairProposals, cluster_ms: Callable[[], int]) -> None:
+        self._machine, self._proposals, self._cluster_ms = machine, proposals, cluster_ms
+
+    def on_report(self, worker: ServedWorker, report: HostReport) -> None:
+        if worker.heard_s < worker.host_reported_s + HOST_REPORT_PAUSE_S:
+            return
+        worker.host_reported_s = worker.heard_s
+        worker.send(ClusterTime(report.number, self._cluster_ms()))
+        causes, state = dict(report.faults), self._machine.state
+        faults = tuple(
+            Fault(kind, printable(causes[kind][:REASON_LENGTH_MAX])[:REASON_LENGTH_MAX])
+            for kind in FaultKind
+            if kind in causes
+        )
+        row = state.workers.get(worker.id)
+        if row is not None and row.faults != faults and state.level in rules.WORKER_FAULTS:
+            self._proposals.propose(worker.id, SetFaults(worker.id, worker.session, faults), lambda _: None)
 
 
 class WorkerServer:

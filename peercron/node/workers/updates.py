@@ -12,8 +12,8 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.script_names import without_script_name
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.queries.counted_shards import is_one_of_many
-from peercron.core.queries.run_params import inherited_names
+from peercron.core.queries.runs.counted_shards import is_one_of_many
+from peercron.core.queries.runs.params import inherited_names
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack

@@ -11,16 +11,16 @@ from __future__ import annotations
 import atexit
 import json
 import logging
+import os
 import re
 import sys
-from typing import Any, TextIO
+from typing import Any, Final, TextIO
 
 from peercron.clock import Clock, SystemClock
 from peercron.system.config.settings import Settings
 from peercron.system.config.worker_settings import WorkerSettings
 from peercron.system.telemetry.job_lines import JobLineFormatter, log_time
 from peercron.system.telemetry.job_log import JOB_LOG, JobLog
-from peercron.system.telemetry.journal import JournalHandler, is_journal, level_prefix
 from peercron.system.telemetry.log_writer import Descriptor, LogWriter
 from peercron.system.telemetry.recent_warnings import PROBLEMS, extra_fields
 from peercron.system.text.control_characters import printable
@@ -45,6 +45,18 @@ _REPEATING = (
     "peercron.daemon.http.connection_limits",
 )
 _NEEDS_QUOTES = re.compile('[ "=\n]')
+
+#: The lowest level of Python that has this priority of syslog, in descending order.
+_PRIORITIES: Final = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
+_DEBUG: Final = 7
+
+
+class JournalHandler(logging.StreamHandler[TextIO]):
+    """Puts the level before each line of a record, because journald makes an entry of each."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        prefix = level_prefix(record.levelno)
+        return prefix + super().format(record).replace("\n", f"\n{prefix}")
 
 
 class _LineFormatter(logging.Formatter):
@@ -141,3 +153,21 @@ def rename_node(name: str) -> None:
             handler.formatter.node = name
     if JOB_LOG.log is not None:
         JOB_LOG.log.formatter.node = name
+
+
+def is_journal(stream: TextIO) -> bool:
+    """Return whether journald reads this stream. A process with another stderr may have inherited the variable."""
+    try:
+        status = os.fstat(stream.fileno())
+    except (OSError, ValueError):
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
+def level_prefix(severity: int) -> str:
+    """Return the start of a line with this level of Python. journald removes it.
+
+    >>> level_prefix(logging.WARNING)
+    '<4>'
+    """
+    return f"<{next((priority for least, priority in _PRIORITIES if severity >= least), _DEBUG)}>"

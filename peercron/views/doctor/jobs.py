@@ -12,9 +12,9 @@ from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.placement.edited_jobs import definition_for_placement
 from peercron.core.placement.eligibility import exclusion, is_candidate
-from peercron.core.queries.health_checks import health_problem
-from peercron.core.queries.packed_runs import unpack_entry
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.nodes.health_checks import health_problem
+from peercron.core.queries.nodes.workers import nodes_for
+from peercron.core.queries.runs.packed_runs import unpack_entry
 from peercron.core.reasons import words
 from peercron.units import counted, span
 from peercron.views.capacity_shortages import due_ms, full_members, shortages

@@ -9,8 +9,8 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.runs import find_entry
-from peercron.core.queries.stalled_jobs import is_by_calendar
+from peercron.core.queries.alerts.stalled_jobs import is_by_calendar
+from peercron.core.queries.runs.lookups import find_entry
 from peercron.units import span
 from peercron.views.doctor.finding import Finding, Severity
 from peercron.views.problems.advice import advice_for

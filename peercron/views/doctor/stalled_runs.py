@@ -11,7 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import shard_problem
-from peercron.core.queries.admission import turn_has_come
+from peercron.core.queries.slots.admission import turn_has_come
 from peercron.core.row_copies import replace
 from peercron.units import span
 from peercron.views.capacity_shortages import due_ms

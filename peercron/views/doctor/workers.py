@@ -11,7 +11,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.workers import Worker
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import is_candidate
-from peercron.core.queries.workers import nodes_for, worker_index, worker_named, workers_of
+from peercron.core.queries.nodes.workers import nodes_for, worker_index, worker_named, workers_of
 from peercron.units import counted, span
 from peercron.views.doctor.finding import Finding, note, warning
 from peercron.views.name_lists import first_names

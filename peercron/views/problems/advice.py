@@ -10,13 +10,13 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
-from peercron.core.queries.joins import outcomes_by_slot
-from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
-from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
-from peercron.core.queries.revisions import find_revision
-from peercron.core.queries.runs import find_entry, find_run, live_runs
-from peercron.core.queries.slot_outcomes import live_slots
-from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.flows.joins import outcomes_by_slot
+from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow, flow_of_slot
+from peercron.core.queries.jobs.revisions import find_revision
+from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
+from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry
+from peercron.core.queries.slots.outcomes import live_slots
 from peercron.views.error_lines import FAILURES
 from peercron.views.job_nodes import lacks_node
 from peercron.views.json_rows import instant

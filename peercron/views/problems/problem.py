@@ -13,7 +13,7 @@ from peercron.core.model.alerts import OF_QUEUES, OpenAlert, ProblemKind
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.problem_kinds import KINDS
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.views.error_lines import ERROR_LINE_LENGTH_MAX, FAILURES, error_line, error_line_of
 from peercron.views.problems.repairs import SuggestedRepair
 

@@ -11,12 +11,12 @@ from peercron.core.model.alerts import COUNTED, OF_QUEUES, OpenAlert, ProblemKin
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.runs import Run
-from peercron.core.queries.joins import has_schedule
-from peercron.core.queries.late_founders import joined_members
-from peercron.core.queries.member_names_and_sessions import node_of
-from peercron.core.queries.slot_outcomes import live_slots
-from peercron.core.queries.streaks import problem_of
-from peercron.core.queries.workers import workers_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.flows.joins import has_schedule
+from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.queries.nodes.member_names_and_sessions import node_of
+from peercron.core.queries.nodes.workers import workers_of
+from peercron.core.queries.slots.outcomes import live_slots
 from peercron.core.reasons import words
 from peercron.core.struct_rows import as_struct
 from peercron.units import counted, span

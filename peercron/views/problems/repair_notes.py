@@ -17,12 +17,12 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.joins import job_of, outcomes_by_slot
-from peercron.core.queries.next_flow_steps import steps_to_retry
-from peercron.core.queries.packed_flows import find_flow
-from peercron.core.queries.revisions import last_change
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.flows.joins import job_of, outcomes_by_slot
+from peercron.core.queries.flows.next_steps import steps_to_retry
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.jobs.revisions import last_change
+from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.row_copies import replace
 from peercron.units import parse_instant_ms
 from peercron.views.name_lists import first_names

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Self, cast
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.names import short_name
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.repairs import RepairKind, RepairView

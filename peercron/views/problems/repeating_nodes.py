@@ -8,9 +8,9 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.streaks import problem_of
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.workers import worker_named
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.units import span

@@ -26,21 +26,21 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import TIMED
 from peercron.core.placement.shard_actions import SHARED
-from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.jobs_of_flow import first_job, flow_before_step
-from peercron.core.queries.joins import find_join_slot, has_schedule, job_of, outcomes_by_slot
-from peercron.core.queries.late_results import has_run_succeeded_late, has_succeeded_late, is_shard_done
+from peercron.core.queries.attempts.late_results import has_run_succeeded_late, has_succeeded_late, is_shard_done
+from peercron.core.queries.flows.jobs_of_flow import first_job, flow_before_step
+from peercron.core.queries.flows.joins import find_join_slot, has_schedule, job_of, outcomes_by_slot
+from peercron.core.queries.flows.next_steps import steps_to_retry
+from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow, flow_of_slot
+from peercron.core.queries.flows.part_plans import obstacle_to_retry
+from peercron.core.queries.flows.unfinished_flows import Cause, cause_of
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.jobs.revisions import find_revision
 from peercron.core.queries.namespaces import namespaces_of_flow
-from peercron.core.queries.next_flow_steps import steps_to_retry
-from peercron.core.queries.packed_flows import KnownFlow, find_flow, flow_of_slot
-from peercron.core.queries.packed_runs import slot_ms_of, unpack_entry
-from peercron.core.queries.part_plans import obstacle_to_retry
-from peercron.core.queries.queue_item_runs import queue_of_ended_run
-from peercron.core.queries.revisions import find_revision
-from peercron.core.queries.run_params import kept_params, lacks_given_params
-from peercron.core.queries.runs import find_entry, find_run, live_runs
-from peercron.core.queries.slot_outcomes import jobs_of_slot
-from peercron.core.queries.unfinished_flows import Cause, cause_of
+from peercron.core.queries.queues.item_runs import queue_of_ended_run
+from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
+from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry
+from peercron.core.queries.runs.params import kept_params, lacks_given_params
+from peercron.core.queries.slots.outcomes import jobs_of_slot
 from peercron.core.schedule.job_slots import slots_in_range
 from peercron.core.schedule.pairing import nearest_slot
 from peercron.core.schedule.slots import ScheduleError

@@ -8,8 +8,8 @@ from typing import Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import OpenAlert, ProblemKind, ProblemReport
 from peercron.core.model.members import VOTING
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.views.name_lists import first_names
 
 #: The problems that only a comparison opens and closes.

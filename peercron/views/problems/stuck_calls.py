@@ -14,9 +14,9 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.names import short_name
-from peercron.core.queries.calls import consumer_of, takes_items, target_of
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.queues.calls import consumer_of, takes_items, target_of
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.units import counted
 from peercron.views.problems.problem import ListedProblem

@@ -11,10 +11,10 @@ from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.planner.joins import waiting_join_slots
-from peercron.core.queries.jobs_of_flow import first_job, flow_before_step
-from peercron.core.queries.joins import has_schedule, job_of
-from peercron.core.queries.runs import live_runs
-from peercron.core.queries.unfinished_flows import Cause, is_merged
+from peercron.core.queries.flows.jobs_of_flow import first_job, flow_before_step
+from peercron.core.queries.flows.joins import has_schedule, job_of
+from peercron.core.queries.flows.unfinished_flows import Cause, is_merged
+from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
 from peercron.views.problems.problem import LATER_SUCCESS, RUNS_AGAIN, STOPPED, ListedProblem, Standing

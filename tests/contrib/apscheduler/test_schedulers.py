@@ -24,7 +24,7 @@ from apscheduler.triggers.cron import CronTrigger
 from peercron.contrib.apscheduler import BackgroundScheduler, ClusterJobStore, LocalJobStore, job_json
 from peercron.core.commands.jobs import DeleteJob, PauseJob, ResumeJob
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.runs import last_ended_run
+from peercron.core.queries.runs.lookups import last_ended_run
 from tests.core import builders
 
 CALLS = []

@@ -18,8 +18,8 @@ from peercron.core.model.flows import End, FlowGraph
 from peercron.core.model.policies import Concurrency
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.capacity import live_attempts_of
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.pools.capacity import live_attempts_of
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import coded
 from tests.core.builders import NOW, cluster, job, put, refused
 

@@ -11,7 +11,7 @@ from peercron.core.commands.runs import Backfill, PlaceRun
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from tests.core.builders import NOW, SECOND, cluster, done, finished, fired, job, only_run, place, put, refused
 from tests.core.invariants import violations
 

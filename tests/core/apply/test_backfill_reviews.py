@@ -17,9 +17,9 @@ from peercron.core.model.policies import Concurrency, Mode, Move, Overlap, Requi
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.runs import find_run
-from peercron.core.queries.slot_outcomes import slots_before_joins, slots_of_join
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.slots.outcomes import slots_before_joins, slots_of_join
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
 from peercron.core.schedule.slots import ScheduleError

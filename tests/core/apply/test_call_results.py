@@ -19,7 +19,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.formats.wire.snapshot import blocks, digest, freeze, read_snapshot
 from peercron.views.calls import call_view
 from tests.core.queue_invariants import queue_violations

@@ -16,8 +16,8 @@ from peercron.core.model.policies import Concurrency, ExitCodes, Guarantee, Retr
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries import call_retries
-from peercron.core.queries.streaks import problem_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.queues import call_retries
 from tests.core.builders import NOW, cluster, done
 
 QUEUE = "default/q"

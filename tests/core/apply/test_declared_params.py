@@ -20,7 +20,7 @@ from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import Mode, Overlap, Require, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import EventTrigger, EveryTrigger, HookTrigger, ManualTrigger
-from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.reasons import words
 from tests.core.apply.triggers.test_events import FILE, probed, report
 from tests.core.builders import (

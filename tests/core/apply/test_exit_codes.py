@@ -10,7 +10,7 @@ from peercron.core.model.policies import Concurrency, ExitCodes, Mode, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.item_runs import queue_index
 from tests.core.builders import cluster, done, finished, outcomes, put
 
 AT_ONCE = Retry(2, base_ms=0, jitter=False)

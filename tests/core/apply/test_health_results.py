@@ -24,7 +24,7 @@ from peercron.core.model.health_results import CheckProgress, HealthReport, afte
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.placement_history import Wellness
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.health_checks import health_problem
+from peercron.core.queries.nodes.health_checks import health_problem
 from peercron.core.reasons import words
 from peercron.core.reconciler.health_checks import assigned_checks
 from tests.core.builders import (

@@ -18,7 +18,7 @@ from peercron.core.model.policies import Misfire, Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import CommandTask, EnvEntry, HttpTask, SecretSource
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
-from peercron.core.queries.runs import entries_of, find_entry
+from peercron.core.queries.runs.lookups import entries_of, find_entry
 from peercron.core.reasons import words
 from peercron.views.job_pagination import uids_in_order
 from tests.core.builders import (

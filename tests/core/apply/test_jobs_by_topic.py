@@ -11,7 +11,7 @@ from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands.jobs import DeleteJob, PutJob
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.triggers import ConditionTrigger, EventTrigger
-from peercron.core.queries.jobs_by_topic import CHECKED
+from peercron.core.queries.jobs.jobs_by_topic import CHECKED
 from peercron.core.reasons import coded
 from tests.core.builders import NOW, cluster, definition, done, put
 

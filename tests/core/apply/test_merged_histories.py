@@ -9,7 +9,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.limits import GENERATION_MAX, GENERATION_SHIFT, OLD_SUCCESSES_MAX
 from peercron.core.model.repairs import Success
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.disconnected_attempts import is_of_old_cluster
+from peercron.core.queries.attempts.disconnected_attempts import is_of_old_cluster
 from tests.core.builders import attempt_of, cluster, done, finished, only_run, put, refused
 
 

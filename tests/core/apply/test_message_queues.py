@@ -39,8 +39,8 @@ from peercron.core.limits import (
     VISIBILITY_MS,
 )
 from peercron.core.model.message_queues import Item, Queue
-from peercron.core.queries import queue_item_runs as rules
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues import item_runs as rules
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.builders import NOW, cluster, complaint, done, refused

@@ -23,8 +23,8 @@ from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import EventTrigger, ManualTrigger
 from peercron.core.queries.locks import waits_in_lock_queue
 from peercron.core.queries.namespaces import namespace_of_uid, namespaces_of_flow
-from peercron.core.queries.pool_queues import priority_with_item
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.pools.queues import priority_with_item
+from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.reasons import words
 from tests.core.builders import cluster, definition, done, refused
 

@@ -19,7 +19,7 @@ from tests.core.builders import attempt_of, cluster, done, finished, info, place
 @pytest.fixture
 def full(monkeypatch: pytest.MonkeyPatch) -> ClusterState:
     """Return a cluster in which nodes a and b have an attempt each, and no room for another."""
-    monkeypatch.setattr("peercron.core.queries.capacity.NODE_UNSTARTED_MAX", 1)
+    monkeypatch.setattr("peercron.core.queries.pools.capacity.NODE_UNSTARTED_MAX", 1)
     state = cluster("a", "b")
     for node in "ab":
         run(state, f"on-{node}", nodes=(node,))

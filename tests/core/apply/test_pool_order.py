@@ -18,7 +18,7 @@ from peercron.core.commands.runs import Backfill, PlaceRun, RunJob
 from peercron.core.model.locks import Claim
 from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap, Require
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.pool_queues import pool_queue
+from peercron.core.queries.pools.queues import pool_queue
 from tests.core.builders import (
     HOUR,
     NOW,

@@ -19,7 +19,7 @@ from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.task_kinds import HttpTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.queue_item_runs import item_facts, queue_index, with_item
+from peercron.core.queries.queues.item_runs import item_facts, queue_index, with_item
 from peercron.core.reasons import words
 from tests.core.builders import (
     NOW,

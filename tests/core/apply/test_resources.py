@@ -19,8 +19,8 @@ from peercron.core.model.policies import Move
 from peercron.core.model.resources import DeclaredCalendar, DeclaredChannel, DeclaredPool, Resource
 from peercron.core.model.task_kinds import CommandTask, Reference, SecretSource
 from peercron.core.model.triggers import AtTrigger, CronTrigger
-from peercron.core.queries.job_statuses import has_effect, is_done, pause_of
-from peercron.core.queries.resources import all_resources
+from peercron.core.queries.jobs.resources import all_resources
+from peercron.core.queries.jobs.statuses import has_effect, is_done, pause_of
 from peercron.core.row_copies import replace
 
 NOW_MS = 1_800_000_000_000

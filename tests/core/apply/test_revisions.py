@@ -18,9 +18,9 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.task_kinds import ApplicationTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.preconditions import ANY_REVISION
-from peercron.core.queries.packed_runs import decided_ms_of
-from peercron.core.queries.revisions import Change, last_change, revisions_of
-from peercron.core.queries.runs import entries_of, find_run
+from peercron.core.queries.jobs.revisions import Change, last_change, revisions_of
+from peercron.core.queries.runs.lookups import entries_of, find_run
+from peercron.core.queries.runs.packed_runs import decided_ms_of
 from peercron.formats.wire import snapshot
 from tests.core.builders import (
     NOW,

@@ -14,8 +14,8 @@ from peercron.core.model.params import DeclaredParam
 from peercron.core.model.policies import Concurrency, Mode, Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
-from peercron.core.queries.run_params import inherited_names
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.runs.params import inherited_names
 from peercron.core.reasons import code_of
 from peercron.core.row_copies import replace
 from tests.core.apply.flows.nightly_cluster import DAY, MONDAY, NightlyCluster, name_of, scheduled, step

@@ -17,8 +17,8 @@ from peercron.core.model.health_results import HealthReport
 from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, LedgerEntry, Run, RunState
 from peercron.core.placement.shard_actions import live_shards
-from peercron.core.queries.packed_runs import pack_run
-from peercron.core.queries.runs import entries_of, runs_of
+from peercron.core.queries.runs.lookups import entries_of, runs_of
+from peercron.core.queries.runs.packed_runs import pack_run
 from peercron.core.reasons import coded, words
 from tests.core.builders import (
     NOW,

@@ -15,7 +15,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.param_digests import KNOWN_DEFAULTS, digest_of
-from peercron.core.queries.signature_defaults import variables_for_report
+from peercron.core.queries.flows.signature_defaults import variables_for_report
 from peercron.core.row_copies import replace
 from tests.core.apply.flows.nightly_cluster import MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, job

@@ -3,7 +3,7 @@
 from peercron.core.apply import apply
 from peercron.core.command_result import Refused
 from peercron.core.commands.message_queues import CancelItem, PutItem, ReceiveItems, RescheduleItem
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.item_runs import queue_index
 from tests.core.builders import NOW, cluster, done
 
 Q = ("default", "q")

@@ -23,7 +23,7 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ConditionTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.runs import entries_of, runs_of
+from peercron.core.queries.runs.lookups import entries_of, runs_of
 from peercron.core.reasons import words
 from peercron.formats.wire.snapshot import blocks, digest, freeze, read_snapshot
 from tests.core.builders import NOW, all_runs, cluster, complaint, definition, done, finished, info, job, only_run, put

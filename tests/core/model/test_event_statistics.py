@@ -26,7 +26,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode, Overlap, Retry
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.core.queries.packed_runs import unpack_entry
+from peercron.core.queries.runs.packed_runs import unpack_entry
 from peercron.core.reasons import coded
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, put, started
 from tests.core.random_commands import some_command

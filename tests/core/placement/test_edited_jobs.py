@@ -18,8 +18,8 @@ from peercron.core.model.health_results import HealthReport
 from peercron.core.model.policies import Concurrency, Mode, Overlap, Retry, RetryOn
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.task_kinds import CommandTask
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.revisions import waiting_on_own_revision
+from peercron.core.queries.jobs.revisions import waiting_on_own_revision
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.reasons import words
 from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, fired, info, job, place, put, run_row
 from tests.core.invariants import violations

@@ -20,8 +20,8 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ProbeTrigger
 from peercron.core.placement.shard_actions import holder_of
-from peercron.core.queries.counted_shards import find_for_report, is_output_copied
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.runs.counted_shards import find_for_report, is_output_copied
 from peercron.core.reasons import code_of, words
 from peercron.core.reconciler.health_checks import assigned_checks
 from tests.core.builders import attempt_of, complaint, definition, done, finished, info, place, put, run_row

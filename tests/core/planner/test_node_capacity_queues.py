@@ -35,9 +35,8 @@ from peercron.core.model.task_kinds import HttpTask, TcpTask
 from peercron.core.model.triggers import AtTrigger, ManualTrigger
 from peercron.core.placement import members_to_wait_for
 from peercron.core.placement.shard_actions import at_barrier, live_shards
-from peercron.core.planner.node_capacity_queues import free_places, runs_with_room
-from peercron.core.planner.planner import Planner
-from peercron.core.queries.capacity import room_on
+from peercron.core.planner.planner import Planner, free_places, runs_with_room
+from peercron.core.queries.pools.capacity import room_on
 from peercron.views.doctor.finding import Severity
 from peercron.views.doctor.jobs import WAITS_LONG_MS, of_full_nodes, of_waiting
 from peercron.views.explain import explain

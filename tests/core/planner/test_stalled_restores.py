@@ -11,8 +11,7 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands.snapshot_restore import AbandonRestore
 from peercron.core.limits import RESTORE_IDLE_MS_MAX
 from peercron.core.model.snapshot_restore import Stage
-from peercron.core.planner.planner import Planner
-from peercron.core.planner.stalled_restores import RestorePlanner
+from peercron.core.planner.planner import Planner, RestorePlanner
 from tests.core.builders import NOW
 
 DUE_MS = NOW + RESTORE_IDLE_MS_MAX

@@ -18,7 +18,7 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.limits import BACKLOGS_MAX, FORMER_CALENDARS_KEPT
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Move, Overlap
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import code_of
 from peercron.core.schedule.calendars import schedule_of
 from peercron.core.schedule.job_slots import slots_in_range

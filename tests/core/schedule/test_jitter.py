@@ -8,7 +8,7 @@ from peercron.core.commands.runs import PlaceRun, RunJob
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.retries import jittered_start_ms
+from peercron.core.queries.attempts.retries import jittered_start_ms
 from peercron.core.reasons import words
 from peercron.units import format_duration
 from tests.core.builders import NOW, SECOND, cluster, complaint, definition, done, fired, only_run, put, refused

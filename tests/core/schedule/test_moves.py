@@ -19,7 +19,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Expect, Misfire, MisfirePolicy, Move
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.expectations import broken_expectations
+from peercron.core.queries.alerts.expectations import broken_expectations
 from peercron.core.schedule.calendars import holds, schedule_of
 from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.moved_slots import origins_of

@@ -34,8 +34,8 @@ from peercron.core.model.slice_mode import Share, SliceEntry, Slices
 from peercron.core.model.triggers import AtTrigger, CronTrigger, EveryTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.planner.slice_mode import missing_slots
-from peercron.core.queries.job_nodes import roster
-from peercron.core.queries.runs import entries_of, find_run
+from peercron.core.queries.nodes.job_nodes import roster
+from peercron.core.queries.runs.lookups import entries_of, find_run
 from peercron.core.reasons import words
 from peercron.core.schedule import slice_mode
 from peercron.core.schedule.slice_mode import INSTANT_NEVER, NodeSlots, Slice, rearranged, slice_at, time_left

@@ -15,7 +15,7 @@ from peercron.daemon.background.handover import has_taker
 from peercron.daemon.background.history_copier import HistoryCopier
 from peercron.daemon.background.history_handover import only_here
 from peercron.daemon.background.history_pages import ALWAYS_MS, CopyPage
-from peercron.daemon.doctor.history import history_findings
+from peercron.daemon.doctor.node import history_findings
 from peercron.daemon.overview.activity_report import report_since
 from peercron.node.audit_queries import find_holes
 from peercron.node.history import audit_table

@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from peercron.daemon.background.periodic_loop import repeating
+from peercron.daemon.background.tasks import repeating
 from tests.polling import until
 
 

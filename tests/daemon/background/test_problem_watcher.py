@@ -13,7 +13,7 @@ from peercron.core.commands.message_queues import AckItems, NackItems, PutItem, 
 from peercron.core.feature_level import LEVEL
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import Member
-from peercron.core.queries.late_founders import PLACEHOLDER_VERSION
+from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION
 from peercron.daemon.background.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
 from peercron.daemon.doctor import node as node_findings
 from peercron.system.telemetry.counters import Gauges

@@ -33,7 +33,7 @@ from peercron.core.model.idempotency import Once
 from peercron.core.model.members import Configuration, MemberInfo
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import KnownTokens
-from peercron.core.queries.pauses import shown_end_ms
+from peercron.core.queries.jobs.pauses import shown_end_ms
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.daemon.background import alert_sender, dead_mans_switch, outage_alerts, problem_watcher

@@ -8,7 +8,7 @@ from pathlib import Path
 from peercron.clock import ManualClock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import LEDGER_KEPT_PER_JOB
-from peercron.core.queries.history_rows import known_rows
+from peercron.core.queries.runs.history_rows import known_rows
 from peercron.node.history.history_file import Answer, HistoryFile, Question, Retention
 from tests.open_resources import AFTER_TEST
 

@@ -27,7 +27,7 @@ from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.limits import JOBS_PER_FILE_MAX, LEDGER_KEPT_PER_JOB
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.history_rows import known_rows
+from peercron.core.queries.runs.history_rows import known_rows
 from peercron.daemon.background.problem_watcher import ProblemWatcher
 from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES
 from peercron.daemon.http.routes.monitoring.metrics import METRICS_REGISTRY

@@ -23,7 +23,7 @@ from peercron.core.limits import RUNS_KEPT_PER_JOB
 from peercron.core.model.containers import Container
 from peercron.core.model.members import Role
 from peercron.core.model.task_kinds import CommandTask
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.daemon.background.output_keepers import keepers
 from peercron.daemon.background.output_replicator import RECENT_S
 from peercron.daemon.background.output_retention import OutputRetention

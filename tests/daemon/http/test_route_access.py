@@ -13,7 +13,7 @@ from peercron.core.commands.namespaces import SetNamespace
 from peercron.core.commands.runs import RunJob
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope, parse_scopes
-from peercron.core.queries import runs as run_queries
+from peercron.core.queries.runs import lookups as run_queries
 from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import NAMESPACES_HEADER
 from peercron.formats.api.credentials import digest_of, fresh_token, root_credential, run_credential

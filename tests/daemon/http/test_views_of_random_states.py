@@ -15,8 +15,8 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.message_queues import PutItem
 from peercron.core.commands.tokens import CreateToken
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.packed_flows import flows_of
-from peercron.core.queries.runs import recent_runs
+from peercron.core.queries.flows.packed_flows import flows_of
+from peercron.core.queries.runs.lookups import recent_runs
 from peercron.formats.api.credentials import digest_of, fresh_token
 from tests.core.random_commands import some_command
 from tests.daemon.http.conftest import NOW_MS, Site

@@ -7,7 +7,7 @@ from datetime import date, datetime
 import pytest
 
 from peercron import Job
-from peercron.core.queries.retries import item_pause_ms
+from peercron.core.queries.attempts.retries import item_pause_ms
 from peercron.errors import ConfigError
 from peercron.formats.jobspec.parse import read_document, read_job
 from peercron.formats.jobspec.render import render_job

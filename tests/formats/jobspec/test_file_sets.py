@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from peercron.errors import ConfigError, Problem
-from peercron.formats.jobspec import directories, file_sets
+from peercron.formats.jobspec import file_sets
 from peercron.formats.jobspec.file_sets import open_file_set
 from peercron.formats.jobspec.parse import read_document
 
@@ -149,7 +149,7 @@ def test_a_file_that_cannot_be_read_is_never_skipped() -> None:
 
 def test_a_folder_that_cannot_be_read_is_an_error() -> None:
     with pytest.raises(ConfigError, match="gone: cannot be read"):
-        directories.toml_files("gone", print)
+        file_sets.toml_files("gone", print)
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_a_folder_that_cannot_be_read_is_an_error() -> None:
         (file_sets, "FILES_MAX", 1, "at most 1 job files"),
         (file_sets, "FILE_BYTES_MAX", 400, "at most 400 bytes of job files"),
         (file_sets, "FILE_BYTES_MAX", 800, "the [defaults] of all files must have at most 800 bytes"),
-        (directories, "ENTRIES_MAX", 1, "at most 1 files and folders"),
+        (file_sets, "ENTRIES_MAX", 1, "at most 1 files and folders"),
     ],
 )
 def test_limits_are_named(

@@ -29,7 +29,7 @@ from tests.core.state_digest import first_name
 
 GOLDEN = Path(__file__).parent / "golden" / "format.txt"
 #: The types from which all others can be reached. The state keeps ledger entries and ended runs as bytes, so their
-#: types are listed here too (see `peercron.core.queries.packed_runs`).
+#: types are listed here too (see `peercron.core.queries.runs.packed_runs`).
 ROOTS = (Proposal, Configuration, ClusterState, LedgerEntry, Run)
 
 

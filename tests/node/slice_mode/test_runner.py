@@ -27,7 +27,7 @@ from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import coded
 from peercron.core.schedule import slice_mode
 from peercron.errors import NoLeader

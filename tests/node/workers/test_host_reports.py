@@ -8,7 +8,7 @@ import pytest
 
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.formats.wire.worker_messages import ClusterTime, HostReport
-from peercron.node.workers.host_reports import HostReports
+from peercron.node.workers.server import HostReports
 from tests.core.worker_builders import with_workers
 
 # The end of a simulation leaves coroutines that are never awaited.

@@ -8,8 +8,8 @@ from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.members import DrainMember
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.health_results import HealthReport
-from peercron.core.queries import run_finder
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs import run_finder
+from peercron.core.queries.runs.lookups import find_run
 from peercron.formats.outputs.packing import PACKED_BYTES_MAX
 from peercron.formats.outputs.short_form import SHORT_BYTES_MAX
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX, Checks, OutputPiece, UploadOutput

@@ -14,7 +14,7 @@ from peercron.core.limits import CLOCK_BOUND_MS, OUTPUT_TAIL_BYTES_MAX, REASON_L
 from peercron.core.model.health_checks import Check, CommandProbe
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.formats.wire.worker_messages import REPORTS_IN_FLIGHT_MAX, Answer
 from peercron.node.workers.report_checks import check_report
 from tests.node.workers.scripted_workers import DB_TOKEN, job_of

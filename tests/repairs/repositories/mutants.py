@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from peercron.core.apply import backfill_reviews
-from peercron.core.queries import deleted_jobs, file_pauses, owners, run_params
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.jobs import deleted_jobs, file_pauses, owners
+from peercron.core.queries.runs import params as run_params
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.node import backfill_slots
 from tests.repairs.mutants import Mutant
 from tests.repairs.repositories import scenes

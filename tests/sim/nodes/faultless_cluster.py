@@ -10,7 +10,7 @@ from peercron.core.commands.jobs import PutJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.errors import PeercronError
 from peercron.node import NodeApi
 from peercron.system.config.timeouts import PROFILES

@@ -10,7 +10,7 @@ from peercron.consensus.member_leases import CLOCK_RATE_SHARE, AttemptLeases
 from peercron.core.apply import disconnected_attempts, member_sessions
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member
-from peercron.core.queries.disconnected_attempts import all_disconnected, is_disconnected
+from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, is_disconnected
 from peercron.core.reconciler import assignments
 from peercron.execution.reconciler.attempt_extensions import AttemptExtensions
 from peercron.execution.reconciler.reconciler import Reconciler

@@ -16,7 +16,7 @@ from peercron.core.model.policies import Guarantee
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import EveryTrigger
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from tests.sim.nodes.clients import Clients
 from tests.sim.nodes.guardian import AttemptRecord
 from tests.sim.nodes.host import Host

@@ -30,7 +30,7 @@ from peercron.core.commands.runs import AttemptFinished
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Attempt, Run
-from peercron.core.queries.misfire_and_overlap import Admission
+from peercron.core.queries.slots.misfire_and_overlap import Admission
 from peercron.node import open_data_dir, state_machine
 from peercron.node.member_sessions import NodeSessions
 from tests.core.progress import begins_flows_unmarked

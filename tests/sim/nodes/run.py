@@ -15,7 +15,7 @@ from unittest.mock import patch
 
 from peercron.consensus import raft
 from peercron.core.commands.jobs import PauseJob
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.node import NodeApi
 from peercron.system.config.settings import PROFILES, Timers
 from tests.sim.check_fault_letters import check_letters

@@ -16,10 +16,10 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.core.queries.history_rows import row_of_entry
-from peercron.core.queries.packed_flows import flows_of
-from peercron.core.queries.runs import last_entry
-from peercron.core.queries.unfinished_flows import Cause
+from peercron.core.queries.flows.packed_flows import flows_of
+from peercron.core.queries.flows.unfinished_flows import Cause
+from peercron.core.queries.runs.history_rows import row_of_entry
+from peercron.core.queries.runs.lookups import last_entry
 from peercron.views.flows import flow_view
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.repairs import Backfill, Look, RetryFlow, RetryRun

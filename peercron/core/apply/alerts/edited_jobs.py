@@ -11,10 +11,10 @@ from peercron.core.limits import SILENCES_MAX
 from peercron.core.model.alerts import OF_JOBS, NoticeKind, OpenAlert, ProblemKind, Silence, problem_id
 from peercron.core.model.jobs import Job
 from peercron.core.names import short_name
-from peercron.core.queries.job_keys import as_deleted, is_of_deleted_job, last_key
-from peercron.core.queries.jobs_of_flow import has_left
-from peercron.core.queries.next_flow_steps import steps_to_retry
-from peercron.core.queries.packed_flows import flows_of
+from peercron.core.queries.flows.job_keys import as_deleted, is_of_deleted_job, last_key
+from peercron.core.queries.flows.jobs_of_flow import has_left
+from peercron.core.queries.flows.next_steps import steps_to_retry
+from peercron.core.queries.flows.packed_flows import flows_of
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

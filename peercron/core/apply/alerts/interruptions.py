@@ -8,9 +8,9 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.placement_history import Interruptions, Wellness
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.repeated_runs import attempts_at_same_work, has_begun
-from peercron.core.queries.stalled_jobs import is_running_service
+from peercron.core.queries.alerts.stalled_jobs import is_running_service
+from peercron.core.queries.attempts.repeated_runs import attempts_at_same_work, has_begun
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.reasons.outcomes import outcome_code
 from peercron.core.row_copies import replace
 

@@ -7,7 +7,7 @@ from peercron.core.apply.alerts.problems import BRIEF_MS, close_problem, tell_wh
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import NoticeKind, OpenAlert, ProblemKind, problem_id
 from peercron.core.model.workers import Worker
-from peercron.core.queries.alert_recipients import is_silenced
+from peercron.core.queries.alerts.recipients import is_silenced
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

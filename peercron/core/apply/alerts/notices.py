@@ -8,7 +8,7 @@ from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INCIDENT_ENDS_MAX
 from peercron.core.model.alerts import ChannelKind, Notice, NoticeKind, OpenAlert, ProblemKind, problem_id
-from peercron.core.queries.alert_recipients import has_room, kinds_open
+from peercron.core.queries.alerts.recipients import has_room, kinds_open
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

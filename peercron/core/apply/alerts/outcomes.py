@@ -15,15 +15,21 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.runs import LedgerEntry, Run, RunState
 from peercron.core.names import short_name
-from peercron.core.queries.expectations import duration_of_flow, expected_start_ms, late_flow, late_runs, long_runs
-from peercron.core.queries.jobs_of_flow import has_left
-from peercron.core.queries.packed_flows import KnownFlow
-from peercron.core.queries.packed_runs import id_of_packed
-from peercron.core.queries.rewinds import is_of_false_future
-from peercron.core.queries.runs import find_entry
-from peercron.core.queries.stalled_jobs import is_by_calendar, is_running_service, is_skipped_unheard
-from peercron.core.queries.streaks import FLAPPING_WINDOW, STABLE_OUTCOMES, is_flapping, problem_of, streak_of
-from peercron.core.queries.unfinished_flows import Cause, cause_of, is_cut_short
+from peercron.core.queries.alerts.expectations import (
+    duration_of_flow,
+    expected_start_ms,
+    late_flow,
+    late_runs,
+    long_runs,
+)
+from peercron.core.queries.alerts.stalled_jobs import is_by_calendar, is_running_service, is_skipped_unheard
+from peercron.core.queries.alerts.streaks import FLAPPING_WINDOW, STABLE_OUTCOMES, is_flapping, problem_of, streak_of
+from peercron.core.queries.flows.jobs_of_flow import has_left
+from peercron.core.queries.flows.packed_flows import KnownFlow
+from peercron.core.queries.flows.unfinished_flows import Cause, cause_of, is_cut_short
+from peercron.core.queries.runs.lookups import find_entry
+from peercron.core.queries.runs.packed_runs import id_of_packed
+from peercron.core.queries.slots.rewinds import is_of_false_future
 from peercron.core.reasons import coded, coded_again, first_code
 from peercron.core.row_copies import replace
 

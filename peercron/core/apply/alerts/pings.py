@@ -9,7 +9,7 @@ from peercron.core.commands.alerts import RecordPing
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run
-from peercron.core.queries.pings import pending_pings
+from peercron.core.queries.alerts.pings import pending_pings
 
 
 def note_start(state: ClusterState, run: Run) -> None:

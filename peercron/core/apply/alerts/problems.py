@@ -23,8 +23,8 @@ from peercron.core.model.alerts import problem_id as problem_id
 from peercron.core.model.runs import RunState
 from peercron.core.names import matches
 from peercron.core.portable_text import is_printable
-from peercron.core.queries.alert_recipients import channels_to_remind, times_in_a_row, untold_channels
-from peercron.core.queries.rewinds import set_now_ms
+from peercron.core.queries.alerts.recipients import channels_to_remind, times_in_a_row, untold_channels
+from peercron.core.queries.slots.rewinds import set_now_ms
 from peercron.core.reasons import coded, coded_again, shortened
 from peercron.core.row_copies import replace
 

@@ -11,11 +11,11 @@ from peercron.core.command_result import Done, Verdict
 from peercron.core.commands.alerts import ReportProblems
 from peercron.core.model.alerts import OF_JOBS, OF_NODES, REPORTED, OpenAlert, ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
-from peercron.core.queries.expectations import broken_expectations
-from peercron.core.queries.runs import attempts_of
-from peercron.core.queries.stalled_jobs import is_by_calendar, newest_held_up_slot, stall_of
-from peercron.core.queries.streaks import problem_of
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.alerts.expectations import broken_expectations
+from peercron.core.queries.alerts.stalled_jobs import is_by_calendar, newest_held_up_slot, stall_of
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.nodes.workers import worker_named
+from peercron.core.queries.runs.lookups import attempts_of
 from peercron.core.reasons import coded, stored
 from peercron.core.row_copies import replace
 

@@ -6,7 +6,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import DELETED_APPLICATION_JOBS_KEPT
 from peercron.core.model.application_jobs import Declaration
 from peercron.core.model.jobs import Job
-from peercron.core.queries.application_jobs import is_application_job
+from peercron.core.queries.jobs.application_jobs import is_application_job
 
 
 def note_change(state: ClusterState, job: Job, scheduler: int = 0, *, has_new_task: bool = False) -> None:

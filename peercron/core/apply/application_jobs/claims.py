@@ -27,10 +27,10 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
-from peercron.core.queries.application_jobs import is_application_job, settled_claim, task_of
-from peercron.core.queries.pauses import paused_until_ms
-from peercron.core.queries.rewinds import has_run_early
-from peercron.core.queries.runs import find_run, live_runs
+from peercron.core.queries.jobs.application_jobs import is_application_job, settled_claim, task_of
+from peercron.core.queries.jobs.pauses import paused_until_ms
+from peercron.core.queries.runs.lookups import find_run, live_runs
+from peercron.core.queries.slots.rewinds import has_run_early
 from peercron.core.reasons import coded, free_text, stored
 from peercron.core.row_copies import replace
 

@@ -13,7 +13,7 @@ from peercron.core.limits import INSTANT_MS_MAX, STARTED_TOGETHER_MS
 from peercron.core.model.application_jobs import ENDED, PAUSED_BY, Timing
 from peercron.core.model.jobs import Cursor, Definition, Job
 from peercron.core.model.task_kinds import ApplicationTask
-from peercron.core.queries.application_jobs import has_expired, is_application_job, task_of
+from peercron.core.queries.jobs.application_jobs import has_expired, is_application_job, task_of
 from peercron.core.row_copies import replace
 from peercron.core.validation.jobs import flaw
 

@@ -30,12 +30,19 @@ from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.admission import done_by, passes_force_on
-from peercron.core.queries.jobs_of_flow import awaited, first_job, is_reachable, is_step, remaining_steps, steps_behind
-from peercron.core.queries.joins import end_of_step, is_join, is_unscheduled, job_of
-from peercron.core.queries.next_flow_steps import decide, new_ends, origin
-from peercron.core.queries.run_params import params_of_step
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.flows.jobs_of_flow import (
+    awaited,
+    first_job,
+    is_reachable,
+    is_step,
+    remaining_steps,
+    steps_behind,
+)
+from peercron.core.queries.flows.joins import end_of_step, is_join, is_unscheduled, job_of
+from peercron.core.queries.flows.next_steps import decide, new_ends, origin
+from peercron.core.queries.runs.lookups import live_runs
+from peercron.core.queries.runs.params import params_of_step
+from peercron.core.queries.slots.admission import done_by, passes_force_on
 from peercron.core.reasons import coded, coded_again
 from peercron.core.row_copies import replace
 

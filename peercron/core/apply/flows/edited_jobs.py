@@ -1,6 +1,6 @@
 """Keeps live flows and join slots right when jobs are moved or deleted, or a new job takes the name of a deleted one.
 
-Ended flows need no change: `queries.packed_flows` reads them with the current keys.
+Ended flows need no change: `queries.flows.packed_flows` reads them with the current keys.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from peercron.core.limits import STEPS_TOLD_MAX
 from peercron.core.model.flows import End
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import JoinSlot, UpstreamEnd
-from peercron.core.queries.job_keys import current_key, is_of_deleted_job
-from peercron.core.queries.jobs_of_flow import remaining_steps
-from peercron.core.queries.packed_flows import KnownFlow, with_current_keys
+from peercron.core.queries.flows.job_keys import current_key, is_of_deleted_job
+from peercron.core.queries.flows.jobs_of_flow import remaining_steps
+from peercron.core.queries.flows.packed_flows import KnownFlow, with_current_keys
 from peercron.core.row_copies import replace
 
 

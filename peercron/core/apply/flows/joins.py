@@ -34,8 +34,7 @@ from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.admission import done_by
-from peercron.core.queries.joins import (
+from peercron.core.queries.flows.joins import (
     end_of_entry,
     find_join_slot,
     has_schedule,
@@ -44,11 +43,12 @@ from peercron.core.queries.joins import (
     job_of,
     outcomes_by_slot,
 )
-from peercron.core.queries.next_flow_steps import Decision, decide, origin
-from peercron.core.queries.packed_flows import flows_of
-from peercron.core.queries.packed_runs import is_of, slot_ms_of
-from peercron.core.queries.runs import find_entry, live_runs
-from peercron.core.queries.unfinished_flows import Cause, cause_of
+from peercron.core.queries.flows.next_steps import Decision, decide, origin
+from peercron.core.queries.flows.packed_flows import flows_of
+from peercron.core.queries.flows.unfinished_flows import Cause, cause_of
+from peercron.core.queries.runs.lookups import find_entry, live_runs
+from peercron.core.queries.runs.packed_runs import is_of, slot_ms_of
+from peercron.core.queries.slots.admission import done_by
 from peercron.core.reasons import coded, coded_again
 from peercron.core.row_copies import replace
 

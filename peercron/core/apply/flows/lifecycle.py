@@ -16,10 +16,9 @@ from peercron.core.model.params import Params
 from peercron.core.model.policies import SIDE_BY_SIDE, Overlap
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.admission import can_give_way, is_under_way, waits_for_resume
-from peercron.core.queries.jobs_of_flow import steps_behind
-from peercron.core.queries.joins import is_join
-from peercron.core.queries.packed_flows import (
+from peercron.core.queries.flows.jobs_of_flow import steps_behind
+from peercron.core.queries.flows.joins import is_join
+from peercron.core.queries.flows.packed_flows import (
     find_flow,
     flow_of_slot,
     has_flow,
@@ -27,8 +26,9 @@ from peercron.core.queries.packed_flows import (
     pack_flow,
     partial_flow_of_slot,
 )
-from peercron.core.queries.run_params import given_params, with_defaults_of_run
-from peercron.core.queries.runs import find_run, live_runs
+from peercron.core.queries.runs.lookups import find_run, live_runs
+from peercron.core.queries.runs.params import given_params, with_defaults_of_run
+from peercron.core.queries.slots.admission import can_give_way, is_under_way, waits_for_resume
 from peercron.core.reasons import stored
 from peercron.core.row_copies import replace
 

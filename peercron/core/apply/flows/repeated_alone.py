@@ -11,10 +11,10 @@ from peercron.core.model.flows import ALONE, End, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.runs import RunState
-from peercron.core.queries.joins import end_of_step, outcomes_by_slot
-from peercron.core.queries.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
-from peercron.core.queries.run_params import with_defaults_of_run
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.flows.joins import end_of_step, outcomes_by_slot
+from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.runs.params import with_defaults_of_run
 from peercron.core.reasons import parts_of
 from peercron.core.row_copies import replace
 

@@ -18,13 +18,13 @@ from peercron.core.expressions.patterns import Matcher
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
-from peercron.core.queries.admission import origin_of
-from peercron.core.queries.next_flow_steps import steps_to_retry, waits_for_repair
-from peercron.core.queries.packed_flows import KnownFlow, find_flow
-from peercron.core.queries.part_plans import forgotten_run
-from peercron.core.queries.queue_item_runs import queue_of_ended_run
-from peercron.core.queries.run_params import flaw_of_step, params_of_step
-from peercron.core.queries.runs import find_entry, find_run
+from peercron.core.queries.flows.next_steps import steps_to_retry, waits_for_repair
+from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow
+from peercron.core.queries.flows.part_plans import forgotten_run
+from peercron.core.queries.queues.item_runs import queue_of_ended_run
+from peercron.core.queries.runs.lookups import find_entry, find_run
+from peercron.core.queries.runs.params import flaw_of_step, params_of_step
+from peercron.core.queries.slots.admission import origin_of
 from peercron.core.reasons import coded, coded_again
 
 

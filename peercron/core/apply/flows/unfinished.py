@@ -10,9 +10,9 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.dependencies import NOT_NEEDED
 from peercron.core.model.flows import End
 from peercron.core.model.runs import RunState
-from peercron.core.queries.joins import job_of
-from peercron.core.queries.streaks import problem_of
-from peercron.core.queries.unfinished_flows import is_cut_short
+from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.flows.joins import job_of
+from peercron.core.queries.flows.unfinished_flows import is_cut_short
 from peercron.core.reasons import coded, first_code
 
 

@@ -11,7 +11,7 @@ from peercron.core.apply.runs import advance
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import Contend
-from peercron.core.queries.member_names_and_sessions import has_open_session
+from peercron.core.queries.nodes.member_names_and_sessions import has_open_session
 from peercron.core.row_copies import replace
 
 

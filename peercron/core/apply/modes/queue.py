@@ -22,8 +22,8 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import Run
-from peercron.core.queries.admission import has_begun, is_unreviewed
-from peercron.core.queries.queue_item_runs import payload_of, posted_run, queue_index, slot_of_item, waits_in_queue
+from peercron.core.queries.queues.item_runs import payload_of, posted_run, queue_index, slot_of_item, waits_in_queue
+from peercron.core.queries.slots.admission import has_begun, is_unreviewed
 from peercron.core.reasons import coded, stored
 from peercron.core.row_copies import replace
 

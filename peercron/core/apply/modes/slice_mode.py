@@ -18,9 +18,9 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import LIVE_RUN_STATES, NO_RUN_STATES, Attempt, AttemptState, Run
 from peercron.core.model.slice_mode import Share, SliceEntry, Slices, is_leaderless
 from peercron.core.placement.modes.slice_mode import ITS_SLICE
-from peercron.core.queries.job_nodes import slice_nodes
-from peercron.core.queries.rewinds import is_of_false_future, joined_spans
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.nodes.job_nodes import slice_nodes
+from peercron.core.queries.runs.lookups import find_entry
+from peercron.core.queries.slots.rewinds import is_of_false_future, joined_spans
 from peercron.core.reasons import stored
 from peercron.core.row_copies import replace
 from peercron.core.schedule.slice_mode import rearranged

@@ -13,7 +13,7 @@ from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.rewinds import NAMED, Rewind
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.reasons import coded
 
 #: Problems that a jump of the time causes by itself. The leader reports them again if they are real.

@@ -12,9 +12,10 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.slice_mode import Slices
-from peercron.core.queries.history_rows import row_of_entry
-from peercron.core.queries.packed_flows import flow_of_slot
-from peercron.core.queries.packed_runs import (
+from peercron.core.queries.flows.packed_flows import flow_of_slot
+from peercron.core.queries.runs.history_rows import row_of_entry
+from peercron.core.queries.runs.lookups import packed_since
+from peercron.core.queries.runs.packed_runs import (
     decided_ms_of,
     id_of_packed,
     pack_entry,
@@ -22,8 +23,7 @@ from peercron.core.queries.packed_runs import (
     unpack_run,
     with_decided_ms,
 )
-from peercron.core.queries.rewinds import RewoundSlots, has_no_run, rewound_slots
-from peercron.core.queries.runs import packed_since
+from peercron.core.queries.slots.rewinds import RewoundSlots, has_no_run, rewound_slots
 from peercron.core.row_copies import replace
 
 Row = TypeVar("Row")

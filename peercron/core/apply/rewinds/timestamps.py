@@ -26,9 +26,9 @@ from peercron.core.model.secrets import StoredSecret
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
 from peercron.core.model.workers import Worker
-from peercron.core.queries.packed_flows import pack_flow, unpack_flow
-from peercron.core.queries.packed_runs import outcome_and_times, pack_run, unpack_run, with_decided_ms
-from peercron.core.queries.runs import packed_since
+from peercron.core.queries.flows.packed_flows import pack_flow, unpack_flow
+from peercron.core.queries.runs.lookups import packed_since
+from peercron.core.queries.runs.packed_runs import outcome_and_times, pack_run, unpack_run, with_decided_ms
 from peercron.core.row_copies import replace
 
 #: Row -> its fields that are timestamps, or that hold rows with timestamps. A slot is listed if it marks progress.

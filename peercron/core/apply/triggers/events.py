@@ -18,9 +18,9 @@ from peercron.core.model.params import Params
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import HookTrigger
 from peercron.core.names import is_valid_name
-from peercron.core.queries.jobs_by_topic import event_topic, queue_topic
-from peercron.core.queries.run_params import flaw_in_command
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.jobs.jobs_by_topic import event_topic, queue_topic
+from peercron.core.queries.runs.lookups import find_entry
+from peercron.core.queries.runs.params import flaw_in_command
 from peercron.core.reasons import coded
 
 

@@ -13,7 +13,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.triggers import ProbeTrigger
 from peercron.core.placement.eligibility import may_probe
-from peercron.core.queries.member_names_and_sessions import node_of
+from peercron.core.queries.nodes.member_names_and_sessions import node_of
 from peercron.core.reasons import coded
 
 

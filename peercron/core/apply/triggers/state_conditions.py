@@ -9,7 +9,7 @@ from peercron.core.apply.triggers.events import run_on_event
 from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.state_conditions import holds
 from peercron.core.model.triggers import ConditionTrigger
-from peercron.core.queries.jobs_by_topic import key_topic
+from peercron.core.queries.jobs.jobs_by_topic import key_topic
 from peercron.core.reasons import coded
 
 

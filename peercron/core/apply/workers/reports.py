@@ -9,8 +9,8 @@ from peercron.core.command_result import Refusal, Verdict, refuse
 from peercron.core.commands.health_results import ReportHealth
 from peercron.core.commands.workers import WorkerReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES
-from peercron.core.queries.counted_shards import find_for_report
-from peercron.core.queries.member_names_and_sessions import has_open_session, name_of
+from peercron.core.queries.nodes.member_names_and_sessions import has_open_session, name_of
+from peercron.core.queries.runs.counted_shards import find_for_report
 from peercron.core.row_copies import replace
 
 

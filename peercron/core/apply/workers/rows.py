@@ -8,7 +8,7 @@ from peercron.core.apply.health_results import drop_results_about
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import NAME_LENGTH_MAX
 from peercron.core.model.workers import Worker
-from peercron.core.queries.workers import add_to_index, match_again, remove_from_index, worker_named
+from peercron.core.queries.nodes.workers import add_to_index, match_again, remove_from_index, worker_named
 from peercron.core.row_copies import replace
 
 

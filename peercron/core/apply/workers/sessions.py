@@ -23,7 +23,7 @@ from peercron.core.limits import (
 from peercron.core.model.tokens import DIGEST_BYTES, Token
 from peercron.core.model.workers import Worker
 from peercron.core.names import is_valid_worker_id
-from peercron.core.queries.workers import worker_named, workers_of
+from peercron.core.queries.nodes.workers import worker_named, workers_of
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 from peercron.core.validation.members import flaw_of_info

@@ -19,10 +19,10 @@ from peercron.core.placement.eligibility import exclusion, is_candidate, is_mean
 from peercron.core.placement.missing_job_classes import untried_members
 from peercron.core.placement.modes.single import hash_weight, live_attempts_on
 from peercron.core.placement.workers import ring, takes_any_worker
-from peercron.core.queries.capacity import node_full
-from peercron.core.queries.health_checks import health_problem
-from peercron.core.queries.member_names_and_sessions import name_to_store
-from peercron.core.queries.workers import nodes_for, worker_index
+from peercron.core.queries.nodes.health_checks import health_problem
+from peercron.core.queries.nodes.member_names_and_sessions import name_to_store
+from peercron.core.queries.nodes.workers import nodes_for, worker_index
+from peercron.core.queries.pools.capacity import node_full
 from peercron.core.reasons import coded
 
 #: The reason of a run names at most this many of them.

@@ -17,12 +17,12 @@ from peercron.core.placement.modes.single import hash_weight, least_loaded, live
 from peercron.core.placement.result import Choice, preferred_members
 from peercron.core.placement.suspect_members import without_suspects
 from peercron.core.placement.workers import ring, takes_any_worker
-from peercron.core.queries.admission import is_under_way, waits_for_flow
-from peercron.core.queries.capacity import limit_on_node, live_attempts_of, pool_room
 from peercron.core.queries.locks import waiter_id_of
-from peercron.core.queries.pool_queues import new_rank, pool_index, priority_with_item
-from peercron.core.queries.queue_item_runs import queue_index, run_to_continue, waits_in_queue
-from peercron.core.queries.workers import worker_index
+from peercron.core.queries.nodes.workers import worker_index
+from peercron.core.queries.pools.capacity import limit_on_node, live_attempts_of, pool_room
+from peercron.core.queries.pools.queues import new_rank, pool_index, priority_with_item
+from peercron.core.queries.queues.item_runs import queue_index, run_to_continue, waits_in_queue
+from peercron.core.queries.slots.admission import is_under_way, waits_for_flow
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 

@@ -9,8 +9,8 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.runs import Run
 from peercron.core.placement.result import Choice
-from peercron.core.queries.job_nodes import roster
-from peercron.core.queries.retries import prefer_by_policy
+from peercron.core.queries.attempts.retries import prefer_by_policy
+from peercron.core.queries.nodes.job_nodes import roster
 from peercron.core.reasons import coded
 
 ITS_SLICE = coded("own_slice")

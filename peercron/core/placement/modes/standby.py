@@ -18,9 +18,9 @@ from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import eligible
 from peercron.core.placement.fail_back_delay import health_history, hold_ms
 from peercron.core.placement.result import Choice, joined_names, preferred_members
-from peercron.core.queries.job_nodes import roster
-from peercron.core.queries.member_names_and_sessions import find_node
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.nodes.job_nodes import roster
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.nodes.workers import nodes_for
 from peercron.core.reasons import coded, joined
 
 

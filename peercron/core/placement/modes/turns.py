@@ -11,7 +11,7 @@ from peercron.core.model.placement_history import Place
 from peercron.core.model.runs import Run
 from peercron.core.placement.eligibility import may_run
 from peercron.core.placement.result import Choice, preferred_members
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.nodes.workers import nodes_for
 from peercron.core.reasons import coded
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from types import UnionType
+from importlib import import_module
+from pkgutil import iter_modules
+from types import ModuleType, UnionType
 from typing import Any, Final, Union, get_args, get_origin
 
 import msgspec
@@ -13,7 +15,7 @@ import msgspec
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope
 from peercron.daemon.http.auth import RUN_RIGHTS
 from peercron.daemon.http.errors import title_of
-from peercron.daemon.http.openapi import tags
+from peercron.daemon.http.openapi import job_schemas
 from peercron.daemon.http.openapi.docstrings import field_descriptions, sentences
 from peercron.daemon.http.openapi.errors import STATUSES, ProblemDetails, refusals_of, response_of
 from peercron.daemon.http.openapi.job_schemas import complete_job_view, show_references_apart
@@ -21,9 +23,33 @@ from peercron.daemon.http.openapi.operation import body_of, query_of, responses_
 from peercron.daemon.http.openapi.portable_schemas import portable, portable_component
 from peercron.daemon.http.openapi.request_headers import HEADERS, WRITE_HEADERS
 from peercron.daemon.http.request_parameters import Route
+from peercron.formats import api
 from peercron.formats.api.endpoint import JSON, PATH_PARAMETER, Content, Endpoint
 from peercron.formats.api.parameters import PATH
 from peercron.version import __version__
+
+_MODULES: Final = [import_module(f"{api.__name__}.{found.name}") for found in iter_modules(api.__path__)]
+
+
+def _tag(module: ModuleType) -> str:
+    """Return the module's `TAG`, or else its name."""
+    return getattr(module, "TAG", module.__name__.rpartition(".")[2].replace("_", " "))
+
+
+def _endpoints(module: ModuleType) -> list[Endpoint[Any, Any]]:
+    return [each for each in vars(module).values() if isinstance(each, Endpoint)]
+
+
+#: Every declared endpoint -> its tag, in the order of their declarations.
+TAG_OF: Final = {endpoint: _tag(module) for module in _MODULES for endpoint in _endpoints(module)}
+#: Tag -> its description: the docstring of its module.
+TAGS: Final[dict[str, str]] = {}
+for _module in filter(_endpoints, _MODULES):
+    TAGS.setdefault(_tag(_module), _module.__doc__ or "")  # of modules that share a tag, the first describes it
+#: Name of a type -> function that extends the type's schema with rules that Python annotations cannot express.
+REFINED: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {
+    name: refine for module in (job_schemas, *_MODULES) for name, refine in getattr(module, "REFINED", {}).items()
+}
 
 PROBLEM: Final = "application/problem+json"
 #: Headers of every response.
@@ -62,7 +88,7 @@ def document(routes: Iterable[Route]) -> Schema:
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": "/", "description": "any node"}],
-        "tags": [{"name": name, "description": doc.strip()} for name, doc in tags.TAGS.items()],
+        "tags": [{"name": name, "description": doc.strip()} for name, doc in TAGS.items()],
         "paths": writer.paths(),
         "components": writer.components(),
     }
@@ -100,7 +126,7 @@ class _DocumentWriter:
         for name in ("BatchedResponse", "EventView"):
             del parts[name]["unevaluatedProperties"]
         complete_job_view(parts)
-        for name, refine in tags.REFINED.items():
+        for name, refine in REFINED.items():
             refine(parts[name])
         show_references_apart(parts)
         return cls(
@@ -111,7 +137,7 @@ class _DocumentWriter:
 
     def paths(self) -> dict[str, Schema]:
         found: dict[str, Schema] = {}
-        places = {endpoint: place for place, endpoint in enumerate(tags.TAG_OF)}
+        places = {endpoint: place for place, endpoint in enumerate(TAG_OF)}
         for route in sorted(self.routes, key=lambda route: places[route.endpoint]):
             found.setdefault(route.endpoint.template, {})[route.endpoint.method.lower()] = self._operation(route)
         return found
@@ -136,7 +162,7 @@ class _DocumentWriter:
     def _operation(self, route: Route) -> Schema:
         endpoint, (summary, description) = route.endpoint, sentences(inspect.getdoc(route.handler) or "")
         entry: Schema = {"operationId": endpoint.id, "summary": summary, "description": description}
-        entry["tags"] = [tags.TAG_OF[endpoint]]
+        entry["tags"] = [TAG_OF[endpoint]]
         entry["parameters"] = [*_parameters(endpoint)]
         if (body := body_of(endpoint)) is not None:
             entry["requestBody"] = {"required": body.required, "content": self._content(body)}

@@ -17,7 +17,7 @@ import aiohttp
 from aiohttp import web
 
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, AttemptState
-from peercron.core.queries.counted_shards import is_one_of_many
+from peercron.core.queries.runs.counted_shards import is_one_of_many
 from peercron.daemon.http.interfaces import CLOCK
 from peercron.daemon.http.outputs.line_index import HELD_SEGMENTS, LineIndex, Segment, joined
 from peercron.daemon.http.outputs.sources import Wanted, open_output

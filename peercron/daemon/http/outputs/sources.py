@@ -17,11 +17,11 @@ from peercron.core.limits import OUTPUT_SEGMENT_BYTES
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.members import Member, Role
 from peercron.core.model.runs import Attempt, AttemptState, Run
-from peercron.core.queries.counted_shards import is_one_of_many
-from peercron.core.queries.late_founders import joined_members
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.runs import find_run
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import worker_named
+from peercron.core.queries.runs.counted_shards import is_one_of_many
+from peercron.core.queries.runs.lookups import find_run
 from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.interfaces import BACKGROUND, node_of

@@ -14,7 +14,7 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import OUTPUT_TAIL_BYTES_MAX
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState, Run
-from peercron.core.queries.counted_shards import is_one_of_many
+from peercron.core.queries.runs.counted_shards import is_one_of_many
 from peercron.daemon.http.interfaces import OUTPUT_COPIES, node_of
 from peercron.execution.outputs.copies import archive_path, read_checked
 from peercron.execution.outputs.output import split_tail

@@ -16,7 +16,7 @@ from peercron.core.model.alerts import ChannelKind, NoticeKind
 from peercron.core.model.policies import Expect, FlowPolicy, Notify, Overlap
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries import alert_recipients
+from peercron.core.queries.alerts import recipients as alert_recipients
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, OPS, SUCCEEDED, WatchedCluster
 from tests.core.builders import HOUR, NOW, SECOND
 

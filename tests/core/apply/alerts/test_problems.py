@@ -35,7 +35,7 @@ from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.policies import Misfire, MisfirePolicy, Mode, Notify
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries import alert_recipients
+from peercron.core.queries.alerts import recipients as alert_recipients
 from peercron.core.reasons import words
 from tests.core.builders import (
     HOUR,

@@ -19,7 +19,7 @@ from peercron.core.model.alerts import NoticeKind, ProblemKind
 from peercron.core.model.policies import Expect, FlowPolicy, Notify, Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, OPS, SUCCEEDED, WatchedCluster
 from tests.core.builders import NOW, SECOND, job
 

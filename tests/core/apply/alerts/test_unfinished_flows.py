@@ -9,9 +9,9 @@ from peercron.core.commands.jobs import PauseJob
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import CronTrigger, EventTrigger, EveryTrigger, ManualTrigger
-from peercron.core.queries.history_rows import row_of_entry
-from peercron.core.queries.runs import entries_of
-from peercron.core.queries.unfinished_flows import cause_of
+from peercron.core.queries.flows.unfinished_flows import cause_of
+from peercron.core.queries.runs.history_rows import row_of_entry
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.node.history.unfinished_slots import Unfinished
 from peercron.views.problems.unfinished_flows import unfinished_problems
 from tests.core.apply.alerts.watched_cluster import SUCCEEDED, WatchedCluster

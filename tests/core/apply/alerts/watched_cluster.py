@@ -15,8 +15,8 @@ from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.triggers import EveryTrigger
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.alert_recipients import channels_to_remind, untold_channels
-from peercron.core.queries.runs import live_runs
+from peercron.core.queries.alerts.recipients import channels_to_remind, untold_channels
+from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import words
 from tests.core.builders import NOW, SECOND, cluster, done, finished, internal_error, job, put
 

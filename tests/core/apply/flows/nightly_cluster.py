@@ -18,7 +18,7 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import CronTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.flow_step_results import earlier_results
+from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.schedule.job_slots import slots_in_range
 from peercron.daemon.overview.activity_report import report_since
 from peercron.node.history.schema import connect_for_reading

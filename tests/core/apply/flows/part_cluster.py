@@ -10,7 +10,7 @@ from peercron.core.commands import Command
 from peercron.core.model.policies import ForEach, Mode
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.runs import runs_of
+from peercron.core.queries.runs.lookups import runs_of
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.reconciler.attempt_specs import AttemptSpec
 from peercron.core.reconciler.spec_builder import build_spec

@@ -23,7 +23,7 @@ from peercron.core.model.policies import Guarantee, Overlap, Require
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.runs import entries_of, find_run
+from peercron.core.queries.runs.lookups import entries_of, find_run
 from peercron.core.reasons import words
 from tests.core.builders import (
     NOW,

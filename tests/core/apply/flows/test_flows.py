@@ -21,8 +21,8 @@ from peercron.core.model.policies import Concurrency, FlowPolicy, Mode, Overlap,
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.core.queries.packed_flows import KnownFlow, flows_of, unpack_flow
-from peercron.core.queries.runs import entries_of, runs_of
+from peercron.core.queries.flows.packed_flows import KnownFlow, flows_of, unpack_flow
+from peercron.core.queries.runs.lookups import entries_of, runs_of
 from peercron.core.reasons import words
 from tests.core.builders import NOW, SECOND, cluster, done, finished, fire, job, place, put, refused
 from tests.core.invariants import History

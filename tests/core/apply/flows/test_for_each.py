@@ -17,7 +17,7 @@ from peercron.core.model.policies import Concurrency, Guarantee, MaxFailures, Ov
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.flow_step_results import earlier_results
+from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.reasons import code_of, words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.apply.flows.part_cluster import CONVERT, FILES, SLOT, PartCluster, converted

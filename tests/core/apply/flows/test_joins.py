@@ -16,9 +16,9 @@ from peercron.core.model.policies import Require
 from peercron.core.model.runs import AttemptState
 from peercron.core.planner.joins import JoinSlots
 from peercron.core.planner.planner import Planner
-from peercron.core.queries import joins as join_queries
-from peercron.core.queries.flow_step_results import earlier_results
-from peercron.core.queries.packed_flows import flows_of
+from peercron.core.queries.flows import joins as join_queries
+from peercron.core.queries.flows.packed_flows import flows_of
+from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.reasons import words
 from peercron.views.explain import explain
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, scheduled, step

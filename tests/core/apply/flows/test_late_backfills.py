@@ -8,7 +8,7 @@ import pytest
 
 from peercron.core.model.policies import FlowPolicy
 from peercron.core.model.runs import AttemptState
-from peercron.core.queries.expectations import late_flow
+from peercron.core.queries.alerts.expectations import late_flow
 from tests.core.apply.flows.nightly_cluster import MINUTE, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, job
 

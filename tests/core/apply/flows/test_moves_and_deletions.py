@@ -17,9 +17,9 @@ from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Require
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.core.queries.flow_step_results import earlier_results
-from peercron.core.queries.packed_flows import find_flow
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.flows.step_results import earlier_results
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import words
 from peercron.views.flows import flow_view
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, OPS, SUCCEEDED, WatchedCluster

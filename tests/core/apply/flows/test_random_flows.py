@@ -18,8 +18,8 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Overlap, Require
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
-from peercron.core.queries.packed_flows import flows_of
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.flows.packed_flows import flows_of
+from peercron.core.queries.runs.lookups import entries_of
 from tests.core.builders import NOW, SECOND, cluster, definition, done, finished, fire, job
 from tests.core.invariants import violations
 

@@ -23,7 +23,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import CronTrigger
 from peercron.core.planner import joins as join_planner
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.unfinished_flows import Cause
+from peercron.core.queries.flows.unfinished_flows import Cause
 from peercron.core.reasons import words
 from peercron.node.history import unfinished_slots
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, name_of, scheduled, step

@@ -15,7 +15,7 @@ from peercron.core.commands.runs import CancelRun, RetryFlow, RunJob
 from peercron.core.model.policies import Concurrency, MaxFailures, Overlap, Retry
 from peercron.core.model.runs import AttemptState
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.runs import runs_of
+from peercron.core.queries.runs.lookups import runs_of
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.apply.flows.part_cluster import CONVERT, PartCluster, converted
 from tests.core.builders import definition, finished, info, internal_error, job

@@ -11,8 +11,8 @@ from peercron.core.commands.runs import RetryFlow, RunJob
 from peercron.core.model.joins import UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.joins import results_of_join_slot
-from peercron.core.queries.packed_flows import find_flow
+from peercron.core.queries.flows.joins import results_of_join_slot
+from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.views.problems.run_repairs import repair_of_step
 from tests.core.apply.alerts.watched_cluster import FAILED, MINUTE, SUCCEEDED, WatchedCluster
 from tests.core.builders import NOW, done, finished, job

@@ -11,7 +11,7 @@ from peercron.core.feature_level import LEVEL
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from tests.core.builders import HOUR, NOW, SECOND, cluster, done, finished, fired, info, job, only_run, place, put
 
 

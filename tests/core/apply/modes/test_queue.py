@@ -35,10 +35,10 @@ from peercron.core.model.policies import Concurrency, Guarantee, Mode, Overlap, 
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger, QueueTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries import admission
-from peercron.core.queries import queue_item_runs as queue_rules
-from peercron.core.queries.queue_item_runs import queue_index
-from peercron.core.queries.runs import entries_of, find_entry
+from peercron.core.queries.queues import item_runs as queue_rules
+from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.runs.lookups import entries_of, find_entry
+from peercron.core.queries.slots import admission
 from peercron.core.reasons import words
 from peercron.views.explain import explain
 from peercron.views.json_rows import find_run_view

@@ -10,7 +10,7 @@ from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
 from tests.core.apply.flows.nightly_cluster import NightlyCluster, scheduled, step
 from tests.core.builders import HOUR
-from tests.core.queries.test_admission import BILL, BY_QUEUE, NIGHTS, finish, successes
+from tests.core.queries.slots.test_admission import BILL, BY_QUEUE, NIGHTS, finish, successes
 
 BACKFILL, REPLAY = Backfill(BILL, NIGHTS), ReplayItems("default", "bills", 100)
 

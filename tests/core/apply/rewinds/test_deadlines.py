@@ -16,7 +16,7 @@ from peercron.core.model.policies import Retry
 from peercron.core.model.rewinds import Rewind
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.item_runs import queue_index
 from tests.core.builders import HOUR, NOW, cluster, done, finished, only_run, put
 
 WAIT = 50_000

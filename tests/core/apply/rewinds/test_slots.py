@@ -20,7 +20,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.slice_mode import SliceEntry
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.stalled_jobs import stall_of
+from peercron.core.queries.alerts.stalled_jobs import stall_of
 from tests.core import builders
 from tests.core.apply.flows.nightly_cluster import DAY, MINUTE, MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, NOW, definition, done, info, outcomes, put

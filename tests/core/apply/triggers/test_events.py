@@ -24,7 +24,7 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask, HttpTask
 from peercron.core.model.triggers import EventTrigger, HookTrigger, ProbeTrigger, QueueTrigger
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.reasons import words
 from peercron.core.reconciler.health_checks import assigned_checks
 from tests.core.builders import (

@@ -22,7 +22,7 @@ from peercron.core.model.health_results import HealthReport
 from peercron.core.model.members import Configuration, Seat
 from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from tests.core.apply.test_snapshot_restore import restored
 from tests.core.builders import (
     NOW,

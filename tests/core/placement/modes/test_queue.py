@@ -26,7 +26,7 @@ from peercron.core.placement.modes import queue
 from peercron.core.placement.modes.queue import free_capacity
 from peercron.core.planner.constants import REST_MS
 from peercron.core.planner.planner import Planner
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import words
 from tests.core.builders import NOW, attempt_of, cluster, definition, done, finished, info, job, node_of, refused
 

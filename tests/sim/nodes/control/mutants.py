@@ -18,10 +18,10 @@ from peercron.core.model.rates import Rate
 from peercron.core.model.runs import Run
 from peercron.core.placement.modes import queue
 from peercron.core.planner.pools import PoolPlanner
-from peercron.core.queries import part_plans
-from peercron.core.queries.elements import params_with_element
+from peercron.core.queries.flows import part_plans
+from peercron.core.queries.flows.elements import params_with_element
 from peercron.core.queries.locks import lock_of
-from peercron.core.queries.pool_queues import new_rank, priority_of
+from peercron.core.queries.pools.queues import new_rank, priority_of
 from peercron.core.row_copies import replace
 from peercron.execution.reconciler import reconciler
 from tests.sim.nodes.control import scenes

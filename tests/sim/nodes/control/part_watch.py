@@ -12,7 +12,7 @@ from collections import Counter
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import AttemptFinished
 from peercron.core.model.runs import AttemptState, Run, RunState
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.control.log_model import LogModel
 from tests.sim.nodes.guardian import AttemptRecord

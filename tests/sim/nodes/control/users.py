@@ -18,8 +18,8 @@ from peercron.core.model.policies import Concurrency, ForEach, Guarantee, MaxFai
 from peercron.core.model.rates import NO_RATE, Rate
 from peercron.core.model.runs import RunState
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.packed_flows import flows_of
-from peercron.core.queries.runs import runs_of
+from peercron.core.queries.flows.packed_flows import flows_of
+from peercron.core.queries.runs.lookups import runs_of
 from tests.sim.nodes.control.part_watch import CONVERT, LIST
 from tests.sim.nodes.modes.jobs import NEVER_OF_TERM, chance
 

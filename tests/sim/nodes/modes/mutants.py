@@ -24,9 +24,10 @@ from peercron.core.placement import Choice, eligibility, shard_actions
 from peercron.core.placement.modes import standby
 from peercron.core.placement.shard_actions import ShardActions
 from peercron.core.queries import locks as line
-from peercron.core.queries import next_flow_steps, retries
-from peercron.core.queries.capacity import job_full, pool_full
+from peercron.core.queries.attempts import retries
+from peercron.core.queries.flows import next_steps as next_flow_steps
 from peercron.core.queries.locks import lock_taken
+from peercron.core.queries.pools.capacity import job_full, pool_full
 from peercron.core.reconciler import assignments
 from peercron.core.schedule import slice_mode
 from peercron.node import client_leases

@@ -9,7 +9,7 @@ from peercron.core.commands.runs import RunJob
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from tests.sim.nodes import checker
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster

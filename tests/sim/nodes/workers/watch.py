@@ -8,7 +8,7 @@ from typing import Any
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind, problem_id
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.runs import find_run
+from peercron.core.queries.runs.lookups import find_run
 from peercron.node.workers.leases import WorkerLeases
 from tests.sim.nodes.guardian import AttemptRecord
 from tests.sim.nodes.host import Process

@@ -10,9 +10,9 @@ from typing import TypedDict
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.run_finder import RunFinder
-from peercron.core.queries.runs import find_entry
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.runs.lookups import find_entry
+from peercron.core.queries.runs.run_finder import RunFinder
 from peercron.execution.outputs.missing_files import why_incomplete
 from peercron.execution.outputs.removals import ANY_JOB, read_removals
 from peercron.execution.outputs.search import Match, find_text

@@ -23,7 +23,7 @@ from peercron.client.backup_files import (
     read_folder,
 )
 from peercron.core.model.members import Member
-from peercron.core.queries.late_founders import joined_members
+from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.endpoints import serves, serves_response

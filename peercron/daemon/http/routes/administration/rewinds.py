@@ -11,7 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.model.rewinds import Rewind
-from peercron.core.queries.rewinds import rewound_slots
+from peercron.core.queries.slots.rewinds import rewound_slots
 from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves

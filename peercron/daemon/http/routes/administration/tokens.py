@@ -11,7 +11,7 @@ from aiohttp import web
 from peercron.core.commands.tokens import CreateToken, RevokeToken
 from peercron.core.limits import PERSONAL_TOKEN_MS
 from peercron.core.model.tokens import Token, parse_scopes
-from peercron.core.queries.late_founders import joined_members
+from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.daemon.http.auth import bearer_token, is_root, personal_token, proxy_user
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves

@@ -9,9 +9,9 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.members import ConfirmDown, DrainMember, Invite, Uninvite
 from peercron.core.model.members import Role
-from peercron.core.queries.late_founders import joined_members
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import worker_named
 from peercron.daemon.http.commit import commit, record_change
 from peercron.daemon.http.endpoints import Reply, serves
 from peercron.daemon.http.handover import hand_over

@@ -12,8 +12,8 @@ from aiohttp import web
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Member, Role
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.queries.late_founders import joined_members
-from peercron.core.queries.workers import worker_named
+from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.queries.nodes.workers import worker_named
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.http.auth import forwarded_credentials
 from peercron.daemon.http.commit import record_change

@@ -12,8 +12,8 @@ from peercron.core.commands.workers import RemoveOfflineWorkers, RemoveWorker
 from peercron.core.limits import WORKERS_MAX, WORKERS_REMOVED_AT_ONCE
 from peercron.core.model.workers import Worker
 from peercron.core.names import matches
-from peercron.core.queries.runs import find_entry, find_run
-from peercron.core.queries.workers import worker_index, worker_named
+from peercron.core.queries.nodes.workers import worker_index, worker_named
+from peercron.core.queries.runs.lookups import find_entry, find_run
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.history_periods import now_ms

@@ -11,7 +11,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.locks import AcquireLock, ReleaseLock
 from peercron.core.model.leases import LeaseKind
 from peercron.core.model.locks import Claim, Grant, LockKind, Waiter
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.row_copies import replace
 from peercron.daemon.http.auth import authenticate_attempt, caller_of
 from peercron.daemon.http.commit import idempotency_key, once_of

@@ -34,8 +34,8 @@ from peercron.core.commands.message_queues import (
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.message_queues import Item, Queue, oldest_ms
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.calls import consumer_of
-from peercron.core.queries.queue_item_runs import queue_index
+from peercron.core.queries.queues.calls import consumer_of
+from peercron.core.queries.queues.item_runs import queue_index
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit, was_committed_before
 from peercron.daemon.http.disconnects import watch_caller

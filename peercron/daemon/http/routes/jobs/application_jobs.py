@@ -15,7 +15,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.queries.application_jobs import settled_claim
+from peercron.core.queries.jobs.application_jobs import settled_claim
 from peercron.core.queries.namespaces import namespace_of_uid
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit

@@ -15,11 +15,11 @@ from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import BackfillRow
 from peercron.core.model.runs import LedgerEntry, RunState
-from peercron.core.queries.admission import holds_backfills
-from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.joins import is_join, job_of
-from peercron.core.queries.runs import entries_of, find_run
-from peercron.core.queries.slot_outcomes import slots_of_join
+from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.flows.joins import is_join, job_of
+from peercron.core.queries.runs.lookups import entries_of, find_run
+from peercron.core.queries.slots.admission import holds_backfills
+from peercron.core.queries.slots.outcomes import slots_of_join
 from peercron.core.reasons import coded, words
 from peercron.core.schedule.job_slots import EXCLUDED_DAYS_MAX, SlotRange, slots_in_range
 from peercron.daemon.http.commit import commit, was_committed_before

@@ -9,7 +9,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from peercron.core.model.history_rows import HistoryRow
-from peercron.core.queries.history_rows import row_of_run
+from peercron.core.queries.runs.history_rows import row_of_run
 from peercron.core.schedule.zones import zone_named
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.errors import BadRequest

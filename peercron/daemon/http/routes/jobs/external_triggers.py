@@ -21,9 +21,9 @@ from peercron.core.model.secrets import is_stored
 from peercron.core.model.task_kinds import CommandTask, EnvEntry
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import HookTrigger
-from peercron.core.queries.jobs_by_topic import event_topic
+from peercron.core.queries.jobs.jobs_by_topic import event_topic
 from peercron.core.queries.namespaces import namespace_of_uid
-from peercron.core.queries.runs import skip_reason
+from peercron.core.queries.runs.lookups import skip_reason
 from peercron.core.queries.secrets import ciphertext_of
 from peercron.core.reasons import first_code, words
 from peercron.daemon.http.auth import authorize, caller_of

@@ -16,9 +16,9 @@ from peercron.core.command_result import Refused as RefusedCommand
 from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.model.flow_states import FlowState
 from peercron.core.model.jobs import Job
-from peercron.core.queries.admission import origin_of
-from peercron.core.queries.next_flow_steps import without_successes
-from peercron.core.queries.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
+from peercron.core.queries.flows.next_steps import without_successes
+from peercron.core.queries.flows.packed_flows import FlowPlace, KnownFlow, find_flow, places_of_flows
+from peercron.core.queries.slots.admission import origin_of
 from peercron.core.reasons import coded, words
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import Reply, serves

@@ -21,8 +21,8 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import timezone_of
 from peercron.core.preconditions import ANY_REVISION
-from peercron.core.queries.deleted_jobs import returning_job
-from peercron.core.queries.job_nodes import owner
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.nodes.job_nodes import owner
 from peercron.core.reasons import coded, words
 from peercron.core.reconciler.slice_mode import guard_band_conflict
 from peercron.core.schedule.in_words import schedule_in_words

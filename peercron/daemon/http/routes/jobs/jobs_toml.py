@@ -25,13 +25,13 @@ from peercron.core.model.resources import Resource
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.tokens import Scope
 from peercron.core.model.triggers import AtTrigger
-from peercron.core.queries.application_jobs import is_application_job
-from peercron.core.queries.deleted_jobs import returning_job
-from peercron.core.queries.file_pauses import is_exported_as_paused_by_hand, pause_after_file
-from peercron.core.queries.job_statuses import is_done, pause_after, pause_of
-from peercron.core.queries.owners import own_moves, pruning
-from peercron.core.queries.resources import all_resources
-from peercron.core.queries.revisions import waiting_on_own_revision
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.file_pauses import is_exported_as_paused_by_hand, pause_after_file
+from peercron.core.queries.jobs.owners import own_moves, pruning
+from peercron.core.queries.jobs.resources import all_resources
+from peercron.core.queries.jobs.revisions import waiting_on_own_revision
+from peercron.core.queries.jobs.statuses import is_done, pause_after, pause_of
 from peercron.core.reasons import words
 from peercron.core.schedule.slots import depends_on_uid
 from peercron.daemon.http.definition_access import authorize_definition, authorize_file

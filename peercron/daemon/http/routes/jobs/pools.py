@@ -9,9 +9,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.pools import DeletePool, SetPool
 from peercron.core.model.rates import NO_RATE, format_rate, parse_rate
 from peercron.core.model.tokens import Scope
-from peercron.core.queries.capacity import pool_use
 from peercron.core.queries.namespaces import namespace_of_uid
-from peercron.core.queries.pool_queues import pool_queue
+from peercron.core.queries.pools.capacity import pool_use
+from peercron.core.queries.pools.queues import pool_queue
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import node_of

@@ -13,7 +13,7 @@ from peercron.core.commands.jobs import RollBackJob
 from peercron.core.feature_level import objection, with_missing_members
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.revisions import Revision
-from peercron.core.queries.revisions import change_of, find_revision, revisions_of
+from peercron.core.queries.jobs.revisions import change_of, find_revision, revisions_of
 from peercron.core.reasons import words
 from peercron.daemon.http.commit import commit
 from peercron.daemon.http.definition_access import authorize_edit

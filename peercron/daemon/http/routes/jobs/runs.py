@@ -17,13 +17,13 @@ from peercron.core.commands.runs import CancelRun, Checkpoint, ReportDefaults, R
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import Run, RunState
 from peercron.core.names import short_name
-from peercron.core.queries import runs as run_queries
-from peercron.core.queries.admission import retry_of
-from peercron.core.queries.incoming_payloads import payload_of
-from peercron.core.queries.jobs_of_flow import first_job
-from peercron.core.queries.joins import job_of
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.queue_item_runs import queue_of_ended_run
+from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.flows.joins import job_of
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.queues.item_runs import queue_of_ended_run
+from peercron.core.queries.runs import lookups as run_queries
+from peercron.core.queries.runs.incoming_payloads import payload_of
+from peercron.core.queries.slots.admission import retry_of
 from peercron.daemon.http.auth import authenticate_attempt, catch_up_for_attempt
 from peercron.daemon.http.body_fields import read_fields
 from peercron.daemon.http.commit import commit, earlier_result

@@ -12,7 +12,7 @@ from peercron.core.access import need_of_silence
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import DeleteChannel, RouteAlerts, SetChannel, SilenceAlerts
 from peercron.core.model.alerts import Channel, ChannelKind, NoticeKind, OpenAlert, ProblemKind
-from peercron.core.queries.late_founders import real_problems
+from peercron.core.queries.nodes.late_founders import real_problems
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
 from peercron.daemon.background.errands import Alert, Result

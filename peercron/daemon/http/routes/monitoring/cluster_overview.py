@@ -12,8 +12,8 @@ from aiohttp import web
 from peercron.clock import Clock
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run, RunState
-from peercron.core.queries.disconnected_attempts import is_disconnected
-from peercron.core.queries.member_names_and_sessions import name_of
+from peercron.core.queries.attempts.disconnected_attempts import is_disconnected
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.history_periods import now_ms, start_ms

@@ -11,7 +11,7 @@ from typing import Final
 
 from aiohttp import web
 
-from peercron.core.queries.workers import worker_index
+from peercron.core.queries.nodes.workers import worker_index
 from peercron.core.schedule.zones import TZDATA_VERSION
 from peercron.daemon.doctor.certificates import certificate_findings
 from peercron.daemon.doctor.channels import channel_findings

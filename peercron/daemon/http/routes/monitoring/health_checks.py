@@ -11,10 +11,10 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.health_checks import Check
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
-from peercron.core.queries import health_checks as health_rules
-from peercron.core.queries.jobs_by_topic import CHECKED
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.workers import nodes_for
+from peercron.core.queries.jobs.jobs_by_topic import CHECKED
+from peercron.core.queries.nodes import health_checks as health_rules
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.nodes.workers import nodes_for
 from peercron.core.reasons import words
 from peercron.daemon.http.endpoints import serves
 from peercron.daemon.http.interfaces import node_of

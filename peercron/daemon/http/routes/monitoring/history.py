@@ -16,9 +16,9 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.event_log import END_OF_COMMAND
 from peercron.core.model.history_rows import HistoryRow, Incident
 from peercron.core.model.runs import LIVE_RUN_STATES
-from peercron.core.queries.history_rows import marks_of_node, row_of_run
-from peercron.core.queries.member_names_and_sessions import name_of
-from peercron.core.queries.runs import attempts_of, find_run
+from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.queries.runs.history_rows import marks_of_node, row_of_run
+from peercron.core.queries.runs.lookups import attempts_of, find_run
 from peercron.daemon.background.history_pages import ALWAYS_MS, AuditCopyPage, CopyPage
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest

@@ -11,7 +11,7 @@ from peercron.core import rules
 from peercron.core.apply import ledger
 from peercron.core.commands.runs import Backfill, PlaceRun, RetryFlow, RunJob
 from peercron.core.model.runs import AttemptState, RunState
-from peercron.core.queries import slot_outcomes
+from peercron.core.queries.slots import outcomes as slot_outcomes
 from peercron.errors import Refused
 from peercron.node.history.trimming import trim_by_age, trim_by_size
 from tests.cli.conftest import Shell, shell

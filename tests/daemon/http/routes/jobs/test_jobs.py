@@ -6,7 +6,7 @@ import pytest
 
 from peercron.core.commands.jobs import Fire
 from peercron.core.feature_level import LEVEL
-from peercron.core.queries.runs import entries_of
+from peercron.core.queries.runs.lookups import entries_of
 from tests.daemon.http.conftest import NOW_MS, Site
 
 HELLO = {"name": "hello", "every": "1s", "shell": "echo hello"}

@@ -1,0 +1,1 @@
+"""Alerts: what is expected of a job, how it has fared, and who hears of it."""

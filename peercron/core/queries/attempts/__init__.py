@@ -1,0 +1,1 @@
+"""Attempts: their retries, and those whose node or result is in doubt."""

@@ -1,0 +1,1 @@
+"""Flows: their jobs, their next steps, their parts and what these inherit."""

@@ -1,0 +1,67 @@
+"""The defaults in the signature of a job's function, which the later steps of its flows inherit.
+
+Only the process that runs the function knows them. Its attempt gets a digest of those that the cluster has, and
+reports its own if they differ. A job without later steps does so too: it may get one, and then a backfill.
+"""
+
+from __future__ import annotations
+
+from peercron.core import rules
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.params import Params, merged
+from peercron.core.model.policies import Mode
+from peercron.core.model.repairs import backfill_of
+from peercron.core.model.runs import Run
+from peercron.core.model.task_kinds import ClassTask
+from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
+from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.runs.lookups import find_entry
+from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry
+
+
+def signature_defaults(state: ClusterState, job: Job, run: Run | None) -> Params:
+    """Return the defaults that a run of the job passes on. None stands for a run that is gone."""
+    own = job.signature_defaults if run is None or run.signature_defaults is None else run.signature_defaults
+    return own if own and _passes_on(state, job, run) else ()
+
+
+def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Params:
+    """Return the defaults for the retry of a step whose run and flow are gone: none, if a call may have begun it."""
+    defaults = merged(signature_defaults(state, first, None), first.definition.params)
+    if not defaults or not _takes_calls(first) or (step := find_entry(state, run_id)) is None:
+        return defaults
+    of_slot = [
+        unpack_entry(first.uid, each) for each in state.ledger.get(first.uid, ()) if slot_ms_of(each) == step.slot_ms
+    ]
+    are_no_calls = [
+        each.manual or each.run_id.partition("/")[2].isdecimal() or backfill_of(each.run_id) for each in of_slot
+    ]
+    return defaults if of_slot and all(are_no_calls) else ()
+
+
+def variables_for_report(state: ClusterState, run: Run, definition: Definition) -> dict[str, str]:
+    """Return the variables that ask an attempt for the defaults of its function, or {} if they are not needed."""
+    if state.level not in rules.GIVEN_PARAMS or not isinstance(definition.task, ClassTask):
+        return {}
+    job, whole = state.jobs.get(run.job_uid), state.runs.get(run.parent, run)
+    if job is None or definition.mode is Mode.SLICE or not _passes_on(state, job, whole):
+        return {}
+    known = {KNOWN_DEFAULTS: digest_of(signature_defaults(state, job, whole), job.signature_names)}
+    return known | {HAS_LATER_STEPS: "1"} if job.key in state.followers else known
+
+
+def is_call(job: Job, run: Run | None) -> bool:
+    """Return whether the run is a call. It passes on no defaults: its arguments are no params, but override them."""
+    return run is not None and _takes_calls(job) and not (run.manual or run.posted or run.is_repair)
+
+
+def _takes_calls(job: Job) -> bool:
+    return bool(job.definition.queue) and isinstance(job.definition.task, ClassTask)
+
+
+def _passes_on(state: ClusterState, job: Job, run: Run | None) -> bool:
+    """Return False for a later step, and for a call."""
+    if is_call(job, run):
+        return False
+    return not job.definition.after or first_job(state, job.key) == job.key

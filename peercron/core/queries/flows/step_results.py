@@ -1,0 +1,253 @@
+"""The results of earlier steps of a flow, as a run gets them, and the reasons for those that it does not get."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import islice
+from typing import Final
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
+from peercron.core.model.flows import ALONE, RESULT_DROPPED, Step
+from peercron.core.model.jobs import Job
+from peercron.core.model.joins import LIST_NOT_KEPT, JoinSlot
+from peercron.core.model.parts import result_of_run
+from peercron.core.model.policies import Require
+from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
+from peercron.core.names import RESULTS_MISSING
+from peercron.core.portable_text import without_deep_parts
+from peercron.core.queries.flows.job_keys import last_key
+from peercron.core.queries.flows.jobs_of_flow import steps_behind
+from peercron.core.queries.flows.joins import find_join_slot, is_join, replaced_list, results_of_join_slot
+from peercron.core.queries.flows.packed_flows import find_flow, flow_of_slot
+from peercron.core.queries.runs.lookups import find_run, last_ended_run, packed_since
+from peercron.core.queries.runs.packed_runs import has_outcome, slot_ms_of, unpack_run
+from peercron.core.queries.slots.admission import done_by
+from peercron.core.reasons import first_code, parts_of, words
+
+#: A run is told this many reasons for missing results, each cut to this length, and the number of the others.
+REASONS_MAX: Final = 10
+REASON_CHARS_MAX: Final = 300
+
+
+@dataclass(slots=True)
+class EarlierResults:
+    """The results that a run gets."""
+
+    namespace: str
+    #: Job key -> its result, a JSON object. Steps without a result are left out.
+    found: dict[str, str] = field(default_factory=dict)
+    #: One sentence for each result that the run does not get.
+    missing: list[str] = field(default_factory=list)
+    #: Job key -> id of the successful run to which its result belongs, also if that result is missing.
+    run_ids: dict[str, str] = field(default_factory=dict)
+
+    def name(self, key: str) -> str:
+        """Return the name of a job of the run's namespace, or the whole key of another job."""
+        return key.removeprefix(f"{self.namespace}/")
+
+    @property
+    def as_json(self) -> str:
+        """A JSON object, job -> result."""
+        return "{" + ",".join([f"{json.dumps(self.name(key))}:{result}" for key, result in self.found.items()]) + "}"
+
+    def add(self, key: str, step: Step) -> None:
+        key = last_key(key)  # the step of a new job with that name comes later, and replaces the result
+        if step.result:
+            self.found[key] = step.result
+        if step.state is not RunState.SUCCEEDED:
+            return
+        self.run_ids[key] = step.run_id
+        why = words(step.reason).partition(RESULT_DROPPED)[2]
+        if why and '["part_results_dropped",' in step.reason:
+            self.missing.append(f"the result of {self.name(key)} lacks {why}")
+        elif why and not step.result:
+            self.missing.append(f"the result of {self.name(key)} was dropped: {why}")
+
+    def variables(self) -> dict[str, str]:
+        """Return an environment variable for each plain value, and RESULTS_MISSING if there is something to tell.
+
+        If several values would get the same variable, none of them gets it.
+
+        >>> EarlierResults("ops", {"ops/extract": '{"rows":5,"files":["a"]}', "db/clean-a": '{"ok":true}'}).variables()
+        {'PEERCRON_FROM_EXTRACT_ROWS': '5', 'PEERCRON_FROM_DB_CLEAN_A_OK': 'true'}
+        """
+        values: dict[str, list[tuple[str, str]]] = {}
+        for step, name, text in self._plain_values():
+            variable = re.sub(r"[^A-Z0-9_]", "_", f"PEERCRON_FROM_{step}_{name}".upper())
+            values.setdefault(variable, []).append((f"{name!r} of {step}", text))
+        variables, missing = {}, [*self.missing]
+        for variable, ((source, text), *others) in values.items():
+            if others:
+                why = f"{source} and {others[0][0]} would share it"
+            elif "\0" in text:
+                why = f"{source} has a NUL character"
+            else:
+                variables[variable] = text
+                continue
+            missing.append(f"{variable} is not set, because {why} (read $PEERCRON_RESULTS)")
+        return variables | ({RESULTS_MISSING: _told(missing)} if missing else {})
+
+    def _plain_values(self) -> Iterator[tuple[str, str, str]]:
+        for key, result in self.found.items():
+            for name, text in _plain_values_of(result):
+                yield self.name(key), name, text
+
+
+@lru_cache(maxsize=16)  # thousands of parts get the same results, with their own long list among them
+def _plain_values_of(result: str) -> tuple[tuple[str, str], ...]:
+    plain = [pair for pair in json.loads(without_deep_parts(result)).items() if not isinstance(pair[1], dict | list)]
+    return tuple([(name, value if isinstance(value, str) else json.dumps(value)) for name, value in plain])
+
+
+def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
+    """Return the results of the steps of the run's flow. A shard gets those of its parent's flow.
+
+    A flow that begins with a join also has the results of the flows before the join, for the same slot.
+
+    A run that repeats a step outside its flow, as with `--alone`, gets the results that the step got. Returns None if
+    the run belongs to no flow, and its job runs neither before nor after others.
+    """
+    run = state.runs.get(run.parent, run)
+    job, flow = state.jobs.get(run.job_uid), state.flows.get(run.flow)
+    after = job.definition.after if job is not None else ()
+    if flow is None and not after and run.job_key not in state.followers:
+        return None
+    results, steps = EarlierResults(run.job_key.partition("/")[0]), state.flow_steps.get(run.flow, {})
+    first_uid = run.job_uid if flow is None else flow.job_uid
+    first = state.jobs.get(first_uid)
+    if (join_slot := find_join_slot(state, first_uid, run.slot_ms)) is not None:
+        _add_join_slot(results, state, first_uid, join_slot)
+        if first is not None and (for_each := first.definition.for_each) is not None:
+            is_later = run.job_uid != first_uid and first.key in steps
+            _keep_list(results, state, for_each.step, find_run(state, steps[first.key].run_id) if is_later else run)
+        after = tuple([key for key in after if first is None or key not in first.definition.after])
+    elif first is not None and is_join(state, first) and run.slot_ms < (flow or run).created_ms:
+        results.missing.append(
+            "the runs before the join for this slot are no longer kept, and neither are their results"
+        )
+        after = ()
+    if first is not None and first.definition.after:
+        repeated = _steps_before_repeated(state, first, run if flow is None else find_run(state, flow.id))
+        if repeated is None:
+            results.missing.append("the flow of the repeated run is no longer kept, and neither are its results")
+            after = ()
+        steps = (repeated or {}) | steps
+    for key, step in steps.items():
+        results.add(key, step)
+        _note_old_success(results, state, key, step.reason)
+    for key in after:
+        if _is_repeated(state, run, steps, key):
+            _add_last_success(results, state, key, run)
+        if key not in steps and key not in results.found and _leaves_results(state, key):
+            results.missing.append(f"{results.name(key)} has not run in the flow of this run")
+    return results
+
+
+def _is_repeated(state: ClusterState, run: Run, steps: dict[str, Step], key: str) -> bool:
+    """Return whether a retry has taken the place of the outcome of the step `key` after which this run was created."""
+    if key not in steps:
+        return run.flow in state.repair_flows
+    is_replaced = run.flow in state.repair_flows and run.job_key in steps and steps[run.job_key].run_id != run.id
+    is_overtaken = is_replaced or _retries_after_success(state, run)
+    return steps[key].state in LIVE_RUN_STATES or (is_overtaken and steps[key].state is not RunState.SUCCEEDED)
+
+
+def _retries_after_success(state: ClusterState, run: Run) -> bool:
+    """Return whether a retry has named this step, and its job runs only after successes."""
+    job = state.jobs.get(run.job_uid)
+    is_named = run.is_repair and first_code(run.cause) == "cause_again"
+    return is_named and job is not None and job.definition.require is Require.ALL_SUCCEEDED
+
+
+def _add_last_success(results: EarlierResults, state: ClusterState, key: str, run: Run) -> None:
+    """Add the result that a step before this run has left for the slot, before somebody began to repeat that step."""
+    uid = state.job_uids.get(key, "")
+    ended = [unpack_run(uid, key, each) for each in state.ended_runs.get(uid, ()) if slot_ms_of(each) == run.slot_ms]
+    successes = [each for each in ended if each.state is RunState.SUCCEEDED]
+    if successes and (result := result_of_run(successes[-1])):
+        results.found[key], results.run_ids[key] = result, successes[-1].id
+    elif not successes and _too_old(results, key) not in results.missing and _has_succeeded(state, uid, run.slot_ms):
+        results.missing.append(_too_old(results, key))
+
+
+def _has_succeeded(state: ClusterState, job_uid: str, slot_ms: int) -> bool:
+    entries = packed_since(state, job_uid, 0)
+    return any(slot_ms_of(each) == slot_ms and has_outcome(each, RunState.SUCCEEDED) for each in entries)
+
+
+def _too_old(results: EarlierResults, key: str) -> str:
+    return f"{results.name(last_key(key))} had already succeeded for this slot, and its result is no longer kept"
+
+
+def _note_old_success(results: EarlierResults, state: ClusterState, key: str, reason: str) -> None:
+    """If a repair has not repeated a step's success, and that run is no longer kept, note that its result is gone."""
+    if (run_id := done_by(reason)) and key not in results.found and find_run(state, run_id) is None:
+        results.missing.append(_too_old(results, key))
+
+
+def _add_join_slot(results: EarlierResults, state: ClusterState, join_uid: str, join_slot: JoinSlot) -> None:
+    """Add the results of the flows before a join."""
+    for key, result in results_of_join_slot(state, join_uid, join_slot.slot_ms).items():
+        if result:
+            _add_before_join(results, key, result)
+        else:
+            why = f"the results before a join are limited to {RESULTS_PER_FLOW_BYTES_MAX} bytes"
+            results.missing.append(f"the result of {results.name(key)} was dropped: {why}")
+    for end in join_slot.ends:
+        results.add(end.job_key, Step(end.run_id, state=end.state, reason=end.reason))
+        _note_old_success(results, state, end.job_key, end.reason)
+        if not end.flow and end.state is RunState.SUCCEEDED and _leaves_results(state, end.job_key):
+            results.missing.append(
+                f"the flow of {results.name(end.job_key)} is no longer kept, and neither is its result"
+            )
+
+
+def _keep_list(results: EarlierResults, state: ClusterState, key: str, join: Run | None) -> None:
+    if replaced := replaced_list(state, key, join):
+        results.run_ids[key], result = replaced
+        _add_before_join(results, key, result)
+
+
+def _add_before_join(results: EarlierResults, key: str, result: str) -> None:
+    if result == LIST_NOT_KEPT:
+        results.found.pop(key, None)
+        results.missing.append(f"{results.name(key)} was repeated, and the list of the parts is no longer kept")
+    else:
+        results.found[key] = result
+
+
+def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> dict[str, Step] | None:
+    """Return the steps of the flow in which the run that this one repeats was a step, without it and the later steps.
+
+    Returns no steps if the run repeats no step of a flow, and None if that flow is no longer kept.
+    """
+    flow_id = ""
+    while run is not None and (cause := parts_of(run.cause))[:1] == ["cause_again"]:
+        run = find_run(state, cause[1])
+        flow_id = run.flow if run is not None else flow_of_slot(state, job, cause[1])
+        if run is None and not flow_id:
+            return None
+        if run is not None and flow_id not in ("", ALONE, run.id):
+            break  # otherwise this run may itself repeat a step outside its flow
+    if flow_id in ("", ALONE):
+        return {}
+    known = find_flow(state, flow_id)
+    if known is None:
+        return None
+    later = steps_behind(state, job.key)
+    return {key: step for key, step in known.steps.items() if key != job.key and key not in later}
+
+
+def _leaves_results(state: ClusterState, key: str) -> bool:
+    last = last_ended_run(state, state.job_uids.get(key, ""))
+    return last is not None and (last.elements is not None or any(attempt.result for attempt in last.tries))
+
+
+def _told(missing: list[str]) -> str:
+    told = [why[:REASON_CHARS_MAX].replace("\0", " ") for why in islice(missing, REASONS_MAX)]
+    return "; ".join(told + [f"and {len(missing) - len(told)} more"] * (len(missing) > len(told)))

@@ -1,0 +1,1 @@
+"""Jobs: their indexes, owners, revisions and pauses."""

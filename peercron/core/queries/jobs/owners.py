@@ -1,0 +1,98 @@
+"""Decides what a job file may do to the jobs and resources of other owners."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.jobs import ApplyJobs
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.resources import NOUNS, Resource, resource_key
+from peercron.core.model.script_names import without_script_name
+from peercron.core.queries.jobs.deleted_jobs import returning_job
+from peercron.core.queries.jobs.file_pauses import pause_after_file, present_pause
+from peercron.core.queries.jobs.resources import owner_of, present_resource
+from peercron.core.reasons import coded
+from peercron.core.row_copies import replace
+
+
+def pruned_owners(command: ApplyJobs) -> set[str]:
+    """Return the owners whose other jobs the command deletes. It has all their files, so it speaks for them."""
+    return set() if command.prune_owner is None else {command.prune_owner, *command.more_prune_owners}
+
+
+def pruning(command: ApplyJobs) -> Callable[[Job], bool]:
+    """Return a test of whether the command deletes a job that it does not have."""
+    owners = pruned_owners(command)
+    if command.prune_namespaces is None:
+        return lambda job: job.definition.owner in owners
+    namespaces = set(command.prune_namespaces)
+    return lambda job: job.definition.owner in owners and job.definition.namespace in namespaces
+
+
+def overwrites(job: Job, definition: Definition) -> bool:
+    """Return whether the definition takes the job from its owner, and changes more than that."""
+    owner = job.definition.owner
+    if owner in ("", definition.owner):
+        return False
+    tasks = (definition.task, without_script_name(definition.task))  # release 0.5.0 has stored no name
+    return all(replace(definition, owner=owner, task=task) != job.definition for task in tasks)
+
+
+def owner_conflicts(state: ClusterState, command: ApplyJobs) -> Iterator[str]:
+    """Yield for each job and resource why it needs `take_over`, or "". The state may change between two steps."""
+    if not command.is_file or command.take_over or command.only_if_empty:
+        return
+    own, paused, statuses = {"", *pruned_owners(command)}, dict(command.paused), dict(command.statuses)
+    for definition in command.definitions:
+        job = _job(state, key := definition.key)
+        if job is None or (owner := job.definition.owner) == definition.owner or owner in own:
+            yield ""
+            continue
+        pause = pause_after_file(job, paused.get(key), statuses.get(key), state.now_ms)
+        is_changed = overwrites(job, definition) or pause != present_pause(job)
+        yield coded("other_owner", "job", key, owner) if is_changed else ""
+    for each in _claimed_resources(command):
+        owner = owner_of(state, each)
+        is_changed = owner != each.owner and owner not in own and present_resource(state, each) != each
+        yield coded("other_owner", NOUNS[type(each)], each.name, owner) if is_changed else ""
+
+
+def _claimed_resources(command: ApplyJobs) -> list[Resource]:
+    """Return the resources that the file wants as its own. One without owner and jobs only edits, like `pool set`."""
+    return [each for each in command.resources if each.owner or command.definitions or command.take_over]
+
+
+def new_resource_owners(state: ClusterState, command: ApplyJobs) -> dict[str, str]:
+    """Return the next owner of each resource whose owner changes, by `resource_key`.
+
+    Several owners may declare a resource alike. It stays with the first, unless that hands over jobs too.
+    """
+    differing = [each for each in _claimed_resources(command) if owner_of(state, each) != each.owner]
+    if not differing:
+        return {}
+    own = {"", *pruned_owners(command)}
+    heirs = {(job.definition.owner, each.owner) for each in command.definitions if (job := _job(state, each.key))}
+    owners = {}
+    for each in differing:
+        present, owner = present_resource(state, each), owner_of(state, each)
+        is_handed_over = command.take_over or owner in own or (owner, each.owner) in heirs
+        if present is None or (not command.only_if_empty and (present != each or is_handed_over)):
+            owners[resource_key(type(each), each.name)] = each.owner
+    return owners
+
+
+def own_moves(state: ClusterState, command: ApplyJobs, wanted: Mapping[str, Definition]) -> Iterator[tuple[str, str]]:
+    """Yield the moves of a file, without those whose former name is now the job of somebody else."""
+    own = {"", *pruned_owners(command)}
+    for old, new in command.moves:
+        job, definition = _job(state, old), wanted.get(new)
+        if command.is_file and job is not None and definition is not None and job.definition.owner != definition.owner:
+            is_leftover = new in state.job_uids or returning_job(state, definition) is not None
+            if is_leftover or job.definition.owner not in own:
+                continue
+        yield old, new
+
+
+def _job(state: ClusterState, key: str) -> Job | None:
+    return state.jobs.get(state.job_uids.get(key, ""))

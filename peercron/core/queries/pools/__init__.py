@@ -1,0 +1,1 @@
+"""Pools and other limits on attempts that run at the same time."""

@@ -1,0 +1,1 @@
+"""Queues: the runs of their items, and calls."""

@@ -1,0 +1,1 @@
+"""Runs: where the state keeps them, and what they are given."""

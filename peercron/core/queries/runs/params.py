@@ -1,0 +1,165 @@
+"""The params that a run takes over from its flow, or from the run that it repeats.
+
+A given param overrides the job's default, which overrides the default of the flow's first job.
+`validation.params.flaw_of_run` then decides whether the run may start with them.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from peercron.core import rules
+from peercron.core.cluster_state import ClusterState
+from peercron.core.expressions.patterns import Matcher
+from peercron.core.model.flows import Flow
+from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.params import Params, merged, variable
+from peercron.core.model.repairs import backfill_of
+from peercron.core.model.runs import Run
+from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.flows.signature_defaults import defaults_for_old_step, is_call, signature_defaults
+from peercron.core.queries.jobs.revisions import find_revision, revisions_of
+from peercron.core.queries.runs.lookups import find_entry, find_run
+from peercron.core.row_copies import replace
+from peercron.core.validation.params import flaw_of_run, names_of, only_declared
+
+
+class RunParams(NamedTuple):
+    """The params of a run that do not come from its own job, and so outlast an edit of it."""
+
+    given: Params = ()
+    #: As in `Run`.
+    inherited: Params | None = None
+
+    def passed_to(self, definition: Definition) -> Params:
+        """Return the params that a run of this definition has besides its defaults, or in their place."""
+        if not self.inherited:
+            return self.given
+        own = {variable(name) for name, _ in definition.params}
+        taken = [pair for pair in only_declared(definition, self.inherited) if variable(pair[0]) not in own]
+        return merged(tuple(taken), self.given)
+
+
+def with_params(state: ClusterState, run: Run, definition: Definition, params: RunParams) -> Run:
+    """Return the run with these params and the defaults of this definition."""
+    together = merged(definition.params, params.passed_to(definition))
+    if not (together or run.params or params.inherited):
+        return run
+    if state.level not in rules.GIVEN_PARAMS:
+        return replace(run, params=together)
+    return replace(run, params=together, given_count=len(params.given), inherited=params.inherited)
+
+
+def given_params(state: ClusterState, job: Job, run: Run) -> Params:
+    """Return the params that a request or an event has given to a run.
+
+    A run of an older level has not recorded them. There, a value counts as given unless it was a default.
+    """
+    if run.given_count >= 0:
+        return run.params[len(run.params) - run.given_count :]
+    if not run.params or run.id.partition("/")[2].isdecimal() or backfill_of(run.id):
+        return ()
+    then = find_revision(state, job, run.revision_number)
+    defaults = {pair for each in ((then,) if then else revisions_of(state, job)) for pair in each.definition.params}
+    return tuple([pair for pair in run.params if pair not in defaults])
+
+
+def inherited_names(state: ClusterState, run: Run, definition: Definition) -> tuple[str, ...]:
+    """Return the names of the params that a live run has only as defaults of its flow's first job."""
+    whole = state.runs.get(run.parent, run)
+    if not whole.inherited:
+        return ()
+    defaults = whole.params[: len(whole.params) - whole.given_count]
+    element = definition.for_each.param if definition.for_each else ""
+    return tuple([name for name, value in defaults if (name, value) not in definition.params and name != element])
+
+
+def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
+    """Return the flow with the defaults of this ended run, if that is a run of its first job."""
+    if state.level not in rules.GIVEN_PARAMS or run_id.partition("/")[0] != flow.job_uid:
+        return flow
+    run, job = find_run(state, run_id), state.jobs.get(flow.job_uid)
+    if run is not None and run.inherited is not None:  # the retry of a step whose own flow was dropped
+        return replace(flow, defaults=run.inherited)
+    if job is not None and is_call(job, run):
+        return flow
+    of_function = signature_defaults(state, job, run) if job is not None else ()
+    if run is not None and run.params:
+        used = merged(of_function, run.params)
+        return replace(flow, defaults=tuple([pair for pair in used if pair not in flow.params]))
+    if job is None:
+        return flow
+    known = run or find_entry(state, run_id)
+    then = find_revision(state, job, known.revision_number) if known is not None else None
+    return replace(flow, defaults=merged(of_function, (then or job).definition.params))
+
+
+def params_of_step(state: ClusterState, flow: Flow, job: Job) -> RunParams:
+    """Return the params that a job gets from a flow."""
+    if job.uid != flow.job_uid:
+        return RunParams(_given_to_step(state, flow, job), flow.defaults)
+    first = find_run(state, flow.id) if job.definition.after else None
+    return RunParams(_given_to_step(state, flow, job), first.inherited if first is not None else None)
+
+
+def _given_to_step(state: ClusterState, flow: Flow, job: Job) -> Params:
+    """Return the flow's params, without those that are meant for other steps.
+
+    Such a param is one of the flow's first job that this job does not declare. A name that neither job has stays.
+    """
+    first, own = state.jobs.get(flow.job_uid), only_declared(job.definition, flow.params)
+    if first is None or own == flow.params:
+        return own
+    defaults = signature_defaults(state, first, find_run(state, flow.id))
+    names = [*names_of(first.definition), *dict(defaults), *first.signature_names]
+    of_first = set(map(variable, names)) if first.uid != job.uid else set()
+    return tuple([pair for pair in flow.params if pair in own or variable(pair[0]) not in of_first])
+
+
+def flaw_of_step(state: ClusterState, flow: Flow, job: Job, matcher: Matcher) -> str:
+    """Return why the job cannot run with the params of this flow, or "". Only its declared params count."""
+    if not job.definition.declared_params:
+        return ""
+    passed = params_of_step(state, flow, job).passed_to(job.definition)
+    return flaw_of_run(job.definition, passed, state.level, matcher)
+
+
+def flaw_in_command(state: ClusterState, job: Job, given: Params) -> str:
+    """Return why the job cannot run with these params, or "". All jobs of the current command share one matcher."""
+    if state.matcher is None or state.matcher[0] != state.index:
+        state.matcher = (state.index, Matcher())
+    return flaw_of_run(job.definition, given, state.level, state.matcher[1])
+
+
+def lacks_given_params(state: ClusterState, run_id: str, flow: Flow | None) -> bool:
+    """Return whether a run was given params, and neither the run nor its flow is kept."""
+    entry = find_entry(state, run_id) if flow is None else None
+    return entry is not None and entry.had_params and find_run(state, run_id) is None
+
+
+def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | None, run_id: str = "") -> RunParams:
+    """Return the params that a run keeps in a retry, or after an edit. None stands for a run or flow that is gone.
+
+    `run_id` is needed only if both are gone.
+    """
+    of_flow = params_of_step(state, flow, job) if flow is not None else RunParams()
+    if state.level not in rules.GIVEN_PARAMS:
+        return of_flow if run is None else RunParams(_with_old_defaults(state, job, run))
+    if flow is not None:
+        own = given_params(state, job, run) if run is not None and run.given_count > 0 else ()
+        return of_flow._replace(given=merged(of_flow.given, tuple([pair for pair in own if pair not in flow.params])))
+    if run is not None:
+        return RunParams(given_params(state, job, run), run.inherited)
+    first = state.jobs[state.job_uids[first_job(state, job.key)]]
+    defaults = defaults_for_old_step(state, first, run_id)
+    return RunParams(inherited=defaults if first.uid != job.uid else None)
+
+
+def _with_old_defaults(state: ClusterState, job: Job, run: Run) -> Params:
+    """Return the params of an ended run, without the defaults of its time that the job no longer declares."""
+    own = only_declared(job.definition, run.params)
+    if own == run.params:
+        return own
+    then = find_revision(state, job, run.revision_number)
+    defaults = then.definition.params if then is not None else ()
+    return tuple([pair for pair in run.params if pair in own or pair not in defaults])

@@ -1,0 +1,1 @@
+"""Slots: which of them may run, and which are done."""
