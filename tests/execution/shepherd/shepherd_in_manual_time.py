@@ -18,6 +18,7 @@ from peercron.execution import host_processes, termination
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.host_processes import Process
 from peercron.execution.lease import SharedLease
+from peercron.execution.shepherd import command_process, served_attempt
 from peercron.execution.shepherd import shepherd as shepherds
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.shepherd import Shepherd, ShepherdContext
@@ -104,8 +105,8 @@ class ShepherdInManualTime:
         monkeypatch.setattr(socket, "socketpair", socketpair)
         monkeypatch.setattr(os, "fork", self._fork)
         monkeypatch.setattr(os, "wait4", self._wait_for_child)
-        monkeypatch.setattr(shepherds, "spawn_command", self._spawn)
-        monkeypatch.setattr(shepherds, "SystemClock", lambda: ManualClock(wall_ms=WALL_MS))
+        monkeypatch.setattr(command_process, "spawn_command", self._spawn)
+        monkeypatch.setattr(served_attempt, "SystemClock", lambda: ManualClock(wall_ms=WALL_MS))
         monkeypatch.setattr(shepherds, "stay_with_background", self._stay)
         monkeypatch.setattr(shepherds, "cpu_ms_of", lambda _: 400.0)
         monkeypatch.setattr(host_processes, "find_process", lambda pid: Process(pid, 1, 3, alive=True))
@@ -223,7 +224,7 @@ class ShepherdInManualTime:
             self._record("kernel", signum)
 
     def _stay(self, output: int) -> None:
-        assert output == self.shepherd._output_pipe
+        assert output == self.shepherd._command.output_pipe.read_end
         self.kept_background += 1
 
 

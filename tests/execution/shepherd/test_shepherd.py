@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import gc
 import json
 import math
 import os
 import signal
+import weakref
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from peercron.execution import host_processes
-from peercron.execution.shepherd import memory_limit
+from peercron.execution import host_processes, reasons
+from peercron.execution.guardian.protocol import encode
+from peercron.execution.job_users.stand_in import KeeperLink
+from peercron.execution.shepherd import command_process, memory_limit
 from peercron.execution.shepherd import shepherd as shepherds
 from tests.execution.guardian.guardian_in_manual_time import launch
 from tests.execution.selector_in_manual_time import BOOT_START_S
@@ -95,7 +99,7 @@ def test_nothing_starts_if_its_time_was_over_before(start: Start, order: dict[st
     attempt.lease.set(stop_at=BOOT_START_S, kill_at=BOOT_START_S + 9)
     attempt._children.clear()
     if order:
-        attempt.shepherd._launch["until"] = [BOOT_START_S, BOOT_START_S + 9]
+        attempt.shepherd._attempt.launch["until"] = [BOOT_START_S, BOOT_START_S + 9]
     expected = report(status=None, ended_at=math.inf, why=f"not started: {why}", never_started=True, idle=False)
     assert attempt.run() == expected | {"cpu_ms": 0, "peak_bytes": 0}
 
@@ -172,7 +176,7 @@ def test_a_process_that_goes_on_writing_does_not_delay_the_report(
     attempt, read, sizes = start(), os.read, []
 
     def read_endless(descriptor: int, size: int) -> bytes:
-        if descriptor != attempt.shepherd._output_pipe or attempt.time.now_s < 5.0:
+        if descriptor != attempt.shepherd._command.output_pipe.read_end or attempt.time.now_s < 5.0:
             return read(descriptor, size)
         sizes.append(size)
         assert sum(sizes) <= 2 << 20
@@ -212,18 +216,18 @@ def test_a_forked_child_gets_its_ends_of_the_pipes_and_its_input(start: Start, m
         raise SystemExit
 
     monkeypatch.setattr(os, "fork", lambda: 0)
-    monkeypatch.setattr(shepherds, "run_command", run_command)
+    monkeypatch.setattr(command_process, "run_command", run_command)
     with pytest.raises(SystemExit):
         attempt.shepherd.run()
     (child,) = children
     pipes = child["pipes"]
-    assert (child["mark"], child["shepherd"]) == (attempt.shepherd._mark, os.getpid())
+    assert (child["mark"], child["shepherd"]) == (attempt.shepherd._command.mark, os.getpid())
     assert child["context"].records == str(attempt.folder / "attempts")
     assert os.read(pipes.input, 9) == b"x"
     assert os.read(pipes.go, 9) == b"", "the child has closed its copy of the shepherd's end"
     for its, shepherds_end in (
-        (pipes.output, attempt.shepherd._output_pipe),
-        (pipes.error, attempt.shepherd._error_pipe),
+        (pipes.output, attempt.shepherd._command.output_pipe.read_end),
+        (pipes.error, attempt.shepherd._command.error_pipe.read_end),
     ):
         os.write(its, b"text")
         assert os.read(shepherds_end, 9) == b"text"
@@ -334,6 +338,21 @@ def test_a_shepherd_has_no_open_files_left_when_it_can_serve_another_attempt(
     assert open_files() == before
 
 
+@pytest.mark.parametrize("order", [{}, {"user": "somebody"}])
+def test_a_shepherd_that_has_ended_is_freed_without_the_garbage_collector(start: Start, order: dict[str, Any]) -> None:
+    """The process of a shepherd runs without the collector, so a cycle would stay for each of its attempts."""
+    attempt = start(**order)
+    attempt.exit(5.0)
+    gc.disable()
+    try:
+        assert attempt.run()["idle"]
+        ended = weakref.ref(attempt.shepherd)
+        del attempt.shepherd
+        assert ended() is None
+    finally:
+        gc.enable()
+
+
 def open_files() -> set[int]:
     """Return the open descriptors of this process."""
     listed = [int(name) for name in os.listdir("/proc/self/fd")]
@@ -377,7 +396,7 @@ def test_a_shepherd_ends_its_attempt_if_the_guardian_dies(start: Start) -> None:
     attempt.exit(6.0, signal.SIGKILL)
     assert attempt.time.run(attempt.shepherd.run, 90.0)
     assert attempt.log_of("kernel") == [(2.0, signal.SIGTERM), (6.0, signal.SIGKILL)]
-    assert attempt.shepherd._end_reason == "the guardian of the node died"
+    assert attempt.shepherd._attempt.end.reason == "the guardian of the node died"
 
 
 def test_a_shepherd_kills_when_the_lease_ends_if_the_guardian_hangs(start: Start) -> None:
@@ -421,7 +440,7 @@ def test_processes_may_go_on_in_the_background(start: Start) -> None:
 
 def test_processes_may_go_on_although_the_kernel_has_no_death_signals(start: Start) -> None:
     attempt = start(background=True)
-    attempt.shepherd._death_signal = None
+    attempt.shepherd._own = attempt.shepherd._own._replace(death_signal=None)
     attempt.left = {8: "nginx"}
     attempt.report_exec(1.0)
     attempt.exit(5.0)
@@ -471,8 +490,8 @@ def test_a_command_that_needs_too_much_memory_fails(
 @pytest.mark.parametrize(("status", "fails"), [(signal.SIGKILL, True), (0, False), (256, False)])
 def test_a_command_fails_if_the_kernel_has_killed_it_for_its_memory(start: Start, status: int, *, fails: bool) -> None:
     attempt = start(memory=1 << 20)
-    attempt.shepherd._memory.end = lambda: True  # type: ignore[method-assign]
-    attempt.shepherd._memory.start = lambda _: None  # type: ignore[method-assign]
+    attempt.shepherd._attempt.memory.end = lambda: True  # type: ignore[method-assign]
+    attempt.shepherd._attempt.memory.start = lambda _: None  # type: ignore[method-assign]
     attempt.report_exec(0.5)
     attempt.exit(5.0, status)
     assert attempt.run() == report(
@@ -484,8 +503,8 @@ def test_a_command_fails_if_the_kernel_has_killed_it_for_its_memory(start: Start
 def test_a_process_that_the_kernel_has_killed_with_its_command_has_not_outlived_it(start, background):
     """A process with much memory takes a while to die."""
     attempt = start(memory=1 << 20, background=background)
-    attempt.shepherd._memory._group = FakeGroup()
-    attempt.shepherd._memory.start = lambda _: None
+    attempt.shepherd._attempt.memory._group = FakeGroup()
+    attempt.shepherd._attempt.memory.start = lambda _: None
     attempt.report_exec(0.5)
     attempt.left = {8: "leak"}
     attempt.exit(5.0, signal.SIGKILL)
@@ -493,6 +512,42 @@ def test_a_process_that_the_kernel_has_killed_with_its_command_has_not_outlived_
     found = attempt.run()
     assert (found["failure"], found["left_behind"]) == ("needed more than 1 MiB of memory (memory_max)", "")
     assert (attempt.time.now_s, attempt.kept_background) == (5.5, 0)
+
+
+# Commands that a keeper runs as another user.
+
+
+@pytest.mark.parametrize(
+    ("last_line", "fields"),
+    [
+        ({"status": 0, "ended_at": BOOT_START_S + 5, "result": "{}"}, {"result": "{}"}),
+        (
+            {"status": 256, "ended_at": BOOT_START_S + 5, "kept_folder": "/kept", "is_script_unnamed": True},
+            {"status": 256, "kept_folder": "/kept", "is_script_unnamed": True},
+        ),
+        (
+            {"status": 0, "ended_at": BOOT_START_S + 5, "is_released": True, "left_behind": "nginx"},
+            {"left_behind": "nginx", "idle": False},
+        ),
+        ({"status": 9, "ended_at": BOOT_START_S + 5, "failure": ["large", None]}, {"status": 9, "failure": "large"}),
+        ({}, {"status": None, "ended_at": math.inf, "why": reasons.SUPERVISOR_KILLED, "idle": False}),
+    ],
+)
+def test_the_keeper_says_how_its_command_ended_even_after_the_exit_of_the_stand_in(
+    start: Start, monkeypatch: pytest.MonkeyPatch, last_line: dict[str, Any], fields: dict[str, Any]
+) -> None:
+    attempt, keeper = start(user="somebody"), KeeperLink("socket", "somebody", -1)
+    reports = os.dup(keeper._write_end)
+    attempt.shepherd._context = attempt.shepherd._context._replace(keepers="socket")
+    monkeypatch.setattr(shepherds, "user_for_keeper", lambda launch: launch["user"])
+    monkeypatch.setattr(shepherds, "KeeperLink", lambda *_: keeper)
+    attempt.left = {8: "nginx"} if last_line.get("is_released") else {}
+    attempt.report_exec(1.0)
+    attempt.exit(4.0, signal.SIGTERM)
+    attempt.time.at(5.0, lambda: os.write(reports, encode({"cpu_ms": 7, "peak_bytes": 9, **last_line})))
+    attempt.time.at(6.0, lambda: os.close(reports))
+    assert attempt.run() == report(cpu_ms=7, peak_bytes=9, **fields)
+    assert (attempt.time.now_s, attempt.log_of("kernel")) == (6.0, [])
 
 
 # Job classes.
@@ -660,3 +715,55 @@ def test_a_waiting_worker_gets_the_memory_limit_of_its_attempt(start: Start, mon
     attempt.tell(2.0, assign=launch("a", worker=True, work="{}", memory=7))
     attempt.exit(4.0, signal.SIGKILL)
     assert attempt.run()["failure"] == "needed more than 0 MiB of memory (memory_max)"
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+@pytest.mark.parametrize(
+    "message",
+    [
+        {"failed": "KeyboardInterrupt"},
+        {"raised": "builtins.KeyboardInterrupt", "traceback": "in wait_for_work"},
+        {"absent": "no module m"},
+        {"result": '{"rows":5}', "dropped": "not JSON"},
+    ],
+    ids=lambda message: next(iter(message)),
+)
+def test_an_attempt_reports_nothing_that_its_worker_said_before_it(
+    start: Start, monkeypatch: pytest.MonkeyPatch, message: dict[str, str], *, is_reused: bool
+) -> None:
+    """For example, a waiting worker that gets SIGINT reports a failure. Its next attempt must start in another one."""
+    attempt = start(worker=True, keep=True)
+    monkeypatch.setattr(host_processes, "children_of", lambda _: [COMMAND])
+    attempt.report_exec(0.5)
+    if is_reused:
+        attempt.tell(1.0, assign=launch("a", worker=True, work="{}", reuse=True))
+        attempt.answer(1.5, {"begun": True}, message, {"done": 1, "cpu_ms": 7.0, "peak_bytes": 9})
+    attempt.answer(2.0, message)
+    attempt.tell(3.0, assign=launch("b", worker=True, work="{}"))
+    attempt.exit(5.0)
+    assert attempt.run() == report(idle=False, cpu_ms=1_100)
+
+
+def test_an_attempt_learns_why_its_waiting_worker_could_not_be_executed(start: Start) -> None:
+    attempt = start(worker=True, keep=True)
+    attempt.report_exec(0.5, "there is no program python", 127)
+    attempt.tell(2.0, assign=launch("a", worker=True, work="{}"))
+    attempt.exit(5.0, 126 << 8)
+    found = attempt.run()
+    assert (found["failure"], found["code"]) == ("there is no program python", 127)
+
+
+def test_an_attempt_learns_why_its_waiting_worker_was_not_started(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    errors = [OSError(errno.EMFILE, "too many open files")]
+
+    def fail_once(*_: object) -> None:
+        if errors:
+            raise errors.pop()
+
+    attempt = start(worker=True, keep=True)
+    monkeypatch.setattr(shepherds, "write_record", fail_once)
+    attempt.tell(2.0, assign=launch("a", worker=True, work="{}"))
+    attempt.exit(5.0, 126 << 8)
+    assert attempt.run()["why"] == "not started: too many open files"

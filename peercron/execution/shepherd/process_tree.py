@@ -1,0 +1,190 @@
+"""The processes below a shepherd: it reaps them, ends them, or stays with those that a job keeps in the background.
+
+All instants are values of the clock `lease.now`.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import selectors
+from contextlib import suppress
+from typing import Final
+
+from peercron.execution import host_processes, reasons
+from peercron.execution.constants import LEFT_BEHIND_S, OUTPUT_CHUNK_BYTES
+from peercron.execution.containers.watch import ContainerWatch
+from peercron.execution.death_signal import GroupDeathSignals
+from peercron.execution.guardian.protocol import Launch
+from peercron.execution.host_processes import descendants
+from peercron.execution.job_users.stand_in import KeeperLink
+from peercron.execution.lease import now
+from peercron.execution.shepherd.command_process import CommandProcess
+from peercron.execution.shepherd.late_writers import LateWriters
+from peercron.execution.shepherd.memory_limit import MemoryLimit
+from peercron.execution.shepherd.resource_usage import Usage
+from peercron.execution.termination import Termination
+from peercron.system import linux
+
+#: The first and the longest pause between two searches. In between, the pause is the age of the attempt.
+PAUSE_S_MIN: Final = 0.02
+PAUSE_S_MAX: Final = 1.0
+#: Each group takes two descriptors. Beyond this number, the groups of the youngest processes are left out.
+GROUPS_MAX: Final = 128
+
+
+class ProcessTree:
+    """The process of a command and all its descendants, from the start until none is left or they are released."""
+
+    def __init__(self, command: CommandProcess) -> None:
+        self._command = command
+        #: Exit status of the command, as waitpid returns it. None: the command has not exited.
+        self.status: int | None = None
+        self.ended_at = math.inf
+        self._is_empty = False
+        #: True: the command has left background processes, and they may keep running after the attempt has ended.
+        self.is_released = False
+        #: Text for users about the processes that were alive when the command exited.
+        self.left_behind = ""
+        self._late_writers, self._writers_seen_at = LateWriters(), -math.inf
+        #: When all processes get KILL. inf: the shepherd has not begun to end them.
+        self.kill_at = math.inf
+        self._termination: Termination | ContainerWatch | None = None
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the shepherd has no process left to wait for, and no report of a keeper."""
+        keeper = self._command.keeper
+        awaits_keeper = keeper is not None and keeper.is_open and self._command.pid != 0
+        return (self._is_empty or self.is_released) and not awaits_keeper
+
+    @property
+    def wake_at(self) -> float:
+        """When to call `advance` next."""
+        return min(self._termination.wake_at if self._termination else self.kill_at, self._left_behind_at())
+
+    def reap(self, usage: Usage) -> None:
+        """Reap all children that have exited, add them to `usage`, and keep the exit status of the command."""
+        command, container = self._command, self._command.container
+        try:
+            while (child := os.wait4(-1, os.WNOHANG))[0]:
+                if command.keeper is not None:  # the stand-in says nothing about the command
+                    continue
+                usage.add(child[2])
+                if child[0] == command.pid and self.status is None:  # a later child may reuse the pid
+                    self.status, self.ended_at = child[1], now()
+                if container is not None:
+                    container.on_exit(child[0])
+        except ChildProcessError:
+            self._is_empty = True
+        if container is not None and container.is_over:
+            self.is_released = not self._is_empty  # the engine's helpers may serve other containers
+
+    def follow(self, keeper: KeeperLink) -> None:
+        """Take what a keeper has reported so far about the processes, which are not below this shepherd."""
+        report = keeper.report
+        self.status, self.ended_at = report.get("status"), report.get("ended_at", math.inf)
+        if not keeper.is_open:
+            self.is_released, self.left_behind = report.get("is_released", False), report.get("left_behind", "")
+
+    def kill_by(self, kill_at: float, memory: MemoryLimit) -> None:
+        """Begin to end all processes. If the command has exited, the result names those that were still given time."""
+        if self._left_behind_at() < math.inf and not memory.has_killed():
+            names = list(map(host_processes.name_of, host_processes.descendants(os.getpid())))
+            self.left_behind = reasons.ended_late_writers(names) if names else ""
+        # If the forked child still waits to start the command, closing the pipe makes it exit at once.
+        self._command.start_pipe.close()
+        self.kill_at = min(self.kill_at, kill_at)
+
+    def advance(self, instant: float, launch: Launch, memory: MemoryLimit) -> None:
+        """Decide about the processes that the command has left behind, and send the signals that are due."""
+        if self._left_behind_at() <= instant:
+            self._settle_left_behind(instant, launch, memory)
+        if self.kill_at < math.inf and (self._command.error_pipe.is_exec_over or self.kill_at <= instant):
+            self._termination = self._termination or self._command.container or Termination(os.getpid())
+            self._termination.advance(instant, self.kill_at)
+
+    def _left_behind_at(self) -> float:
+        """Return when to look for processes that the exited command has left behind. inf: never."""
+        is_open = self.status is not None and not self._is_empty and self.kill_at == math.inf
+        look_at = max(self.ended_at, self._writers_seen_at) + LEFT_BEHIND_S
+        return look_at if is_open and not (self._command.container or self._command.keeper) else math.inf
+
+    def _settle_left_behind(self, instant: float, launch: Launch, memory: MemoryLimit) -> None:
+        """End the processes that the command has left behind, unless the job has `background = "keep"`."""
+        if memory.has_killed():
+            self.kill_at = instant
+            return
+        left, go_on = host_processes.descendants(os.getpid()), launch.get("background", False)
+        is_command = self._command.class_socket is None
+        if is_command and self._late_writers.need_time(left, instant=instant, ended_at=self.ended_at, go_on=go_on):
+            self._writers_seen_at = instant
+            return
+        names = [host_processes.name_of(process) for process in left]
+        self.is_released = go_on and bool(names)
+        if names:
+            self.left_behind = reasons.kept_background(names) if self.is_released else reasons.ended_background(names)
+        if not self.is_released:
+            self.kill_at = instant + launch["grace_s"]
+
+
+class ProcessGroups:
+    """Finds the process groups of one attempt, so that the kernel kills all of them if the shepherd dies.
+
+    `timeout`, `setsid` and shells with job control make groups of their own. The kernel does not announce a new group,
+    so the shepherd looks for them: soon after the start, and then less and less often.
+    """
+
+    def __init__(self) -> None:
+        self._signals = GroupDeathSignals()
+        self._started_at = 0.0
+        #: When to call `search` next.
+        self.search_at = math.inf
+
+    def start(self) -> None:
+        self._started_at = now()
+        self.search_at = self._started_at + PAUSE_S_MIN
+
+    def search(self) -> None:
+        groups: dict[int, None] = {}
+        for process in sorted(descendants(os.getpid()), key=lambda each: each.start):
+            with suppress(OSError):
+                groups[os.getpgid(process.pid)] = None
+        groups.pop(os.getpgrp(), None)  # the group of the guardian
+        self._signals.protect(list(groups)[:GROUPS_MAX])
+        self.search_at = now() + min(now() - self._started_at, PAUSE_S_MAX)
+
+    def release(self) -> None:
+        """Let the remaining processes outlive the shepherd."""
+        self._signals.protect(())
+
+
+def stay_with_background(output: int) -> None:
+    """Wait until no background process is left. `output` is the pipe that these processes write to, or -1.
+
+    Without the shepherd, they would become children of the guardian, which ends children that it does not know. The
+    shepherd also reads and drops their output, so that they neither block nor get SIGPIPE.
+
+    Closes all other descriptors. This releases the guardian's lock, so that the node can be restarted meanwhile.
+    """
+    linux.close_all_but(0, 1, 2, output)
+    linux.set_name("peercron-keep")
+    selector = selectors.DefaultSelector()
+    child_exits = host_processes.child_exit_pipe()
+    selector.register(child_exits, selectors.EVENT_READ)
+    if output >= 0:
+        selector.register(output, selectors.EVENT_READ)
+    while _reap_background():
+        for key, _ in selector.select():
+            if not os.read(key.fd, OUTPUT_CHUNK_BYTES):
+                selector.unregister(key.fd)
+
+
+def _reap_background() -> bool:
+    """Reap the children that have exited. Returns whether any child is still running."""
+    try:
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
+    except ChildProcessError:
+        return False
+    return True
