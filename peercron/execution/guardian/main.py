@@ -20,6 +20,7 @@ from peercron.execution.guardian.guardian import Guardian
 from peercron.execution.lease import SharedLease
 from peercron.execution.shepherd.guardian_context import GuardianContext
 from peercron.execution.shepherd.script_folders import settle_left_folders
+from peercron.execution.shepherd.spawn import prepare_spawns
 from peercron.system import linux
 from peercron.system.host.job_users import socket_of_service
 from peercron.system.host.references import NODE_CREDENTIALS
@@ -61,6 +62,7 @@ def main(data_dir: str, node: int, lock: int, open_files: int, options: str = "{
     with contextlib.suppress(OSError):
         remove_left_files(context.records)
     settle_left_folders(context.records)
+    prepare_spawns()
     channel = socket.socket(fileno=node)
     linux.lock_memory()
     set_time_slice(SHORT_NS)

@@ -127,7 +127,7 @@ def execute(launch: Launch, environment: dict[str, str], parent: int) -> NoRetur
 
 
 def _run_container(launch: Launch, mark: str, container: ContainerWatch, error_pipe: int) -> NoReturn:
-    base = {**base_environment(_inherited(), find_user("")), MARK_VARIABLE: mark}
+    base = {**base_environment(inherited_from_node(), find_user("")), MARK_VARIABLE: mark}
     variables = {**resolve(launch["env"], os.environ), **launch["variables"]}
     os._exit(container.become_runner(base, variables, error_pipe))
 
@@ -148,11 +148,11 @@ def command_environment(launch: Launch, mark: str) -> dict[str, str]:
 
 
 def _inherited_by(launch: Launch) -> dict[str, str]:
-    return inherited_variables(launch["environ"]) if "environ" in launch else _inherited()
+    return inherited_variables(launch["environ"]) if "environ" in launch else inherited_from_node()
 
 
 @cache
-def _inherited() -> dict[str, str]:
+def inherited_from_node() -> dict[str, str]:
     """Return the node's variables that every command gets. Cached: the environment of this process never changes."""
     return inherited_variables(os.environ)
 
@@ -168,7 +168,7 @@ def explain_exit(launch: Launch, status: int | None, base: Mapping[str, str] | N
     if os.WEXITSTATUS(status) not in {NOT_STARTED, NOT_FOUND}:
         return ""
     try:
-        environment = dict(base or base_environment(_inherited(), find_user(launch["user"])))
+        environment = dict(base or base_environment(inherited_from_node(), find_user(launch["user"])))
     except LaunchError:
         return ""
     environment |= {name: value for name, source, value in launch["env"] if source == "literal"}

@@ -15,7 +15,13 @@ from peercron.execution.cpu_time_slice import DEFAULT_NS, SHORT_NS, set_time_sli
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.posix_spawn import Spawner
-from peercron.execution.shepherd.command_start import IGNORED_SIGNALS, change_directory, command_environment, program_of
+from peercron.execution.shepherd.command_start import (
+    IGNORED_SIGNALS,
+    change_directory,
+    command_environment,
+    inherited_from_node,
+    program_of,
+)
 from peercron.system import linux
 
 
@@ -58,6 +64,13 @@ def spawn_command(launch: Launch, *, mark: str, output: int, death_signal: Death
         with contextlib.suppress(OSError):
             death_signal.protect(pid)
         return pid
+
+
+def prepare_spawns() -> None:
+    """Create what all spawns need. If the guardian calls this, its shepherds share that memory."""
+    inherited_from_node()
+    with contextlib.suppress(OSError):  # `spawn_command` then tries again
+        _spawner()
 
 
 @cache
