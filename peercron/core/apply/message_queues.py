@@ -72,47 +72,46 @@ DEPARTURES: list[Departure] = []
 QUEUE_NAME_MAX = NAME_LENGTH_MAX - len(DEAD_LETTER_SUFFIX)
 
 
-def enqueue(
-    state: ClusterState,
-    namespace: str,
-    name: str,
-    payload: bytes,
-    *,
-    binary: bool = False,
-    key: str = "",
-    priority: int = 0,
-    group: str = "",
-    delay_ms: int = 0,
-    id_min: int = 0,
-    callee: str = "",
-    has_one_run: bool = False,
-    has_date: bool = False,
-    headers: str = "",
-) -> int | Refused:
+def enqueue(state: ClusterState, put: PutItem) -> int | Refused:
     """Put an item into a queue, and create the queue if necessary. Returns the id of the item, or a refusal.
 
     If the queue has, or recently had, an item with the same unique key, this function puts nothing and returns the id
-    of the known item. A command may call this function for several items.
-
-    `has_date`: the sender has named the instant at which the delay ends.
+    of the known item, whatever `marks_duplicate` says. A command may call this function for several items.
     """
-    queue_key = f"{namespace}/{name}"
-    if key and (present := item_with_key(state, queue_key, key)) is not None:
+    if put.key and (present := item_with_key(state, f"{put.namespace}/{put.name}", put.key)) is not None:
         return present
-    due_ms = state.now_ms + delay_ms
-    item = Item(0, 0, payload, binary, key, priority, group, state.now_ms, due_ms, callee=callee, headers=headers)
-    if delay_ms:
-        item = replace(item, delay_set_ms=set_now_ms(state, is_named=has_date))
-    refused = _refused_item(state, item, delay_ms) or refused_queue(state, namespace, name)
+    delay_ms = delay_of(state, put)
+    item = _new_item(state, put, delay_ms)
+    refused = _refused_item(state, item, delay_ms) or refused_queue(state, put.namespace, put.name)
     if refused is not None:
         return refused
-    queue = ensure_queue(state, namespace, name)
-    state.last_place = max(state.last_place, id_min - 1)
+    queue = ensure_queue(state, put.namespace, put.name)
+    if put.has_lasting_id:
+        state.last_place = max(state.last_place, state.now_ms * 1_000 - 1)
     place = next_place(state)
     state.item_count += 1
     state.item_bytes += item.size
-    add_to_queue(state, queue, replace(item, id=place, place=place, has_one_run=has_one_run))
+    add_to_queue(state, queue, replace(item, id=place, place=place))
     return place
+
+
+def _new_item(state: ClusterState, put: PutItem, delay_ms: int) -> Item:
+    """Return the item of a put, still without an id and a place."""
+    return Item(
+        id=0,
+        place=0,
+        payload=put.payload,
+        binary=put.binary,
+        key=put.key,
+        priority=put.priority,
+        group=put.group,
+        put_ms=state.now_ms,
+        not_before_ms=state.now_ms + delay_ms,
+        callee=put.callee,
+        has_one_run=put.has_one_run,
+        delay_set_ms=set_now_ms(state, is_named=put.at_ms is not None) if delay_ms else 0,
+        headers=put.headers,
+    )
 
 
 def item_with_key(state: ClusterState, queue_key: str, key: str) -> int | None:
@@ -203,22 +202,7 @@ def put_item(state: ClusterState, command: PutItem) -> Verdict:
     queue_key = f"{command.namespace}/{command.name}"
     if command.marks_duplicate and command.key and (present := item_with_key(state, queue_key, command.key)):
         return Done(state.index, -present)
-    put = enqueue(
-        state,
-        command.namespace,
-        command.name,
-        command.payload,
-        binary=command.binary,
-        key=command.key,
-        priority=command.priority,
-        group=command.group,
-        delay_ms=delay_of(state, command),
-        callee=command.callee,
-        has_one_run=command.has_one_run,
-        headers=command.headers,
-        has_date=command.at_ms is not None,
-        id_min=state.now_ms * 1_000 if command.has_lasting_id else 0,
-    )
+    put = enqueue(state, command)
     return put if isinstance(put, Refused) else Done(state.index, put)
 
 

@@ -18,6 +18,7 @@ from __future__ import annotations
 from peercron.core.apply.message_queues import delete_waiting_item, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
+from peercron.core.commands.message_queues import PutItem
 from peercron.core.model.jobs import Job
 from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Overlap
@@ -37,9 +38,8 @@ def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int =
     state.runs[run.id] = replace(run, posted=key)
     if run.is_repair and not run.origin:
         _drop_former_items(state, key, run)
-    item = enqueue(
-        state, namespace, name, payload_of(run), key=run.id, priority=priority, group=group, delay_ms=delay_ms
-    )
+    put = PutItem(namespace, name, payload_of(run), key=run.id, priority=priority, group=group, delay_ms=delay_ms)
+    item = enqueue(state, put)
     if isinstance(item, Refused):
         return coded("item_refused", key, item.detail)
     if item not in queue_index(state, key).items:
