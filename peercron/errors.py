@@ -50,8 +50,8 @@ class PeercronError(Exception):
     retryable = False
 
     def __init__(self, message: str = "") -> None:
-        self.message: str = message or (type(self).__doc__ or "").partition("\n")[0]
-        super().__init__(self.message)
+        self.message: str = str(message or (type(self).__doc__ or "").partition("\n")[0])
+        super().__init__(message or self.message)  # this keeps the steps of an advice: see `core.service_steps`
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,7 +188,7 @@ class Refused(ProposalError):
 
     def __init__(self, code: str, detail: str = "", index: int = 0) -> None:
         self.code: str = code
-        self.detail: str = detail
+        self.detail: str = str(detail)
         self.index: int = index
         super().__init__(detail or code)
 

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from peercron.alerts import sendmail_socket
 from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.alerts.smtp import Receipt, submit
+from peercron.core.service_steps import advised, change_setting
 from peercron.system.config.mail_server import ascii_domain, parse_mail_server, read_password
 from peercron.system.text.mail_addresses import invalid_address
 
@@ -136,7 +137,7 @@ def sendmail_program() -> str | None:
 def _through_sendmail(sender: str, addresses: Sequence[str], mail: bytes) -> Receipt:
     program, arguments = sendmail_program(), ["-i", "-f", sender, "--", *addresses]
     if program is None:
-        raise MeansMissing("this host has no sendmail; set --smtp HOST:PORT")
+        raise MeansMissing(advised("this host has no sendmail; set --smtp HOST:PORT", change_setting("--smtp")))
     with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as output:
         given.write(mail)
         given.seek(0)

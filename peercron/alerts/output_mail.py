@@ -8,6 +8,7 @@ from peercron.alerts.daemon_threads import in_daemon_thread
 from peercron.alerts.failures import NotHandedOver, NotSent, Rejected, ServerUnusable
 from peercron.alerts.mail import Letter, MailSettings, send_mail
 from peercron.alerts.smtp import Receipt
+from peercron.core.service_steps import advised
 from peercron.system.redaction.credentials import without_run_tokens
 
 #: A mail that cannot be sent is tried again for this long. A restart of the node restarts this period.
@@ -51,7 +52,8 @@ async def try_mail(
             is_late or isinstance(error, Rejected),
             isinstance(error, NotSent) and error.is_temporary,
         )
-        tried = Tried(is_done, str(error), deferred, isinstance(error, OSError), is_postponed=is_early and is_temporary)
+        reason = advised(str(error), error)
+        tried = Tried(is_done, reason, deferred, isinstance(error, OSError), is_postponed=is_early and is_temporary)
         return tried._replace(is_not_handed_over=isinstance(error, NotHandedOver | ServerUnusable))
     reason = receipt.text if receipt.deferred or receipt.refused else ""
     is_postponed = is_early and bool(receipt.deferred) and not receipt.refused

@@ -26,6 +26,7 @@ from peercron.alerts.smtp import Receipt
 from peercron.alerts.wording import OVER
 from peercron.clock import SystemClock
 from peercron.core.model.alerts import Channel, ChannelKind, Notice, OpenAlert
+from peercron.core.service_steps import advised
 from peercron.system.host.file_status import is_file
 from peercron.system.host.references import Unresolved, resolve_reference
 
@@ -134,9 +135,10 @@ async def _try_message(outbox: Outbox, delivery: Delivery) -> str:
     except aiohttp.InvalidURL:
         raise MeansMissing(f"{channel.file or 'the target'} has no valid URL") from None
     except NotSent as error:
-        raise type(error)(await _without_secret(channel, str(error)), error.retry_after_s) from None
+        raise type(error)(advised(await _without_secret(channel, str(error)), error), error.retry_after_s) from None
     except (OSError, ValueError, aiohttp.ClientError, Unresolved) as error:
-        raise _failure_for(error)(await _without_secret(channel, str(error) or type(error).__name__)) from None
+        reason = await _without_secret(channel, str(error) or type(error).__name__)
+        raise _failure_for(error)(advised(reason, error)) from None
 
 
 def _failure_for(error: Exception) -> type[NotSent]:

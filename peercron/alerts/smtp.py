@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from peercron.alerts.failures import NotHandedOver, NotSent, Rejected, ServerUnusable
+from peercron.core.service_steps import advised, change_setting
 from peercron.system.config.mail_server import MailServer
 
 #: Answers to DATA that concern the sender or the login, not the mail.
@@ -52,7 +53,7 @@ def submit(server: MailServer, sender: str, addresses: Sequence[str], mail: byte
         raise _not_sent((error.smtp_code, error.smtp_error), is_of_host=failure is ServerUnusable) from None
     except OSError as error:
         advice = "; port 465 needs smtps://" * (server.port == smtplib.SMTP_SSL_PORT and not server.has_implicit_tls)
-        raise failure(f"{server.address}: {error.strerror or error}{advice}") from None
+        raise failure(advised(f"{server.address}: {error.strerror or error}{advice}", error)) from None
 
 
 @contextmanager
@@ -103,7 +104,8 @@ def _log_in(client: smtplib.SMTP, server: MailServer) -> None:
         text = _text(answer)
         for secret in (both, password, server.password):
             text = text.replace(secret, "(secret)")
-        raise ConnectionError(f"the login of {server.user} failed: {text}; check the user and the password of --smtp")
+        reason = f"the login of {server.user} failed: {text}; check the user and the password of --smtp"
+        raise ConnectionError(advised(reason, change_setting("--smtp")))
 
 
 def _transfer(client: smtplib.SMTP, sender: str, addresses: Sequence[str], mail: bytes) -> Receipt:

@@ -14,6 +14,7 @@ from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent
 from peercron.alerts.senders import CONNECT_SHARE, NOT_CONNECTED
 from peercron.core.model.alerts import PingSignal
 from peercron.core.model.task_kinds import Reference
+from peercron.core.service_steps import advised
 from peercron.system.host.references import Unresolved, resolve_reference
 
 #: Timeout of a request.
@@ -35,7 +36,8 @@ async def request_url(session: aiohttp.ClientSession, url: str) -> None:
         failure = NotHandedOver if isinstance(error, NOT_CONNECTED) else NotSent
         if isinstance(error, TimeoutError):
             raise failure(f"no answer within {REQUEST_S:g} s") from None
-        raise failure((error.strerror if isinstance(error, OSError) else "") or type(error).__name__) from None
+        reason = (error.strerror if isinstance(error, OSError) else "") or type(error).__name__
+        raise failure(advised(reason, error)) from None
     if problem:
         raise NotSent(problem)
 
@@ -66,7 +68,7 @@ async def ping_url(
         except TimeoutError:
             raise MeansMissing(f"ping: {reference.value} was not read within {REQUEST_S:g} s") from None
         except (Unresolved, OSError) as error:
-            raise MeansMissing(str(error)) from None
+            raise MeansMissing(advised(str(error), error)) from None
         if not url.startswith(("http://", "https://")):
             raise MeansMissing(f"ping: {reference.source} {reference.value} must have a URL with http:// or https://")
     if signal is None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 
 import click
@@ -10,29 +11,31 @@ import click
 from peercron.cli import options as global_options
 from peercron.cli.options import Options
 from peercron.cli.output import print_line
+from peercron.core.service_steps import Action, ServiceStep, steps_of
 from peercron.errors import PeercronError
 from peercron.system.text.control_characters import printable
 
 
-def _steps_here(advice: str) -> list[str]:
-    """Return the steps of an advice about any member or worker, if this host has a member."""
-    if not os.path.exists(global_options.INSTALLED_UNIT):  # checked first, so that other hosts skip the imports
+def _lines_here(steps: Sequence[ServiceStep]) -> list[str]:
+    """Return the lines of steps about any member or worker, if this host has a member."""
+    # A command has flags like those of a node. So an advice that does not say whose setting it means is about those.
+    steps = [step for step in steps if step.about or step.action not in (Action.CHANGE_SETTING, Action.SEE_DATA_DIR)]
+    if not steps or not os.path.exists(global_options.INSTALLED_UNIT):  # first, so that other hosts skip the imports
         return []
     from peercron.cli.service import host, plans, unit_files
-    from peercron.system.config.service_steps import Installation, is_about_workers, service_steps
+    from peercron.system.config.service_steps import Installation, step_lines
 
-    service = Installation(is_worker=is_about_workers(advice))
-    if not service.is_worker:
-        with suppress(OSError, PeercronError):  # only root may read settings with a secret
-            service = Installation(data_dir=plans.data_folder(host.this_host(), unit_files.MEMBER))
-    return service_steps(advice, service, of_command=True)
+    service = Installation()
+    with suppress(OSError, PeercronError):  # only root may read settings with a secret
+        service = Installation(data_dir=plans.data_folder(host.this_host(), unit_files.MEMBER))
+    return step_lines(steps, service)
 
 
-def print_steps(options: Options, *advices: str, err: bool = False) -> None:
-    """Print each step of these advices once, on one line, so that it can be copied."""
+def print_steps(options: Options, *sources: object, err: bool = False) -> None:
+    """Print each step once, on one line, so that it can be copied. The sources are those of `steps_of`."""
     if options.for_people:
-        for step in dict.fromkeys(step for advice in advices for step in _steps_here(advice)):
-            click.echo(printable(f"  {step}"), err=err)
+        for line in _lines_here(steps_of(*sources)):
+            click.echo(printable(f"  {line}"), err=err)
 
 
 def print_steps_of_error(options: Options, error: PeercronError) -> None:
@@ -40,8 +43,8 @@ def print_steps_of_error(options: Options, error: PeercronError) -> None:
     if "INVOCATION_ID" in os.environ:  # systemd sets it
         from peercron.system.config.own_service import own_steps
 
-        if steps := own_steps(error.message):
+        if steps := own_steps(error):
             for step in steps:
                 print_line(f"peercron: {step}", err=True)
             return
-    print_steps(options, error.message, err=True)
+    print_steps(options, error, err=True)

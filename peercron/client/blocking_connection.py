@@ -29,6 +29,7 @@ from peercron.client.kept_links import KeptLinks
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
 from peercron.clock import Clock, SystemClock
+from peercron.core.service_steps import advised
 from peercron.errors import (
     Busy,
     ConfigError,
@@ -351,7 +352,7 @@ class Connection:
             if link is not None:
                 link.close()
             reason = pins.explain_failure(error, pin, address) if pin else reason_of(error)
-            raise Unreachable(f"cannot reach {shown_address(url.netloc)}: {reason}") from None
+            raise Unreachable(advised(f"cannot reach {shown_address(url.netloc)}: {reason}", reason)) from None
         return link
 
     def _pinned_context(self, address: str, pin: str, timeout_s: float) -> ssl.SSLContext:

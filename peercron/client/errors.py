@@ -8,6 +8,7 @@ import ssl
 from typing import Any, Final
 
 from peercron.clock import SystemClock
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import (
     Busy,
     Compacted,
@@ -19,6 +20,7 @@ from peercron.errors import (
     Refused,
     Unreachable,
 )
+from peercron.formats.service_steps import received
 from peercron.units import format_instant
 
 #: Methods that may be sent again after an attempt with an unknown outcome.
@@ -26,8 +28,9 @@ SAFE = frozenset({"GET", "HEAD"})
 #: Every response of a node has this header, whatever its status is.
 NODE_HEADER: Final = "Peercron-Index"
 NOT_HTTP: Final = "it is not an HTTP server; by default, the HTTP port of a node is its --peers port + 1000"
-PEER_PORT: Final = (
-    "it asks for a client certificate, like the --peers port of a node; give the HTTP port in --addr, by default 8400"
+PEER_PORT: Final = advised(
+    "it asks for a client certificate, like the --peers port of a node; give the HTTP port in --addr, by default 8400",
+    change_setting("--addr"),
 )
 CUT_OFF: Final = "the response was cut off"
 TIMED_OUT: Final = "timed out"
@@ -93,6 +96,12 @@ def error_of(status: int, body: bytes, where: str, method: str = "GET") -> Peerc
         found = [Problem(str(each["path"]), str(each["message"])) for each in problem.get("errors", ())]
     except (ValueError, KeyError, TypeError):
         return _not_a_node(f"unexpected HTTP {status} response (not problem+json)", status, where, method)
+    error = _error_of_problem(status, problem, code, detail, found)
+    error.args = (received(error.message, problem.get("steps"), is_worker=None),)
+    return error
+
+
+def _error_of_problem(status: int, problem: Any, code: str, detail: str, found: list[Problem]) -> PeercronError:
     match code:
         case "no_leader" | "stale_session":
             return NoLeader(detail)

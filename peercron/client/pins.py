@@ -17,6 +17,7 @@ from peercron.client.errors import (
     reason_of,
     verification_error,
 )
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, Problem
 from peercron.formats.api.credentials import PIN_MARK, split_pin
 from peercron.system.net.node_urls import addresses_to_try
@@ -97,8 +98,11 @@ def pick(pin: str, answer: bytes) -> str:
             f"pin, which {PRINTS_PIN}"
         )
     raise PinRefused(
-        f"its TLS {CERTIFICATE_REFUSED}: the token has a pin, but the server is no node with --tls auto; check the "
-        f"address and the token; for a cluster with its own certificates, give --cacert, or {_REMOVE_PIN}"
+        advised(
+            f"its TLS {CERTIFICATE_REFUSED}: the token has a pin, but the server is no node with --tls auto; check the "
+            f"address and the token; for a cluster with its own certificates, give --cacert, or {_REMOVE_PIN}",
+            change_setting("--cacert"),
+        )
     )
 
 
@@ -134,13 +138,17 @@ def pinned_reason(error: BaseException) -> str:
         return PEER_PORT
     refused = verification_error(error)
     if refused is not None and is_unknown_issuer(refused):
-        return (
+        return advised(
             f"its TLS {CERTIFICATE_REFUSED}: the authority with the token's pin has not issued it; if the secret of "
             f"the nodes was changed, the token stays valid with the new pin, which {PRINTS_PIN}; for a proxy with its "
-            f"own certificate, give --cacert, or {_REMOVE_PIN}"
+            f"own certificate, give --cacert, or {_REMOVE_PIN}",
+            change_setting("--cacert"),
         )
     if refused is not None and refused.verify_code in _OTHER_NAME:
-        return f"{reason_of(error)}; use the node's name in --peers, or start the node with --tls-name NAME"
+        return advised(
+            f"{reason_of(error)}; use the node's name in --peers, or start the node with --tls-name NAME",
+            change_setting("--tls-name").of("member"),
+        )
     return reason_of(error)
 
 

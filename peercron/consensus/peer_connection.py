@@ -9,12 +9,13 @@ import ssl
 from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Claim, Credentials
 from peercron.formats.wire.untyped_msgpack import pack, unpack
 from peercron.system.net.local_users import Sender, sender_of
 from peercron.system.net.tls.certificate_hosts import is_valid_for
-from peercron.system.net.tls.handshake_errors import is_closed_here, reason_of
+from peercron.system.net.tls.handshake_errors import is_closed_here, tls_failure
 
 #: Time limit for a peer to prove that it has the cluster's secret, and for a rejected peer to close the connection.
 HANDSHAKE_TIMEOUT_S: Final = 2.0
@@ -122,7 +123,7 @@ class PeerConnection(asyncio.Protocol):
         if self.peer is None and isinstance(exc, ssl.SSLError) and not is_closed_here(exc):
             # In TLS 1.3, the handshake of the client ends before the server has checked the client's certificate. So
             # the client learns only here that the server has refused the certificate.
-            self._owner.log_refusal(self._origin(), f"TLS: {reason_of(exc)}")
+            self._owner.log_refusal(self._origin(), tls_failure(exc))
         self._owner.lost(self)
         if not self.closed.done():
             self.closed.set_result(self.peer is not None)
@@ -158,7 +159,8 @@ class PeerConnection(asyncio.Protocol):
 
     def _check_user(self) -> None:
         if self._owner.refuses_other_users and sender_of(self._socket) is Sender.OTHER_USER:
-            raise PeerRejected("it runs as another user; give all nodes the same --secret-file to allow that")
+            reason = "it runs as another user; give all nodes the same --secret-file to allow that"
+            raise PeerRejected(advised(reason, change_setting("--secret-file")))
 
     def _write(self, data: bytes) -> None:
         if not data or self._socket is None or self._socket.is_closing():
@@ -168,7 +170,7 @@ class PeerConnection(asyncio.Protocol):
             self._refuse(PeerRejected("send buffer full: the peer reads too slowly; reconnecting"))
 
     def _refuse(self, error: Exception) -> None:
-        self._owner.log_refusal(self._origin(), str(error) or type(error).__name__)
+        self._owner.log_refusal(self._origin(), advised(str(error) or type(error).__name__, error))
         self.close()
 
     def _origin(self) -> str:

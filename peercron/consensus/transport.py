@@ -21,13 +21,14 @@ from peercron.consensus.messages import ProtocolError
 from peercron.consensus.peer_connection import PeerConnection
 from peercron.consensus.tcp_connect import connect
 from peercron.errors import PeerRejected
+from peercron.formats.service_steps import received, step_views
 from peercron.formats.wire.frames import Claim, Credentials
 from peercron.formats.wire.untyped_msgpack import pack
 from peercron.system.background_tasks import start_task
 from peercron.system.net.acceptor import Acceptor
 from peercron.system.net.address import join_address, split_address
 from peercron.system.net.tls.certificates import NodeCertificates
-from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
+from peercron.system.net.tls.handshake_errors import tls_errors, tls_failure
 
 log = logging.getLogger(__name__)
 
@@ -113,7 +114,7 @@ class Transport:
         self._acceptor = Acceptor(
             lambda: PeerConnection(self, dials=False),
             tls=lambda _: certificates.current.peer_server if certificates else None,
-            failed=lambda address, error: self.log_refusal(address, f"TLS: {reason_of(error)}"),
+            failed=lambda address, error: self.log_refusal(address, tls_failure(error)),
         )
         self.closing = False
 
@@ -201,7 +202,7 @@ class Transport:
                     DIAL_TIMEOUT_S,
                 )
         except ssl.SSLError as error:
-            self.log_refusal(join_address(*address), f"TLS: {reason_of(error)}")
+            self.log_refusal(join_address(*address), tls_failure(error))
             return None
         except (OSError, TimeoutError):
             return None
@@ -314,7 +315,7 @@ class Transport:
         peer = connection.claim.member
         # A removed member stops by itself when it is told of its removal, so operators need no warning.
         self.log_refusal(peer, detail, logging.INFO if code == "removed" else logging.WARNING)
-        connection.reject({"type": "refused", "code": code, "detail": detail, **more})
+        connection.reject({"type": "refused", "code": code, "detail": detail, "steps": step_views(detail), **more})
         self._unproven[connection] = None
         if self._connections.get(peer) is connection:
             self._remove(peer)
@@ -340,7 +341,8 @@ class Transport:
         if message.get("code") == COPIED and isinstance(session := message.get("session"), int):
             self._admission.session_reported(session)
         else:
-            self._admission.refused(connection.claim.member, str(message.get("code")), str(message.get("detail")))
+            detail = received(str(message.get("detail")), message.get("steps"))
+            self._admission.refused(connection.claim.member, str(message.get("code")), detail)
 
     async def _check_connections(self) -> None:
         loop = asyncio.get_running_loop()

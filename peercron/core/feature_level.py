@@ -22,6 +22,7 @@ from peercron.core.model.members import VOTING, MemberInfo, Seat
 from peercron.core.queries.nodes.late_founders import is_placeholder, joined_member, joined_members
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
+from peercron.core.service_steps import RESTART, advised
 from peercron.core.stored_format import SINCE as SINCE
 from peercron.core.stored_format import level_of_field
 
@@ -85,7 +86,9 @@ def can_skip_founders(state: ClusterState) -> bool:
 def with_missing_members(state: ClusterState, refusal: str) -> str:
     """Return the sentence that refuses a feature, with the addresses of the members for which the level waits."""
     addresses = " and at ".join(seat.address for seat in missing_seats(state))
-    return f"{refusal}; start the missing member at {addresses}, or remove it" if addresses else refusal
+    if not addresses:
+        return refusal
+    return advised(f"{refusal}; start the missing member at {addresses}, or remove it", RESTART.of("member"))
 
 
 def joined(reasons: Sequence[str]) -> str:

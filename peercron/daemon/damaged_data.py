@@ -33,6 +33,7 @@ from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import RevokeToken
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, Role, Seat
+from peercron.core.service_steps import Action, ServiceStep, advised
 from peercron.daemon.recovery import apply_entry, next_cluster
 from peercron.errors import DataDirError, SnapshotDamaged, SnapshotTooNew, TooOld
 from peercron.formats.wire import snapshot
@@ -136,11 +137,13 @@ class Remains:
             survivor = next(f"the {seat.role} {seat.name}" for seat in self.others if seat.id in voters)
         else:
             return ""
-        start = "start it with --role voter" if len(voters) == 1 else "start it"
+        options = ("--role", "voter") if len(voters) == 1 else ()
+        start = f"start it with {shlex.join(options)}" if options else "start it"
         further = "; each further member then needs --from-peers too" * (len(self.configuration.seats) > 2)
-        return (
+        return advised(
             f"there is no majority without this node, so first stop {survivor}, "
-            f"run `peercron recover --force-new-cluster --data-dir DIR` there, and {start}{further}"
+            f"run `peercron recover --force-new-cluster --data-dir DIR` there, and {start}{further}",
+            ServiceStep(Action.FORCE_NEW_CLUSTER, options, host=survivor),
         )
 
 
@@ -167,9 +170,11 @@ def advice_for(settings: Settings) -> str:
     if has_peers:
         command = shlex.join(["peercron", "recover", "--from-peers", *folder])
         advice = f"to get the data from the other members, run `{command}`, then start this node again"
-        return f"{first}; {advice}" if first else advice
+        step = ServiceStep(Action.RECOVER_FROM_PEERS, tuple(folder))
+        return advised(f"{first}; {advice}" if first else advice, first, step)
     backups = ["--backup-dir", str(settings.backup_dir.absolute())] if settings.backup_dir else []
-    return f"to see what can be saved, run `{shlex.join(['peercron', 'recover', *folder, *backups])}`"
+    command = shlex.join(["peercron", "recover", *folder, *backups])
+    return advised(f"to see what can be saved, run `{command}`", ServiceStep(Action.SEE_DAMAGE, (*folder, *backups)))
 
 
 class DamagedMember:

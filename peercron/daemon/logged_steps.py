@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 
+from peercron.core.service_steps import steps_of
 from peercron.system.config.own_service import own_data_dir, own_unit
-from peercron.system.config.service_steps import Installation, service_steps
+from peercron.system.config.service_steps import Installation, step_lines
 
 
 def log_service_steps() -> None:
@@ -18,9 +19,9 @@ def log_service_steps() -> None:
 
     def add_steps(record: logging.LogRecord) -> bool:
         if record.levelno >= logging.WARNING:
-            advice = "; ".join(str(getattr(record, key)) for key in ("reason", "advice") if hasattr(record, key))
-            if steps := service_steps(advice, service):
-                record.steps = "; ".join(steps)
+            steps = steps_of(getattr(record, "reason", ""), getattr(record, "advice", ""))
+            if lines := step_lines(steps, service):
+                record.steps = "; ".join(lines)
         return True
 
     for handler in logging.getLogger().handlers:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError
 from peercron.system.config.settings import Settings
 from peercron.system.net.address import is_local, split_address
@@ -40,7 +41,7 @@ async def wait_for_address(settings: Settings, read: ReadSettings, on_wait: Call
     while reason := await asyncio.to_thread(_missing, settings):
         on_wait(reason)
         if reason != logged or checks % WARN_EVERY == 0:
-            log.warning("waiting_for_address", extra={"reason": reason})
+            log.warning("waiting_for_address", extra={"reason": advised(reason, change_setting("--self"))})
         checks, logged = checks + 1, reason
         await asyncio.sleep(CHECK_S)
         settings = await asyncio.to_thread(read)

@@ -12,6 +12,7 @@ from typing import Final
 
 from peercron.clock import SystemClock
 from peercron.core.model.members import VOTING, Role
+from peercron.core.service_steps import RECOVER, RESTART, advised
 from peercron.daemon.recovery import MAJORITY_LOST, RECOVERY_REQUESTED, SurvivingMember
 from peercron.errors import ConfigError, Problem
 from peercron.node import Node
@@ -179,7 +180,9 @@ class Replica:
 
     def _name_remedy(self) -> None:
         settings = self._settings
-        remedy = "start the missing nodes again; if they are gone for good, see `peercron recover --help`"
+        remedy = advised(
+            "start the missing nodes again; if they are gone for good, see `peercron recover --help`", RESTART, RECOVER
+        )
         if self._names:
             with suppress(OSError):
                 (settings.data_dir / MAJORITY_LOST).write_text(settings.cluster, encoding="utf-8")

@@ -18,6 +18,7 @@ from peercron.clock import SystemClock
 from peercron.consensus.raft import KernelMismatch
 from peercron.core import rules
 from peercron.core.command_result import Refusal
+from peercron.core.service_steps import RESTART, advised
 from peercron.daemon.background.tasks import BackgroundTasks
 from peercron.daemon.damaged_data import advice_for
 from peercron.daemon.http.app import Server, serve
@@ -73,9 +74,9 @@ Result = TypeVar("Result")
 USAGE: Final = 2
 FAILED: Final = 1
 #: Added to a message about a full disk, after the words "make room there".
-RESTART_ADVICE: Final = "then start this node again; no acknowledged write is lost"
+RESTART_ADVICE: Final = advised("then start this node again; no acknowledged write is lost", RESTART)
 #: Added to the message if the node halts for a reason other than a full disk.
-HALT_ADVICE: Final = "check its disk, then start it again; if it halts again, replace it"
+HALT_ADVICE: Final = advised("check its disk, then start it again; if it halts again, replace it", RESTART)
 #: Pause between two checks whether the node is ready.
 READY_CHECK_S: Final = 0.05
 #: Timeout of one try to apply the file of --seed, or to create the first token.
@@ -224,7 +225,8 @@ async def _start_and_run(
     except (TooOld, KernelMismatch, AddressUnavailable, DataDirInUse) as error:
         return _exit(error, FAILED)
     except DAMAGE as error:
-        return _exit(DataDirError(f"{settings.data_dir} is damaged: {error}; {advice_for(settings)}"), USAGE)
+        advice = advice_for(settings)
+        return _exit(DataDirError(advised(f"{settings.data_dir} is damaged: {error}; {advice}", advice)), USAGE)
     except (ConfigError, DataDirError, Refused, PeerRejected) as error:
         return _exit(error, USAGE)
     if running is None:
@@ -326,7 +328,8 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
     if isinstance(node.driver.halt_error, DiskFull):
         return _exit_disk_full(node.driver.halt_error)
     if node.failed.is_set() and (failure is None or not isinstance(failure[0], Expelled)):
-        return _exit(PeercronError(f"this node has halted: {node.driver.halt_reason}; {HALT_ADVICE}"), FAILED)
+        reason = f"this node has halted: {node.driver.halt_reason}; {HALT_ADVICE}"
+        return _exit(PeercronError(advised(reason, HALT_ADVICE)), FAILED)
     if failure is not None:
         return _exit(*failure)
     return 0 if moved is None or received.stopping.is_set() else moved
@@ -362,14 +365,14 @@ def _failure(node: Node, *, was_stopped: bool) -> tuple[PeercronError, int] | No
     own = node.membership.own
     if own.expelled and node.settings.rejoin and own.expelled_code in FINAL:
         advice = "because of --rejoin, this node joins as a new member at its next start"
-        return Expelled(f"{own.expelled}; {advice}"), FAILED
+        return Expelled(advised(f"{own.expelled}; {advice}", own.expelled)), FAILED
     if own.expelled:
         return Expelled(own.expelled), USAGE
     if was_stopped or not node.settings.expect or own.had_leader:
         return None
     founders = ", ".join(seat.address for seat in node.status.seats)
     reason = f"no leader within {FIRST_LEADER_S:g} s: probably too few of {founders} can be reached"
-    return NoLeader(f"{reason}; start this node again to look for new addresses"), FAILED
+    return NoLeader(advised(f"{reason}; start this node again to look for new addresses", RESTART)), FAILED
 
 
 async def _unless(stopping: asyncio.Event, work: Coroutine[Any, Any, Result]) -> Result | None:
@@ -505,13 +508,13 @@ async def _apply_seed(api: NodeApi) -> None:
 
 
 def _exit_disk_full(error: DiskFull) -> int:
-    return _exit(DiskFull(f"{error}; {RESTART_ADVICE}"), FAILED)
+    return _exit(DiskFull(advised(f"{error}; {RESTART_ADVICE}", RESTART_ADVICE)), FAILED)
 
 
 def _exit(error: Exception, code: int) -> int:
     """Print the error for the user and return the exit code."""
     text = str(error) if isinstance(error, PeercronError) else f"{type(error).__name__}: {error}"
-    sys.stderr.writelines(f"peercron: {line}\n" for line in (text, *own_steps(text)))
+    sys.stderr.writelines(f"peercron: {line}\n" for line in (text, *own_steps(error)))
     return code
 
 

@@ -110,8 +110,6 @@ async def _reload_modules(reloading: asyncio.Event, worker: Worker) -> None:
 
 def _exit(error: PeercronError | OSError) -> int:
     """Print the error for the user and return the exit code."""
-    sys.stderr.writelines(
-        f"peercron: {printable(line)}\n" for line in (*str(error).splitlines(), *own_steps(str(error)))
-    )
+    sys.stderr.writelines(f"peercron: {printable(line)}\n" for line in (*str(error).splitlines(), *own_steps(error)))
     can_pass = isinstance(error, OSError | DataDirInUse | DataDirNotMounted)
     return 2 if isinstance(error, ConfigError | DataDirError | Refused) and not can_pass else 1

@@ -208,7 +208,7 @@ class HttpAttempts:
             stored = call.spec.secrets.by_name if call.spec.secrets else {}
             task, call.mask = await asyncio.to_thread(with_secrets, task, self.environment() or os.environ, stored)
         self._session = self._session or open_session(self._proxy)
-        call.proxy_hint = "" if task.direct else self._proxy.hint(task.url)
+        call.proxy_hint = "" if task.direct else str(self._proxy.hint(task.url))
         response = await send_request(self._session, task, call.spec.env, call.received, call.mask)
         return _Ending(AttemptState.SUCCEEDED if response.ok else AttemptState.FAILED, response.summary)
 

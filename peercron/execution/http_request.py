@@ -27,6 +27,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from peercron.core.model.task_kinds import HttpTask
+from peercron.core.service_steps import advised
 from peercron.execution.constants import (
     CONNECT_S_MAX,
     HTTP_BODY_BYTES_MAX,
@@ -99,7 +100,7 @@ class NotConnected(ClientError, OSError):
     """
 
     def __str__(self) -> str:
-        return self.strerror or ""
+        return str(self.strerror or "")  # a plain str, because it becomes the reason of an attempt
 
 
 def through(proxy: ForwardProxy) -> ClientMiddlewareType:
@@ -117,7 +118,7 @@ def through(proxy: ForwardProxy) -> ClientMiddlewareType:
             if not (hint := proxy.hint(url)):
                 raise
             cause = "no connection in time" if isinstance(error, ConnectionTimeoutError) else str(error)
-            raise NotConnected(0, cause + hint) from None
+            raise NotConnected(0, advised(cause + hint, hint)) from None
 
     return send
 

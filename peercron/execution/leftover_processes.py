@@ -18,6 +18,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from peercron.core.service_steps import JOIN_ANEW, advised
 from peercron.errors import DataDirError
 from peercron.execution.attempt_records import MARK_VARIABLE, AttemptRecord, boot_id, find_by_identity, read_record
 from peercron.execution.constants import LEFTOVER_GRACE_S_MAX, LEFTOVER_KILL_S, SWEEP_S_MIN
@@ -38,8 +39,11 @@ def refuse_copy(data_dir: Path) -> None:
     for folder in guardian_folders(data_dir):
         if (guardian := lock_holder(folder)) and (original := _other_folder(guardian, folder / LOCK_NAME)):
             raise DataDirError(
-                f"{data_dir} is a copy of {original}, which process {guardian.pid} uses on this host; "
-                "give a further node an empty --data-dir, or stop the original first"
+                advised(
+                    f"{data_dir} is a copy of {original}, which process {guardian.pid} uses on this host; "
+                    "give a further node an empty --data-dir, or stop the original first",
+                    JOIN_ANEW,
+                )
             )
 
 

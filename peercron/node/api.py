@@ -224,6 +224,7 @@ class NodeApi:
         if warning := self.open_access_warning:
             status["notes"].append(warning)
             status["note_codes"].append("open_access")
+        status["note_steps"] += [[] for _ in status["notes"][len(status["note_steps"]) :]]  # these ask for no step
         return status
 
     @property
@@ -292,7 +293,7 @@ class NodeApi:
         behind = kernel.commit - kernel.applied
         clock_problem = self._node.slices.clock_problem
         clock = clock_problem or f"{clocks.deviation_ms()} ms off the median of all clocks"
-        lacking = sessions.refusal or "the cluster has not opened it yet"
+        lacking = str(sessions.refusal) or "the cluster has not opened it yet"
         session = f"number {sessions.identity.session}" if sessions.is_open else lacking
         stop = self.planning_stop()
         return [

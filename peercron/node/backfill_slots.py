@@ -24,6 +24,7 @@ from peercron.core.queries.slots.outcomes import (
 )
 from peercron.core.schedule.calendars import day_of
 from peercron.core.schedule.job_slots import slots_of
+from peercron.core.service_steps import advised
 from peercron.errors import Refused
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.history.slot_outcomes import Lack, Recorded, nearest_successes, recorded_slots
@@ -165,7 +166,8 @@ def _refusal(job: Job, unknown: Sequence[_Evidence]) -> str:
     first, last = instant(unknown[0].slot_ms), instant(unknown[-1].slot_ms)
     which = first if first == last else f"{first} to {last}"
     why = next(iter(unknown[-1].doubts.values()))
-    return (
+    return advised(
         f"cannot tell whether {counted(len(unknown), 'slot')} of job {short_name(job.key)} succeeded ({which}): {why}; "
-        "nothing was started; choose later slots, or use --force (`force`) to run all slots, also those that succeeded"
+        "nothing was started; choose later slots, or use --force (`force`) to run all slots, also those that succeeded",
+        why,
     )

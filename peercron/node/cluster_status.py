@@ -24,8 +24,10 @@ from peercron.core.queries.jobs.pauses import shown_end_ms
 from peercron.core.queries.nodes.late_founders import joined_member
 from peercron.core.reasons import words
 from peercron.core.schedule.zones import TZDATA_VERSION
+from peercron.core.service_steps import advised
 from peercron.formats.api.cluster import Status
 from peercron.formats.api.members import MemberState, MemberView
+from peercron.formats.service_steps import step_views
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership.last_seen import LastSeen
 from peercron.node.planning import Cause, Obstacle
@@ -155,8 +157,9 @@ class ClusterStatus:
             "survives": max(0, healthy - quorum) if has_leader else 0,
             "halted": self._driver.halt_reason,
             "paused": self._state().paused,
-            "notes": [note.text for note in notes],
+            "notes": [str(note.text) for note in notes],
             "note_codes": [note.code for note in notes],
+            "note_steps": [step_views(note.text) for note in notes],
             "members": [*members, *self._removed(), *map(_invited, self._state().invitations.values())],
         }
         if socket_of_service(os.environ):
@@ -306,14 +309,15 @@ class ClusterStatus:
     def _planning_notes(self) -> list[Note]:
         """Return the notes on members that cannot plan. A wrong clock has a note on its own node."""
         stop, leader = self.planning_stop(), self._driver.replica.kernel.leader
-        notes = [Note("not_planning", stop.reason)] if stop else []
+        notes: list[Note] = []
         for member, (cause, reason, _) in sorted(self.obstacles().items()):
+            name = self.name_of(member)
             if stop and member == leader:
-                continue
-            if cause == Cause.SESSION:
-                notes.append(Note("session_refused", f"{self.name_of(member)} gets no work and cannot lead: {reason}"))
+                notes.insert(0, Note("not_planning", advised(stop.reason, reason)))
+            elif cause == Cause.SESSION:
+                notes.append(Note("session_refused", advised(f"{name} gets no work and cannot lead: {reason}", reason)))
             elif cause != Cause.CLOCK:
-                notes.append(Note("planner_failed", f"{self.name_of(member)} avoids the leadership: {reason}"))
+                notes.append(Note("planner_failed", advised(f"{name} avoids the leadership: {reason}", reason)))
         return notes
 
     def _difference_notes(self) -> list[Note]:

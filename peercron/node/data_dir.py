@@ -11,6 +11,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
+from peercron.core.service_steps import JOIN, JOIN_ANEW, advised, change_setting
 from peercron.core.struct_rows import as_struct
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
 from peercron.system.host.file_status import exists
@@ -162,17 +163,23 @@ class DataDir(LockedDirectory):
                 cluster yet.
         """
         if retired := self.read_note(RETIRED):
-            raise DataDirError(f"{self.path} cannot be used any more: {retired.strip()}")
+            # Only the copy of another node's directory is retired.
+            raise DataDirError(advised(f"{self.path} cannot be used any more: {retired.strip()}", JOIN_ANEW))
         known = self.read()
         if known is None:
             known = self.found(name, address, peers, fresh)
         if not known.cluster:
             raise DataDirError(
-                f"{self.path} belongs to a node that has not joined its cluster yet; start it with --join"
+                advised(
+                    f"{self.path} belongs to a node that has not joined its cluster yet; start it with --join", JOIN
+                )
             )
         if cluster_name(known.cluster) != name:
             raise DataDirError(
-                f"{self.path} belongs to the cluster {cluster_name(known.cluster)}, but --cluster is {name}"
+                advised(
+                    f"{self.path} belongs to the cluster {cluster_name(known.cluster)}, but --cluster is {name}",
+                    change_setting("--cluster"),
+                )
             )
         return replace(known, address=address)
 

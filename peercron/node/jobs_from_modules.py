@@ -22,6 +22,7 @@ from peercron.core.command_result import Done
 from peercron.core.commands import Command
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.task_kinds import ClassTask
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, ProposalError, Refused
 from peercron.execution.interfaces import Executor, ImportedModule
 from peercron.formats.jobspec.parse import JobsDocument
@@ -252,7 +253,8 @@ def _log_warnings(found: Sequence[ImportedModule], exists: Callable[[str], bool]
     for key, target in [pair for document in documents for pair in document.get("outside", {}).items()]:
         if not exists(key) and not any(key in each.targets() for each in found):
             advice = f"add {target.partition(':')[0]} to --import or jobs=[…], unless other nodes run it"
-            texts.append(f"{target} does not run here, because nobody has named its module: {advice}")
+            text = f"{target} does not run here, because nobody has named its module: {advice}"
+            texts.append(advised(text, change_setting("--import")))
     for text in dict.fromkeys(texts):
         log.warning("import_warning", extra={"reason": text})
 

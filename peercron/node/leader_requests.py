@@ -14,6 +14,7 @@ from typing import Any, Final
 from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.errors import NoLeader, OutcomeUnknown, ProposalError, Refused
+from peercron.formats.service_steps import received, step_views
 from peercron.system.background_tasks import Tasks
 
 log = logging.getLogger(__name__)
@@ -86,6 +87,7 @@ class LeaderRequests:
         if code is None:
             future.set_result(value)
         else:
+            detail = received(detail, value)  # the value of an error is its steps
             future.set_exception(NoLeader(detail) if code == NoLeader.code else Refused(code, detail))
 
     def close(self) -> None:
@@ -122,10 +124,10 @@ class LeaderRequests:
         try:
             answer = (number, None, "", await self._handle(peer, request, argument))
         except ProposalError as error:
-            answer = (number, error.code, str(error), None)
+            answer = (number, error.code, str(error), step_views(error))
         except Exception as error:
             log.exception("leader_request_failed", extra={"request": request, "peer": peer})
-            answer = (number, "internal", type(error).__name__, None)
+            answer = (number, "internal", type(error).__name__, [])
         self._mail(peer, "told", answer)
 
     def _mail(self, peer: str, kind: str, body: Any) -> None:

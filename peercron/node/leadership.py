@@ -11,6 +11,7 @@ from peercron.clock import Clock
 from peercron.consensus.driver import Driver
 from peercron.consensus.proposer import Proposer
 from peercron.core.model.members import Role
+from peercron.core.service_steps import advised
 from peercron.errors import NoLeader, Refused
 from peercron.node.client_leases import Leases
 from peercron.node.cluster_status import ClusterStatus
@@ -213,7 +214,7 @@ class Leadership:
         if seat.role is not Role.VOTER:
             raise Refused("not_ready", f"{name} is a {seat.role}, and only voters can lead")
         if obstacle := self._status.obstacles().get(seat.id):
-            raise Refused("not_ready", f"{name} cannot lead: {obstacle.reason}")
+            raise Refused("not_ready", advised(f"{name} cannot lead: {obstacle.reason}", obstacle.reason))
         return seat.id
 
     def _change_leader(self, leader: str | None) -> None:

@@ -21,6 +21,7 @@ from peercron.core.model.members import Member, MemberInfo
 from peercron.core.queries.attempts.disconnected_attempts import is_only_member
 from peercron.core.queries.nodes.member_names_and_sessions import has_open_session
 from peercron.core.reasons import words
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import DataDirError, NoLeader, ProposalError
 from peercron.node.attempt_expiry import AttemptExpiry
 from peercron.node.data_dir import DataDir, Identity, is_of_copy
@@ -337,9 +338,10 @@ class NodeSessions:
         is_name_taken = namesake is not None and refused.code is Refusal.CONFLICT
         self.refusal = f"the cluster refuses its session: {words(refused.detail)}"
         if namesake is not None and is_name_taken:
-            self.refusal = (
+            self.refusal = advised(
                 f"it was started with the name {own.name}, which the member at {namesake.address} has;"
-                f" restart the node at {own.address} with a name of its own (--name or PEERCRON_NAME)"
+                f" restart the node at {own.address} with a name of its own (--name or PEERCRON_NAME)",
+                change_setting("--name").of("member"),
             )
         log.error("session_refused", extra={"reason": self.refusal})
         self._owner.session_refused(str(refused.code), words(refused.detail))

@@ -17,6 +17,7 @@ from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotStore
 from peercron.core import feature_level
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
+from peercron.core.service_steps import SEE_DATA_DIR, advised, change_setting
 from peercron.errors import DataDirError
 from peercron.node.data_dir import DataDir, Identity, cluster_id
 from peercron.node.injected_dependencies import NodeDependencies
@@ -165,7 +166,8 @@ def _check_address(settings: Settings, identity: Identity, configuration: Config
     for seat in configuration.seats:
         if seat.address == identity.address and seat.id != identity.member:
             owner = own.address if own is not None else identity.member
-            raise DataDirError(
+            reason = (
                 f"{settings.data_dir} belongs to {owner}, but this node is {identity.address}, which is the address of "
                 f"member {seat.name}; check --self and --data-dir"
             )
+            raise DataDirError(advised(reason, SEE_DATA_DIR, change_setting("--self")))

@@ -12,6 +12,8 @@ from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
 from peercron.consensus.driver import Driver
+from peercron.core.service_steps import RESTART, SEE_LOG, advised
+from peercron.formats.service_steps import received, step_views
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.planner_loop import PlannerLoop
 
@@ -108,8 +110,8 @@ class Planning:
         if body is None:
             self._reported.pop(peer, None)
         else:
-            cause, reason, *_ = body
-            reported = Obstacle(str(cause), str(reason)[:REASON_CHARS_MAX])
+            cause, reason, *more = body
+            reported = Obstacle(str(cause), received(str(reason)[:REASON_CHARS_MAX], more[0] if more else None))
             self._reported[peer] = self._dated(reported, self.obstacles.get(peer)), self._now_s()
         self._driver.replica.set_unfit(self.obstacles)
 
@@ -127,7 +129,7 @@ class Planning:
         elif own.cause in (Cause.SESSION, Cause.PLANNER) and own != before and own.reason != self._sessions.refusal:
             log.error("cannot_plan", extra={"reason": own.reason})
         for peer in sorted(self._driver.connected):
-            self._driver.replica.mail(peer, MAIL, own and (str(own.cause), own.reason))
+            self._driver.replica.mail(peer, MAIL, own and (str(own.cause), own.reason, step_views(own.reason)))
         self._driver.schedule_turn()
 
     def _of_session(self) -> Obstacle | None:
@@ -145,7 +147,7 @@ class Planning:
         elif self._sessionless_s is None:
             self._sessionless_s = now_s
         elif now_s - self._sessionless_s > self._sessions.lease_s_of(self._driver.replica.me) + SESSION_S:
-            return Obstacle(Cause.SESSION, "it has opened no session; see its log and check its disk")
+            return Obstacle(Cause.SESSION, advised("it has opened no session; see its log and check its disk", SEE_LOG))
         # As the leader, it would keep all others waiting too.
         return Obstacle(Cause.SESSION, AWAITS_LEASE) if self._sessions.awaits_grown_lease else None
 
@@ -169,7 +171,10 @@ class Planning:
         else:
             if self._failure is not None and (now_s - self._failure[1] > ABSTAIN_S or (leads and not is_stalled)):
                 self._failure = None
-            advice = "see its log, and restart it to let it lead again"
-            return self._failure and Obstacle(Cause.EARLIER, f"its planner has failed ({self._failure[0]}); {advice}")
+            if self._failure is None:
+                return None
+            reason = f"its planner has failed ({self._failure[0]}); see its log, and restart it to let it lead again"
+            return Obstacle(Cause.EARLIER, advised(reason, SEE_LOG, RESTART))
         self._failure = what, now_s
-        return Obstacle(Cause.PLANNER, f"its planner fails ({what}); check its load and its log, or restart it")
+        reason = f"its planner fails ({what}); check its load and its log, or restart it"
+        return Obstacle(Cause.PLANNER, advised(reason, SEE_LOG, RESTART))

@@ -13,15 +13,20 @@ from peercron.core.placement import members_to_wait_for
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.queries.nodes.workers import worker_index
 from peercron.core.queries.pools.capacity import places_left
+from peercron.core.service_steps import advised, change_setting
 from peercron.core.struct_rows import as_struct
 from peercron.units import counted
 from peercron.views.name_lists import NAMES_SHOWN, first_names
 
 #: Advice for a cluster in which runs wait because nodes are full.
-ADVICE = (
-    "restart these nodes with a larger --runs-max if they can run more, or add a node: peercron member add HOST:PORT"
+ADVICE = advised(
+    "restart these nodes with a larger --runs-max if they can run more, or add a node: peercron member add HOST:PORT",
+    change_setting("--runs-max").of("member"),
 )
-ADVICE_FOR_WORKERS = "restart these workers with a larger --runs-max if they can run more, or add workers to the group"
+ADVICE_FOR_WORKERS = advised(
+    "restart these workers with a larger --runs-max if they can run more, or add workers to the group",
+    change_setting("--runs-max").of("worker"),
+)
 
 
 @as_struct

@@ -10,6 +10,7 @@ import logging
 import re
 from typing import Final
 
+from peercron.core.service_steps import JOIN, advised
 from peercron.errors import DataDirError
 from peercron.system.config.worker_settings import AUTHORITIES_FILE
 from peercron.system.host.locked_directory import LockedDirectory
@@ -39,12 +40,12 @@ class WorkerAuthorities:
         try:
             text = directory.read_note(AUTHORITIES_FILE)
         except (OSError, ValueError) as error:
-            raise DataDirError(f"{path} is unreadable: {error}; {advice}") from error
+            raise DataDirError(advised(f"{path} is unreadable: {error}; {advice}", JOIN)) from error
         if text is None:
             return
         self.kept = authorities_in(text.encode())
         if not self.kept:
-            raise DataDirError(f"{path} has no certificate; {advice}")
+            raise DataDirError(advised(f"{path} has no certificate; {advice}", JOIN))
         self._replaced_pin = found[1] if (found := _REPLACED.match(text)) else ""
 
     @property

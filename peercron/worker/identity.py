@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from peercron.core.service_steps import JOIN, SEE_DATA_DIR, advised
 from peercron.errors import DataDirError, TooOld
 from peercron.system.host.locked_directory import LockedDirectory
 
@@ -72,9 +73,8 @@ class IdentityFile:
         path = self._directory.path / FILE
         try:
             if self._directory.read_note("identity.json") is not None:
-                raise DataDirError(
-                    f"{path.parent} belongs to a member of a cluster; give the worker its own --data-dir"
-                )
+                reason = f"{path.parent} belongs to a member of a cluster; give the worker its own --data-dir"
+                raise DataDirError(advised(reason, SEE_DATA_DIR))
             text = self._directory.read_note(FILE)
             if text is None:
                 return None
@@ -84,4 +84,4 @@ class IdentityFile:
             return msgspec.convert(data, WorkerIdentity)
         except (OSError, ValueError, TypeError, msgspec.MsgspecError) as error:
             advice = "delete the file, and start the worker with a token; it then joins as a new worker"
-            raise DataDirError(f"{path} is unreadable: {error}; {advice}") from error
+            raise DataDirError(advised(f"{path} is unreadable: {error}; {advice}", JOIN)) from error

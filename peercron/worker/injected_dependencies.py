@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from peercron.clock import Clock, SystemClock
+from peercron.core.service_steps import SEE_DATA_DIR, advised
 from peercron.errors import DataDirError
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.constants import RUNNING_MAX, RUNNING_MAX_MAX
@@ -49,7 +50,8 @@ class TemporaryDirectory(LockedDirectory):
                 _delete_if_abandoned(other)
             path = tempfile.mkdtemp(prefix=_EPHEMERAL_PREFIX, dir=parent)
         except OSError as error:
-            raise DataDirError(f"{parent} cannot be used: {error.strerror}; give another --data-dir") from error
+            reason = f"{parent} cannot be used: {error.strerror}; give another --data-dir"
+            raise DataDirError(advised(reason, SEE_DATA_DIR)) from error
         super().__init__(Path(path))
 
     def close(self) -> None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
+from peercron.core.service_steps import JOIN_ANEW, advised
 from peercron.errors import Expelled, Refused
 from peercron.formats.wire import worker_messages as wire
 from peercron.worker.connections import ConnectFailed, Connection, Connector
@@ -97,7 +98,9 @@ class VoterSearch:
         try:
             while (found := await self._round(search, self._addresses.to_try(failed))) is None and not is_needless():
                 if search.hopeless and not self._hello().cluster:
-                    raise Refused("cannot_join", f"cannot join the cluster: {search.hopeless}")
+                    raise Refused(
+                        "cannot_join", advised(f"cannot join the cluster: {search.hopeless}", search.hopeless)
+                    )
                 search.patience, search.hopeless = 2, ""
             return found
         finally:
@@ -110,7 +113,7 @@ class VoterSearch:
         # A worker that is at work does not give up because one address leads to a node with other settings.
         is_certain = not self._was_welcomed or rejected.code == wire.REMOVED
         if not rejected.retry and is_certain and rejected.code != wire.OTHER_CLUSTER:
-            raise Refused(rejected.code, f"{url} refuses this worker: {rejected.reason}")
+            raise Refused(rejected.code, advised(f"{url} refuses this worker: {rejected.reason}", rejected.reason))
         if rejected.code != wire.SESSION_IN_USE:
             return
         now_s = self._clock.monotonic()
@@ -118,8 +121,11 @@ class VoterSearch:
             self._in_use = rejected.term, now_s
         elif now_s - self._in_use[1] > COPY_AFTER_LEASES * lease_s:
             raise Expelled(
-                "another worker runs with a copy of this data directory; stop one of them, "
-                "or give this one an empty --data-dir and another --name"
+                advised(
+                    "another worker runs with a copy of this data directory; stop one of them, "
+                    "or give this one an empty --data-dir and another --name",
+                    JOIN_ANEW,
+                )
             )
 
     def note(self, url: str, reason: str) -> None:
@@ -174,8 +180,8 @@ class VoterSearch:
                 search.was_refused = True
                 return await self._ask(url, connection, search.lease_s, search.patience)
             except ConnectFailed as error:
-                self.note(url, str(error))
-                search.hopeless = self.problem if error.needs_operator else search.hopeless
+                self.note(url, advised(str(error), error))
+                search.hopeless = advised(self.problem, error) if error.needs_operator else search.hopeless
         return None
 
     async def _ask(self, url: str, connection: Connection, lease_s: float, patience: int) -> Found:

@@ -22,6 +22,7 @@ from peercron.client.errors import (
     verification_error,
 )
 from peercron.client.request_encoding import authorization
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError
 from peercron.formats.wire.worker_messages import CONNECT_PATH, FROM_VOTER_BYTES_MAX
 from peercron.system.background_tasks import Tasks
@@ -37,10 +38,11 @@ UNSENT_MAX: Final = 256
 CLOSE_S: Final = 1.0
 
 _TOO_OLD: Final = "it serves no workers; upgrade all members to peercron 0.4 or later"
-_OTHER_AUTHORITY: Final = (
+_OTHER_AUTHORITY: Final = advised(
     f"its TLS {CERTIFICATE_REFUSED}: no authority that this worker knows has issued it; it is of another cluster, or "
     "the secret of the nodes was changed while the worker was away: then end the worker's token with the new pin, "
-    "which `peercron authority --pin` prints; for a cluster or a proxy with its own certificates, give --cacert"
+    "which `peercron authority --pin` prints; for a cluster or a proxy with its own certificates, give --cacert",
+    change_setting("--cacert"),
 )
 _WITHOUT_TLS: Final = (
     "it has no TLS, but this worker's cluster had --tls auto; write https://, or for a cluster without TLS, "
@@ -177,7 +179,8 @@ def _without_redirects() -> aiohttp.TraceConfig:
     """Refuse redirects, which `ws_connect` would follow. The worker's key must go only to the given address."""
 
     async def refuse(*_: object) -> None:
-        raise ConnectFailed("it redirects to another URL; give that URL in --addr", needs_operator=True)
+        reason = advised("it redirects to another URL; give that URL in --addr", change_setting("--addr"))
+        raise ConnectFailed(reason, needs_operator=True)
 
     config = aiohttp.TraceConfig()
     config.on_request_redirect.append(refuse)
@@ -190,7 +193,8 @@ def _failure(error: aiohttp.ClientError | OSError) -> ConnectFailed:
     if isinstance(error, aiohttp.ClientResponseError):
         return ConnectFailed(NOT_HTTP)
     if pins.is_without_tls(error):
-        return ConnectFailed("it does not use TLS; check the scheme and the port in --addr", needs_operator=True)
+        reason = advised("it does not use TLS; check the scheme and the port in --addr", change_setting("--addr"))
+        return ConnectFailed(reason, needs_operator=True)
     if "CERTIFICATE_REQUIRED" in str(error):
         return ConnectFailed(PEER_PORT, needs_operator=True)
     if isinstance(error, aiohttp.ServerDisconnectedError):

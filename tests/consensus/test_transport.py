@@ -14,6 +14,7 @@ import pytest
 from peercron.consensus import dialer, peer_connection
 from peercron.consensus import transport as transport_module
 from peercron.consensus.transport import PeerAdmission, Transport
+from peercron.core.service_steps import RESTART, SEE_LOG, ServiceStep, steps_of
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import FRAME_BYTES_MAX, NONCE_BYTES, Channel, Claim, Credentials, secret_key
 from peercron.formats.wire.untyped_msgpack import pack, unpack
@@ -678,8 +679,20 @@ async def test_a_certificate_is_compared_with_the_stated_address_or_else_with_th
     peer.prove()
     detail = f"the TLS certificate of the node at {invalid_for} is not valid for that address"
     rejection = {"type": "refused", "code": "certificate", "detail": detail}
-    assert peer.messages() == ([rejection] if invalid_for else [])
+    assert peer.messages() == ([rejection | {"steps": ()}] if invalid_for else [])
     assert listener.peers == (set() if invalid_for else {"b"})
+
+
+@pytest.mark.parametrize(
+    ("more", "steps"), [({"steps": [{"action": "see_log"}]}, (SEE_LOG,)), ({"steps": []}, ()), ({}, (RESTART,))]
+)
+async def test_the_words_of_a_refusal_count_only_if_the_peer_sends_no_steps(
+    more: dict[str, Any], steps: tuple[ServiceStep, ...]
+) -> None:
+    admission = ScriptedAdmission()
+    transport, _ = transport_of(admission)
+    scripted(transport, "b").prove({"type": "refused", "code": "removed", "detail": "restart it", **more})
+    assert [steps_of(detail) for _, _, detail in admission.refusals] == [steps]
 
 
 async def test_a_rejected_copy_of_a_member_does_not_end_the_connection_of_that_member() -> None:
@@ -691,7 +704,7 @@ async def test_a_rejected_copy_of_a_member_does_not_end_the_connection_of_that_m
     copy.prove()
     transport.send("b", {"n": 1})
     detail = "the peer claims session 0, but its open session is 7"
-    assert copy.messages() == [{"type": "refused", "code": "copied", "detail": detail, "session": 7}]
+    assert copy.messages() == [{"type": "refused", "code": "copied", "detail": detail, "steps": (), "session": 7}]
     assert (member.messages(), listener.log) == ([{"n": 1}], [("connected", "b")])
 
 
@@ -704,7 +717,7 @@ async def test_only_members_that_are_no_longer_accepted_are_rejected() -> None:
     admission.rejected["b"] = "removed"
     transport.review()
     assert (listener.peers, c.messages()) == ({"c"}, [])
-    assert b.messages() == [{"type": "refused", "code": "removed", "detail": "b is removed"}]
+    assert b.messages() == [{"type": "refused", "code": "removed", "detail": "b is removed", "steps": ()}]
     await transport.close()
     assert b.is_closed, "the member that was rejected has not closed the connection itself"
 

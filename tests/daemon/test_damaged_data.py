@@ -27,6 +27,7 @@ from peercron.core.commands.shared_state import PutKey
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
+from peercron.core.service_steps import steps_of
 from peercron.daemon.damaged_data import SKIPPED_GENERATIONS, advice_for
 from peercron.daemon.replicas import prepare_data_dir
 from peercron.formats.wire.codec import pack_proposal
@@ -36,7 +37,7 @@ from peercron.node.data_dir import DataDir, stored_identity
 from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.open_data_dir import founders
 from peercron.node.state_machine import StateMachine
-from peercron.system.config.service_steps import Installation, service_steps
+from peercron.system.config.service_steps import Installation, step_lines
 from peercron.system.config.settings import Settings, load
 from peercron.system.config.timeouts import PROFILES
 from tests.daemon.test_recovery import content, recover
@@ -423,7 +424,7 @@ def test_each_advice_names_the_member_that_must_first_become_a_cluster(
     for advice in (at_start, *(result.stderr for result in results)):
         assert f"stop {named}, run `peercron recover --force-new-cluster --data-dir DIR`" in advice
         assert "To lose the least" not in advice
-    there, here = service_steps(f"/d is damaged: x; {at_start}", Installation(is_own=True))
+    there, here = step_lines(steps_of(at_start), Installation(is_own=True))
     assert (named in there, "--force-new-cluster" in there, "--from-peers" in here) == (True, True, True)
 
 

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from peercron.clock import SystemClock
+from peercron.core.service_steps import RESTART, SEE_LOG, ServiceStep, advised, steps_of
 from peercron.errors import NoLeader, OutcomeUnknown, Refused
 from peercron.node import leader_requests
 from peercron.node.leader_requests import LeaderRequests
@@ -80,6 +81,22 @@ async def test_a_refusal_reaches_the_sender(error: Exception) -> None:
     with pytest.raises(Refused) as caught:
         await asking
     assert caught.value.code == (error.code if isinstance(error, Refused) else "internal")
+
+
+@pytest.mark.parametrize(("stated", "is_older"), [((SEE_LOG,), False), ((), False), ((), True)])
+async def test_the_words_of_a_refusal_count_only_if_the_leader_sends_no_steps(
+    stated: tuple[ServiceStep, ...], *, is_older: bool
+) -> None:
+    a, b = Stage("a"), Stage("b")
+    a.answer = Refused("conflict", advised("restart it", *stated))
+    asking = asyncio.ensure_future(b.requests.ask("admit", 1, 5.0))
+    await b.deliver(a)
+    await until(lambda: a.driver.replica.mails)
+    _, kind, body = a.driver.replica.mails.pop()
+    b.requests.on_mail("a", kind, (*body[:3], None) if is_older else body)
+    with pytest.raises(Refused) as caught:
+        await asking
+    assert steps_of(caught.value) == ((RESTART,) if is_older else stated)
 
 
 async def test_a_request_without_an_answer_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -112,10 +112,14 @@ async def test_an_expelled_node_refuses_requests_with_the_reason() -> None:
 
 
 def test_the_status_names_the_problems_of_this_node() -> None:
+    def of_cluster() -> dict[str, list[object]]:
+        return {"notes": ["no leader"], "note_codes": ["no_leader"], "note_steps": [[restart]], "members": []}
+
+    restart = {"action": "restart"}
     node: Any = SimpleNamespace(
         settings=SimpleNamespace(http="0.0.0.0:8400", has_parent=False),
         access=lambda: KnownTokens({}, required=False),
-        status=SimpleNamespace(status=lambda: {"notes": ["no leader"], "note_codes": ["no_leader"], "members": []}),
+        status=SimpleNamespace(status=of_cluster),
         disks=SimpleNamespace(add_to=lambda members: members.append("with its disk")),
         slices=SimpleNamespace(clock_problem="its clock was set"),
         import_problems=SimpleNamespace(notes=lambda: iter(["a cannot import the jobs of shop: ValueError"])),
@@ -128,10 +132,11 @@ def test_the_status_names_the_problems_of_this_node() -> None:
             open_access_warning("0.0.0.0:8400", token_required=False),
         ],
         "note_codes": ["no_leader", "slices_stopped", "import_failed", "open_access"],
+        "note_steps": [[restart], [], [], []],
         "members": ["with its disk"],
     }
     node.settings.http, node.slices.clock_problem, node.import_problems.notes = "127.0.0.1:8400", "", lambda: iter(())
-    assert NodeApi(node).status() == {"notes": ["no leader"], "note_codes": ["no_leader"], "members": ["with its disk"]}
+    assert NodeApi(node).status() == of_cluster() | {"members": ["with its disk"]}
 
 
 @pytest.mark.parametrize(

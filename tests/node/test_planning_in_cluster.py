@@ -6,11 +6,15 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
 import pytest
 
+from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.planner.planner import Planner
+from peercron.core.service_steps import change_setting, steps_of
 from peercron.errors import Refused
+from peercron.views.doctor.members import of_cluster
 from tests.sim.nodes.clients import write
 from tests.sim.nodes.faultless_cluster import QuietCluster
 from tests.sim.nodes.host import Host
@@ -64,6 +68,17 @@ def test_a_node_with_a_copied_name_wins_no_election_while_another_can_plan() -> 
         leader.start()
         assert slots_within(quiet, 10) >= 9
     assert copy.name not in list(quiet.cluster.leaders.values())[1:]
+
+
+def test_each_node_gets_the_step_that_mends_a_copied_name() -> None:
+    quiet, _ = with_copied_name()
+    step = {"action": "change_setting", "options": ["--name"], "about": "member"}
+    for host in quiet.cluster.hosts.values():
+        status = quiet.api(host).status()
+        assert dict(zip(status["note_codes"], status["note_steps"], strict=True))["session_refused"] == [step]
+        (finding,) = (each for each in of_cluster(status, ClusterState()) if each.check == "session_refused")
+        assert steps_of(finding.advice) == (change_setting("--name").of("member"),)
+        assert msgspec.json.encode([status, finding.view, quiet.api(host).ready()])
 
 
 def test_a_node_with_a_copied_name_hands_over_if_it_wins() -> None:

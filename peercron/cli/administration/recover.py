@@ -18,6 +18,7 @@ from peercron.cli.options import common, options_of
 from peercron.cli.output import print_line, print_record
 from peercron.cli.service_steps import print_steps
 from peercron.clock import SystemClock
+from peercron.core.service_steps import JOIN_ANEW, RESTART, ServiceStep, steps_of
 from peercron.errors import DataDirError
 from peercron.system.host.systems import require_linux
 from peercron.units import counted, format_instant
@@ -146,7 +147,7 @@ def _carry_out(recovery: Any, request: _Request) -> int:
     except recovery.AwaitsPeers as error:
         if request.source == "peers":
             _advise_first(damaged_data.first_step_of_kept(request.data_dir))
-            return _advise(f"{error}. {START}")
+            return _advise(f"{error}. {START}", RESTART)
         damage, has_given_up = "the node waits for the data of its peers; these are the files that it has kept", True
     member = damaged_data.DamagedMember(
         request.data_dir, request.backup_dir, request.confirm, has_given_up=has_given_up
@@ -174,7 +175,7 @@ def _show_or_recover_survivor(survivor: Any, request: _Request) -> int:
     survivor.force_new_cluster(SystemClock().wall_ms())
     print_line(f"{found.name} is now the only member of a new cluster {found.cluster}.", err=True)
     print_line(OTHERS_RETURN, err=True)
-    return _advise(f"{START} Start the remaining nodes with empty data directories and --join.")
+    return _advise(f"{START} Start the remaining nodes with empty data directories and --join.", RESTART, JOIN_ANEW)
 
 
 def _show_damage(member: Any, request: _Request, damage: str) -> int:
@@ -251,7 +252,7 @@ def _go_on(member: Any, request: _Request) -> int:
         return request.unconfirmed
     print_line(f"The damaged files are kept in {member.go_on_from(offer, SystemClock().wall_ms())}.", err=True)
     others = " On each other member, stop the node, run this command with --from-peers, and start it."
-    return _advise(START + others * bool(member.remains.others))
+    return _advise(START + others * bool(member.remains.others), RESTART)
 
 
 def _give_up_data(member: Any, request: _Request, *, is_damaged: bool) -> int:
@@ -269,7 +270,7 @@ def _give_up_data(member: Any, request: _Request, *, is_damaged: bool) -> int:
     if is_damaged or is_alone:
         print_line(f"If no other member has intact data, see `{request.command()}`.", err=True)
     _advise_first(first_step)
-    return _advise(f"{START} It takes the place of its old member, and gets the data from the others.")
+    return _advise(f"{START} It takes the place of its old member, and gets the data from the others.", RESTART)
 
 
 def _offer_row(offer: Any) -> dict[str, Any] | None:
@@ -304,12 +305,12 @@ def _offer_text(row: Mapping[str, Any] | None) -> str:
 
 def _advise_first(step: str) -> None:
     if step:
-        _advise(f"Unless another member was already recovered, {step}.")
+        _advise(f"Unless another member was already recovered, {step}.", *steps_of(step))
 
 
-def _advise(advice: str) -> int:
+def _advise(advice: str, *steps: ServiceStep) -> int:
     print_line(advice, err=True)
-    print_steps(options_of(), advice, err=True)
+    print_steps(options_of(), *steps, err=True)
     return OK
 
 

@@ -20,6 +20,7 @@ from peercron.cli.output import Column, Row, format_instant, print_line, print_m
 from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
 from peercron.core.model.tokens import SCOPE_DESCRIPTIONS, Scope, parse_scopes
+from peercron.core.service_steps import Action, ServiceStep
 from peercron.errors import ConfigError, OutcomeUnknown, PeercronError, Problem
 from peercron.system.host.atomic_files import sync_folder
 
@@ -255,9 +256,8 @@ def _explain(row: TokenView, *, is_first: bool) -> None:
         print_line('  give it to each replica in PEERCRON_TOKEN_FILE, and use Node(role="worker")', err=True)
         return
     if "group" in row:
-        advice = "start each worker with: peercron worker --addr URL,URL,URL --token-file FILE"
-        print_line(f"  {advice}", err=True)
-        print_steps(options_of(), advice, err=True)
+        print_line("  start each worker with: peercron worker --addr URL,URL,URL --token-file FILE", err=True)
+        print_steps(options_of(), ServiceStep(Action.JOIN, ("--addr", "HOST,HOST,HOST")).of("worker"), err=True)
         return
     print_line("  pass it with --token-file FILE, PEERCRON_TOKEN_FILE or PEERCRON_TOKEN", err=True)
     if is_first:

@@ -15,6 +15,7 @@ from peercron.cli.options import Options, common, confirm, options_of, yes_optio
 from peercron.cli.output import Column, Row, print_line, print_message, print_record, print_rows, short_duration
 from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
+from peercron.core.service_steps import JOIN, JOIN_ANEW
 from peercron.errors import PeercronError, Refused
 from peercron.units import counted
 
@@ -116,7 +117,7 @@ def add(address: str, role: str | None, name: str | None) -> None:
     elif "command" in row:
         print_message(options, f"{row['address']} is invited as {row['role']}. Start the node there:\n")
         print_message(options, f"  {row['command']}")
-        print_steps(options, "start it with --join")
+        print_steps(options, JOIN)
     else:
         print_message(options, f"{row['address']} is already member {row['name']}: {row['role']}, {row['state']}")
 
@@ -153,7 +154,7 @@ def remove(name: str, yes: bool) -> None:
     elif "removed" in answer:
         text = f"member {answer['removed']} removed; to join again, it must start with --join and an empty --data-dir"
         print_message(options, text)
-        print_steps(options, text)
+        print_steps(options, JOIN_ANEW)
     else:
         print_message(options, f"the invitation of {answer['uninvited']} is withdrawn")
 

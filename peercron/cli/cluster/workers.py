@@ -27,6 +27,7 @@ from peercron.cli.pagination import pages
 from peercron.cli.route_paths import resource_path
 from peercron.cli.service_steps import print_steps
 from peercron.client.request_encoding import checked_name
+from peercron.core.service_steps import JOIN_ANEW
 from peercron.errors import Refused
 from peercron.units import counted, format_duration
 
@@ -303,7 +304,7 @@ def remove(name: str | None, offline: bool, group: str | None, yes: bool) -> Non
     ) * bool(one["running"])
     text = f"worker {one['removed']} removed; to join again, it needs a token and an empty --data-dir{active}"
     print_result(options, one, text, "removed")
-    print_steps(options, text)
+    print_steps(options, JOIN_ANEW.of("worker"))
 
 
 @worker.command("confirm-down")

@@ -13,6 +13,7 @@ from peercron.cli.monitoring.problems import VERDICTS
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import fitted, in_zone, print_message, print_record, print_rows, uses_colors
 from peercron.cli.terminal.job_output import plain_reason
+from peercron.core.service_steps import RESTART, SEE_LOG, advised, change_setting
 from peercron.system.text.control_characters import printable
 from peercron.units import counted
 
@@ -106,11 +107,11 @@ def _differences(answers: list[Diagnosis], members: list[MemberView]) -> list[Fi
 
 def _with_service_steps(finding: Finding, answers: list[Diagnosis]) -> FindingView:
     """Return a finding of this command. If the members run as the service, its advice names the commands for that."""
-    from peercron.system.config.service_steps import steps_of_finding
+    from peercron.system.config.service_steps import lines_of_finding
 
     view = finding.view
     if folder := next((answer["service_data_dir"] for answer in answers if "service_data_dir" in answer), ""):
-        view["advice"] = "\n".join([finding.advice, *steps_of_finding(finding.where, finding.advice, folder)])
+        view["advice"] = "\n".join([finding.advice, *lines_of_finding(finding.where, finding.advice, folder)])
     return view
 
 
@@ -158,7 +159,7 @@ def _http_on_loopback(row: MemberView) -> list[Finding]:
     what = (
         f"only its own host reaches {row['http']}, so it is not checked, and serves no other member's alerts or outputs"
     )
-    advice = "create an access token, and start the node without --http"
+    advice = advised("create an access token, and start the node without --http", change_setting("--http", ""))
     return [warning("http_on_loopback", f"node {row['name']}", what, advice)]
 
 
@@ -174,7 +175,8 @@ def _ask_member(options: Options, row: MemberView) -> tuple[Diagnosis | None, li
         return connection.request("GET", PATH, params={"scope": "node"}).json, []
     except Unreachable as error:
         advice = f"check that the node runs and that {row['http']} is open from here; see its log and `peercron status`"
-        return None, [critical("http_unreachable", where, f"the HTTP port does not answer: {error.message}", advice)]
+        what = f"the HTTP port does not answer: {error.message}"
+        return None, [critical("http_unreachable", where, what, advised(advice, SEE_LOG))]
     except PeercronError as error:
         if error.code == "not_found":
             what = f"cannot check itself, because its release is too old: {row.get('version') or 'not known'}"
@@ -188,7 +190,8 @@ def _unreachable(row: MemberView, finding: Finding) -> Finding:
     from peercron.views.doctor.finding import critical
 
     what = f"cannot connect from here to {row['address']} (peers) or {row['http']} (HTTP)"
-    return critical("unreachable", finding.where, what, "start the node; if it runs, see its log")
+    advice = advised("start the node; if it runs, see its log", SEE_LOG, RESTART)
+    return critical("unreachable", finding.where, what, advice)
 
 
 def _check_peer_port(row: MemberView) -> list[Finding]:
@@ -234,6 +237,5 @@ def zone_differences(answers: list[Diagnosis]) -> list[Finding]:
         return []
     named = ", ".join(f"{node}: {release}" for node, release in sorted(releases.items()))
     what = f"the nodes have different time zone data ({named}), so a new leader may run jobs at other times"
-    return [
-        warning("zones_differ", "cluster", what, "on nodes with older data: pip install --upgrade tzdata, then restart")
-    ]
+    advice = advised("on nodes with older data: pip install --upgrade tzdata, then restart", RESTART)
+    return [warning("zones_differ", "cluster", what, advice)]

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypedDict
 from peercron.cli.output import Column, in_zone, short_name
 from peercron.cli.terminal.job_output import plain_reason
 from peercron.errors import PeercronError
+from peercron.formats.service_steps import received
 from peercron.units import counted
 from peercron.views.repair_texts import repair_text
 
@@ -108,8 +109,9 @@ def _rows_of(group: ProblemGroup) -> list[ProblemRow]:
         return ProblemRow(words=words, subject=subject, why=why, command=command, recovered="recovered" in group)
 
     others = group["jobs"][1:] if kind != "disconnected" else ()
+    command = received(repair_text(group.get("repair")) or group["command"], group.get("steps"), is_worker=None)
     return [
-        row(group["subject"], group["reason"], repair_text(group.get("repair")) or group["command"]),
+        row(group["subject"], group["reason"], command),
         *(row(job["key"], job["reason"], repair_text(job.get("repair"))) for job in others),
     ]
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from peercron.core.service_steps import Action, ServiceStep, advised, change_setting
 from peercron.system.config.shared_settings import COMPARED, Shared
 from peercron.views.doctor.finding import Finding, note, warning
 
@@ -57,10 +58,11 @@ def _finding(flag: str, shared: Shared, groups: list[_Group]) -> Finding:
     listed = "; ".join(shown(number, group) for number, group in enumerate(groups, 1))
     model, others = groups[0], ", ".join(sorted(name for group in groups[1:] for name in group.names))
     if shared.is_literal and not shared.is_secret:
-        advice = f"start {others} with {flag} {shlex.quote(model.value)}"
+        advice = advised(f"start {others} with {flag} {shlex.quote(model.value)}", change_setting(flag, model.value))
     else:
-        advice = f"start {others} with the {flag} of {model.names[0]}"
+        see = ServiceStep(Action.SEE_SETTINGS, host=model.names[0])
+        advice = advised(f"start {others} with the {flag} of {model.names[0]}", change_setting(flag), see)
     what = f"{flag} differs ({listed}), so {shared.effect}"
     if shared.may_differ:
-        return note("settings_differ", "cluster", what, f"unless that is intended, {advice}")
+        return note("settings_differ", "cluster", what, advised(f"unless that is intended, {advice}", advice))
     return warning("settings_differ", "cluster", what, advice)

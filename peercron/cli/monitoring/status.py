@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 import click
@@ -14,6 +15,7 @@ from peercron.cli.monitoring.health_checks import summary_by_node
 from peercron.cli.options import common, options_of
 from peercron.cli.output import Column, in_zone, print_message, print_record, print_rows, print_table
 from peercron.cli.service_steps import print_steps
+from peercron.formats.service_steps import received
 from peercron.units import counted
 
 if TYPE_CHECKING:
@@ -70,8 +72,13 @@ def status() -> int:
         print_message(options, f"\n{problems.text}")
     for note in cluster.get("notes", ()):
         print_message(options, f"\nnote: {in_zone(note)}")
-    print_steps(options, *(row["command"] for row in rows), *cluster.get("notes", ()))
+    print_steps(options, *(row["command"] for row in rows), *_notes_with_steps(cluster))
     return _status_code(cluster)
+
+
+def _notes_with_steps(cluster: Status) -> list[str]:
+    notes = zip_longest(cluster.get("notes", ()), cluster.get("note_steps", ()))
+    return [received(note, steps, is_worker=None) for note, steps in notes]
 
 
 def _status_code(cluster: Status) -> int:

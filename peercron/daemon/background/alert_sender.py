@@ -24,6 +24,7 @@ from peercron.core.model.alerts import Channel, ChannelKind, Notice
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.schedule.quiet_hours import is_quiet, last_time_of_day
+from peercron.core.service_steps import advised
 from peercron.daemon.background.deferred_mails import DeferredMails
 from peercron.daemon.background.relay import Relay
 from peercron.daemon.overview.activity_report import report_since
@@ -146,7 +147,7 @@ class AlertSender:
             if delivery.accepted:
                 self._begun[name] = delivery
             self._retry_later(name, failure.retry_after_s)
-            log.warning("alert_not_sent", extra={"channel": name, "reason": str(failure)})
+            log.warning("alert_not_sent", extra={"channel": name, "reason": advised(str(failure), failure)})
             if isinstance(failure, MeansMissing):
                 await self._relay.pass_leadership()
             return RecordDelivery(name, sent.through, str(failure))

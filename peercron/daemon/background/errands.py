@@ -17,6 +17,7 @@ from peercron.alerts.smtp import Receipt
 from peercron.core.model.alerts import Channel, ChannelKind, PingSignal
 from peercron.core.model.secrets import Ciphertext, is_stored
 from peercron.core.model.task_kinds import Reference
+from peercron.core.service_steps import advised
 from peercron.formats.api.relays import Means
 from peercron.formats.wire.secret_keys import decrypt
 from peercron.system.config.settings import Settings
@@ -70,7 +71,7 @@ class Outcome(msgspec.Struct):
 
 def _outcome_of(error: NotSent) -> Outcome:
     result = next(result for result, failure in _FAILURES.items() if isinstance(error, failure))
-    return Outcome(result, str(error), error.retry_after_s)
+    return Outcome(result, advised(str(error), error), error.retry_after_s)
 
 
 class _Errand(msgspec.Struct, tag=True):

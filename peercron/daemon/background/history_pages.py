@@ -12,6 +12,7 @@ from peercron.clock import Clock
 from peercron.core.model.history_rows import AuditEntry, HistoryRow, Incident
 from peercron.core.model.members import Member
 from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.service_steps import advised, change_setting
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.formats.api.credentials import root_credential
 from peercron.formats.api.history import COPY, COPY_AUDIT
@@ -69,7 +70,8 @@ def copy_problem(node: NodePort) -> str:
     """Return why the other members refuse all HTTP requests of this node, and what to do. Empty: no known reason."""
     if node.settings.secret or not node.access().required or len(node.state.members) < 2:
         return ""
-    return "the cluster has access tokens, but no secret; restart all members with the same --secret-file"
+    problem = "the cluster has access tokens, but no secret; restart all members with the same --secret-file"
+    return advised(problem, change_setting("--secret-file").of("member"))
 
 
 class OtherHistories:

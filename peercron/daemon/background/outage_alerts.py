@@ -22,6 +22,7 @@ from peercron.clock import Clock
 from peercron.core.model.alerts import Notice, NoticeKind, OpenAlert, ProblemKind
 from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.core.schedule.quiet_hours import is_quiet
+from peercron.core.service_steps import advised
 from peercron.daemon.background.deferred_mails import DeferredMails
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.daemon.background.relay import REACHED, Relay
@@ -186,5 +187,5 @@ class OutageAlerts:
                 accepted.append(name)
             except NotSent as failure:
                 self._paused_until_s[name] = self._clock.monotonic() + failure.retry_after_s
-                log.warning("alert_not_sent", extra={"channel": name, "reason": str(failure)})
+                log.warning("alert_not_sent", extra={"channel": name, "reason": advised(str(failure), failure)})
         return tuple(accepted)

@@ -18,6 +18,7 @@ from peercron.alerts.cron_subject import cron_subject
 from peercron.alerts.output_mail import TRIED_S_MAX, Tried, letter_of
 from peercron.clock import Clock
 from peercron.core.names import short_name
+from peercron.core.service_steps import advised, change_setting
 from peercron.daemon.background.errands import OutputMail
 from peercron.daemon.background.relay import Relay
 from peercron.node.port import NodePort
@@ -148,4 +149,4 @@ class OutputMailer:
                 "check `mailto` of the job and --smtp of the node; "
                 f"to read the output: peercron job logs {short_name(job.key)}"
             )
-            yield warning("output_not_mailed", f"job {job.key}", what, advice)
+            yield warning("output_not_mailed", f"job {job.key}", what, advised(advice, change_setting("--smtp")))

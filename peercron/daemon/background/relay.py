@@ -20,11 +20,13 @@ from peercron.alerts.senders import NOT_CONNECTED, Delivery, Outbox
 from peercron.clock import Clock
 from peercron.core.model.members import Member, Role
 from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.service_steps import advised
 from peercron.daemon.background.errands import Alert, Errand, Outcome, Result, encode_errand
 from peercron.daemon.background.outgoing_session import PEER_CONNECT_S, url_of
 from peercron.errors import PeercronError
 from peercron.formats.api import relays as api
 from peercron.formats.api.credentials import root_credential
+from peercron.formats.service_steps import received
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
 
@@ -94,7 +96,7 @@ class Relay:
                 failures.append((member.info.name if member else "", outcome))
                 continue
             if member is not None and outcome.result is not Result.SENT:
-                outcome.text = f"through {member.info.name}: {outcome.text}"
+                outcome.text = advised(f"through {member.info.name}: {outcome.text}", outcome.text)
             elif member is not None:
                 outcome.through = member.info.name
                 log.debug("relayed", extra={"errand": type(errand).__name__, "member": member.info.name})
@@ -135,7 +137,10 @@ class Relay:
         try:
             status, body = await self._request(member, api.RELAY.method, data, errand.limit_s)
             if status == 200:
-                return msgspec.convert(msgspec.json.decode(body, type=api.Relayed)["outcome"], Outcome)
+                answer = msgspec.json.decode(body, type=api.Relayed)
+                outcome = msgspec.convert(answer["outcome"], Outcome)
+                outcome.text = received(outcome.text, answer.get("steps"))
+                return outcome
         except NOT_CONNECTED:
             return Outcome(Result.NOT_HANDED_OVER, "it cannot be reached")
         except (aiohttp.ClientError, OSError, ValueError, msgspec.MsgspecError):
@@ -164,6 +169,7 @@ def _summary(failures: Sequence[tuple[str, Outcome]]) -> Outcome:
     """Return this node's failure, with each different error of the others. The name of this node is ""."""
     own = next(outcome for name, outcome in failures if not name)
     names = {outcome.text: name for name, outcome in reversed(failures) if outcome.text != own.text}
-    own.text = "; ".join(filter(None, [own.text, *(f"through {name}: {text}" for text, name in names.items())]))
+    summary = "; ".join(filter(None, [own.text, *(f"through {name}: {text}" for text, name in names.items())]))
+    own.text = advised(summary, own.text, *names)
     own.accepted = failures[-1][1].accepted
     return own

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, advised, change_setting
 from peercron.system.telemetry.recent_warnings import LoggedProblem
 from peercron.views.doctor.finding import Finding, note, warning
 
@@ -53,10 +54,12 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
         "update the time zone data (tzdata) of the node, or correct the schedule of the job",
     ),
     "slice_journal_not_written": Explanation(
-        "the record of slots in mode slice cannot be written: {reason}", "check the disk of --data-dir"
+        "the record of slots in mode slice cannot be written: {reason}",
+        advised("check the disk of --data-dir", SEE_DATA_DIR),
     ),
     "worker_died": Explanation(
-        "a process for Python jobs died: {reason}", "see the log of the node for the output of the process"
+        "a process for Python jobs died: {reason}",
+        advised("see the log of the node for the output of the process", SEE_LOG),
     ),
     "beat_not_sent": Explanation(
         "the request to the URL of --beat failed: {reason}", "check the URL and the network", recent_ms=REPEATED_MS
@@ -78,7 +81,10 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "majority_lost": Explanation("{reason}", "{advice}"),
     "cannot_listen": Explanation(
         "the node could not listen on {address}: {reason}",
-        "it keeps trying; if this lasts, free the port, correct the name in DNS, or correct --self or --http",
+        advised(
+            "it keeps trying; if this lasts, free the port, correct the name in DNS, or correct --self or --http",
+            change_setting("--self"),
+        ),
     ),
 }
 #: These events get no finding here, because another check reports them, or because they are normal when the leader
@@ -120,12 +126,13 @@ def logged_findings(where: str, problems: Iterable[LoggedProblem], now_ms: int) 
         if explanation is not None:
             fields = _Fields(problem.fields)
             text, advice = explanation.text.format_map(fields), explanation.advice.format_map(fields)
-            yield warning(problem.event, where, text + times, advice)
+            quoted = problem.fields.get("advice") if "{advice}" in explanation.advice else None
+            yield warning(problem.event, where, text + times, advised(advice, explanation.advice, quoted))
         else:
             given = ", ".join(f"{key}: {_text(value)}" for key, value in problem.fields.items())
             severity = warning if problem.is_error else note
             what = f"logged {problem.event}{f' ({given})' if given else ''}{times}"
-            yield severity(problem.event, where, what, "see the log of the node")
+            yield severity(problem.event, where, what, advised("see the log of the node", SEE_LOG))
 
 
 class _Fields(dict[str, Any]):

@@ -14,6 +14,7 @@ from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.alerts import ChannelKind
 from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
+from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, Action, ServiceStep, advised, change_setting
 from peercron.daemon.doctor.backups import backup_findings
 from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings
 from peercron.node.history.damage import aside_path
@@ -47,6 +48,7 @@ OVERDUE_MS_MAX: Final = 10_000
 USERS_NAMED: Final = 5
 #: Checks of /readyz that get no finding `node_not_ready`, because other findings report the same problem.
 REPORTED_ELSEWHERE: Final = ("leader", "clock")
+_SEE_LOG: Final = advised("see the log of the node", SEE_LOG)
 
 #: How long a lost file is mentioned if other nodes had all of its runs.
 REPAIRED_MS: Final = 86_400_000
@@ -57,10 +59,16 @@ WARNING_MS: Final = 1_000
 _MEANINGS: Final = {
     "computing": (
         "it computed",
-        "send heavy requests to another node, and report the line `long_turn` of a log with --log-level debug",
+        advised(
+            "send heavy requests to another node, and report the line `long_turn` of a log with --log-level debug",
+            change_setting("--log-level", "debug"),
+        ),
     ),
     "waiting_for_cpu": ("it waited for a processor", "check what else runs on the host, and the node's CPU limit"),
-    "waiting": ("it waited", "check the disk of --data-dir, and whether the host swaps or was paused"),
+    "waiting": (
+        "it waited",
+        advised("check the disk of --data-dir, and whether the host swaps or was paused", SEE_DATA_DIR),
+    ),
 }
 
 
@@ -73,7 +81,7 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
         is_refused = check == "session" and "session_refused" in node.status()["note_codes"]
         is_expected = check == "planning" or is_refused or (check == "session" and node.leader() is None)
         if not passed and check not in REPORTED_ELSEWHERE and not is_expected:
-            yield critical("node_not_ready", where, f"not ready: {check}: {detail}", "see the log of the node")
+            yield critical("node_not_ready", where, f"not ready: {check}: {detail}", _SEE_LOG)
     yield from clock_findings(where, gauges)
     yield from disk_findings(where, node.settings.data_dir)
     yield from history_findings(where, node.history, node.settings.data_dir, now_ms)
@@ -101,10 +109,12 @@ def _settings(where: str, node: NodePort) -> Iterator[Finding]:
         )
     for warned in settings.warnings:
         if warned.code != OPEN_HTTP:  # the finding `no_tokens` replaces this warning
-            yield warning("insecure", where, warned.text, "change the start options of the node")
+            advice = advised("change the start options of the node", ServiceStep(Action.CHANGE_SETTING))
+            yield warning("insecure", where, str(warned.text), advice)
     if settings.durability == "memory":
         what = "--durability memory: a power failure may lose acknowledged writes"
-        yield warning("not_durable", where, what, "start the node without --durability memory")
+        advice = advised("start the node without --durability memory", change_setting("--durability", ""))
+        yield warning("not_durable", where, what, advice)
 
 
 def _may_run_on(node: NodePort, definition: Definition) -> bool:
@@ -145,7 +155,8 @@ def _mail(where: str, node: NodePort) -> Iterator[Finding]:
     if users:
         named = ", ".join(users[:USERS_NAMED]) + ", …" * (len(users) > USERS_NAMED)
         what = f"this host has no sendmail program, so the node cannot send mail for: {named}"
-        yield warning("no_sendmail", where, what, "install sendmail, or start the node with --smtp HOST:PORT")
+        advice = "install sendmail, or start the node with --smtp HOST:PORT"
+        yield warning("no_sendmail", where, what, advised(advice, change_setting("--smtp", "HOST:PORT")))
 
 
 def clock_findings(where: str, gauges: Gauges) -> Iterator[Finding]:
@@ -195,9 +206,7 @@ def _speed(where: str, counters: Counters) -> Iterator[Finding]:
         what = f"{share:.1%} of the event loop's timers were more than {SLOW_S * 1000:.0f} ms late"
         yield warning("loop_late", where, what, "the node lacks CPU time: check what else runs on the host")
     if failed := counters.snapshots["failed"]:
-        yield note(
-            "snapshot_failed", where, f"{counted(failed, 'snapshot')} could not be written", "see the log of the node"
-        )
+        yield note("snapshot_failed", where, f"{counted(failed, 'snapshot')} could not be written", _SEE_LOG)
 
 
 def _slow_share(measured: Histogram) -> float:
@@ -211,7 +220,12 @@ def history_findings(where: str, history: HistoryPort, data_dir: Path, now_ms: i
     """Yield a finding if the history is not written, is not complete, or was lost lately."""
     if history.problem:
         advice = "check the disk of --data-dir; as soon as it works again, the node adds the missing runs by itself"
-        yield warning("history_not_written", where, f"the history is not written: {history.problem}", advice)
+        yield warning(
+            "history_not_written",
+            where,
+            f"the history is not written: {history.problem}",
+            advised(advice, SEE_DATA_DIR),
+        )
     loss, gaps = history.loss, history.gaps
     cause = f"the history file {loss.why} at {_second(loss.at_ms)}; " if loss is not None else ""
     whole_from = _second(max((gap.through_ms + 999 for gap in gaps), default=0))
@@ -227,6 +241,7 @@ def history_findings(where: str, history: HistoryPort, data_dir: Path, now_ms: i
         aside = aside_path(data_dir / HISTORY)
         advice = "check the disk, and programs that clean up --data-dir"
         advice += f"; the damaged file is {aside}, and may be deleted" * exists(aside)
+        advice = advised(advice, SEE_DATA_DIR)
         if gaps:
             what = f"{cause}no other node has all earlier runs, so the history is known from {whole_from} on"
             yield note("history_lost", where, what, advice)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.queries.secrets import all_ciphertexts
+from peercron.core.service_steps import advised, change_setting
 from peercron.formats.wire.secret_keys import CLUSTER_SECRET_BYTES_MIN, can_encrypt
 from peercron.node.port import NodePort
 from peercron.node.secrets import derive_keys
@@ -21,6 +22,9 @@ async def secret_findings(node: NodePort) -> list[Finding]:
     advice = (
         "keep --second-secret-file until all members have the same two secrets, and the leader has encrypted them anew"
         if can_encrypt(secrets)
-        else f"keep --second-secret-file, and give --secret-file a secret of at least {CLUSTER_SECRET_BYTES_MIN} bytes"
+        else advised(
+            f"keep --second-secret-file, and give --secret-file a secret of at least {CLUSTER_SECRET_BYTES_MIN} bytes",
+            change_setting("--secret-file"),
+        )
     )
     return [warning("secrets_not_reencrypted", f"node {node.name}", what, advice)]

@@ -12,9 +12,11 @@ import msgspec
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
+from peercron.core.service_steps import SEE_LOG, advised
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.invalid_names import colon_problem
 from peercron.errors import Compacted, ConfigError, PeercronError, Problem, Refused
+from peercron.formats.service_steps import step_views
 from peercron.node.disconnects import ClientDisconnected
 
 log = logging.getLogger(__name__)
@@ -97,9 +99,8 @@ async def handle_errors(
         if isinstance(error, UnicodeEncodeError) and (header := _undecodable_header(request)):
             return response_to(BadRequest(f"header.{header}", "must be UTF-8"), request)
         log.exception("handler crashed: %s %s", request.method, request.path)
-        return problem_response(
-            request, 500, "internal", f"internal error; see the log of node {node_of(request).name}"
-        )
+        detail = advised(f"internal error; see the log of node {node_of(request).name}", SEE_LOG)
+        return problem_response(request, 500, "internal", detail)
 
 
 def _undecodable_header(request: web.Request) -> str:
@@ -123,7 +124,7 @@ def response_to(error: PeercronError, request: web.Request) -> web.Response:
     if isinstance(error, Refused) and code == "unknown_outcome":  # unlike after a timeout, no retry can tell more
         extra = {"index": error.index}
     detail = error.message + (_similar_job(request) if code == "not_found" else "")
-    return problem_response(request, status, code, detail, problems=problems, extra=extra)
+    return problem_response(request, status, code, advised(detail, error), problems=problems, extra=extra)
 
 
 def _similar_job(request: web.Request) -> str:
@@ -187,11 +188,12 @@ def problem_response(
         "type": f"urn:peercron:problem:{code}",
         "title": title_of(status),
         "status": int(status),
-        "detail": detail,
+        "detail": str(detail),
         "instance": request.path,
         "code": code,
         "retryable": code in RETRYABLE,
-        "errors": [{"path": problem.path, "message": problem.message} for problem in problems],
+        "errors": [{"path": problem.path, "message": str(problem.message)} for problem in problems],
+        "steps": step_views(detail),
         **extra,
     }
     headers = {"Retry-After": RETRY_AFTER_S} if code in RETRYABLE else {}
@@ -216,6 +218,7 @@ def tls_required_response(url: str) -> bytes:
             "code": "bad_request",
             "retryable": False,
             "errors": [],
+            "steps": [],
         }
     )
     lines = (

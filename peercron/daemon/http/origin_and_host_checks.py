@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from peercron.core.queries.nodes.late_founders import joined_members
+from peercron.core.service_steps import advised, change_setting
 from peercron.daemon.http.auth import SAFE_METHODS, bearer_token
 from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import node_of
@@ -22,6 +23,7 @@ from peercron.system.net.address import is_ip_address, is_loopback, split_addres
 HOOKS: Final = "/v1/hooks/"
 #: Size of the cache of parsed host names. Most requests name one of a few hosts.
 HOSTS_REMEMBERED: Final = 64
+_SET_URL: Final = change_setting("--dashboard-url").of("member")
 
 
 @web.middleware
@@ -43,7 +45,7 @@ async def reject_cross_origin(
             "writes from pages of other sites are not allowed; if this is the dashboard behind a proxy, let the proxy "
             "pass on the header Host, or start the node with --dashboard-url"
         )
-        raise BadRequest("header.Origin", message, code="forbidden", status=403)
+        raise BadRequest("header.Origin", advised(message, _SET_URL), code="forbidden", status=403)
     if not request.path.startswith(HOOKS):
         check_host(request)
     return await handler(request)
@@ -67,13 +69,13 @@ def check_host(request: web.Request) -> None:
         advice += ", or create an access token: peercron token create NAME --scope admin"
     if is_loopback(split_address(node.settings.http)[0]):
         message = f"{request.host!r}: this node accepts only local connections; use localhost or 127.0.0.1; {advice}"
-        raise BadRequest("header.Host", message, code="misdirected", status=421)
+        raise BadRequest("header.Host", advised(message, _SET_URL), code="misdirected", status=421)
     if _is_browser(request) and host.rstrip(".") not in _known_names(node):
         message = (
             f"{request.host!r} is not a name of a node, so a page of another site may have sent this; open "
             f"{node.settings.http_url}; {advice}"
         )
-        raise BadRequest("header.Host", message, code="misdirected", status=421)
+        raise BadRequest("header.Host", advised(message, _SET_URL), code="misdirected", status=421)
 
 
 def _is_cross_origin(request: web.Request) -> bool:

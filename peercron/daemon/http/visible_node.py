@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections import Counter
+from itertools import compress
 from typing import Final, cast
 
 from aiohttp import web
@@ -81,8 +82,10 @@ class _VisibleNode:
         for member in status["members"]:
             if "running" in member:
                 member["running"], member["disconnected"] = running[member["id"] or ""], cut_off[member["id"] or ""]
-        notes = [pair for pair in zip(status["note_codes"], status["notes"], strict=True) if pair[0] in PUBLIC_NOTES]
-        status["note_codes"], status["notes"] = [code for code, _ in notes], [text for _, text in notes]
+        is_public = [code in PUBLIC_NOTES for code in status["note_codes"]]
+        status["notes"] = list(compress(status["notes"], is_public))
+        status["note_codes"] = list(compress(status["note_codes"], is_public))
+        status["note_steps"] = list(compress(status.get("note_steps", ()), is_public))
         return status
 
 

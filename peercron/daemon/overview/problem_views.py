@@ -29,6 +29,7 @@ from peercron.daemon.overview.repeated_runs import repeats_since, repeats_view
 from peercron.daemon.overview.running import usual_of
 from peercron.errors import Refused
 from peercron.formats.api import problems as api
+from peercron.formats.service_steps import step_views
 from peercron.node.cooperative_iteration import (
     filter_cooperatively,
     in_parts,
@@ -45,7 +46,7 @@ from peercron.views.json_rows import instant
 from peercron.views.problems.advice import Advice, advice_for, repair_of_edit
 from peercron.views.problems.problem import AWAY, DISCONNECTED, ListedProblem, Standing, error_of, wording_of
 from peercron.views.problems.problem_list import FOLLOW_FROM_FAILURES
-from peercron.views.problems.repairs import repair_view
+from peercron.views.problems.repairs import repair_view, steps_of_repair
 from peercron.views.recent_slots import recent_slots
 
 #: Maximum number of jobs that a problem lists, and of those that it lists if it is asked for alone.
@@ -179,6 +180,7 @@ async def _group_view(
         "last_line": error_of(state, first).text,
         "command": repair.command if repair is not None else "",
         "repair": repair_view(repair) if repair is not None else None,
+        "steps": step_views(*steps_of_repair(repair)),
         "jobs": await list_cooperatively(
             _job_view(state, job, each, usual, of_first if each is first else advice_for(state, each, since_ms))
             for job, each in _with_jobs(state, listed)

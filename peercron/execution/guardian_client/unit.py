@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from peercron.core.service_steps import RESTART, advised
 from peercron.errors import ConfigError, Problem
 from peercron.execution.constants import GUARDIAN_START_S
 from peercron.execution.guardian.protocol import encode
@@ -84,10 +85,10 @@ def checked(config: ExecutionConfig) -> ExecutionConfig:
         problem = f"{name} is not installed; install it and {config.guardian_socket.name}"
     if not problem:
         return replace(config, ca=_readable_ca(config))
-    advice = f"{problem}, then run `systemctl daemon-reload` and restart the node"
+    advice = advised(f"{problem}, then run `systemctl daemon-reload` and restart the node", RESTART)
     if guardian.has_drop_ins:
         raise ConfigError([Problem("--guardian-socket", advice)])
-    reason = f"jobs run in the node's unit, so a restart ends them: {advice}"
+    reason = advised(f"jobs run in the node's unit, so a restart ends them: {advice}", advice)
     log.error("guardian_unit_not_used", extra={"reason": reason})
     return replace(config, guardian_socket=None, guardian_outlives_node=False)
 

@@ -8,6 +8,7 @@ from peercron.formats.api.field_types import Count, DurationOrSeconds, InputInst
 from peercron.formats.api.members import MemberView
 from peercron.formats.api.repairs import ClusterVerdict, RepairView
 from peercron.formats.api.workers import WorkerSummary
+from peercron.formats.service_steps import ServiceStepView
 
 PLAIN: Final = "text/plain"
 
@@ -31,6 +32,7 @@ class Status(TypedDict):
     time_ahead_ms: how far the cluster's time is ahead of most clocks, which stops all schedules; missing if it is not
     notes: problems of the cluster or of the answering node, in sentences for people
     note_codes: a stable name for each of the notes, in the same order
+    note_steps: what each of the notes asks of a service of systemd, in the same order; missing before release 0.7.0
     workers: counts by group; only in GET /v1/status and /v1/overview; missing if the cluster has no workers
     scopes: what the sender of the request may do in the whole cluster; only in GET /v1/status and /v1/overview
     namespace_scopes: namespace -> its further scopes there; missing: it has none
@@ -57,6 +59,7 @@ class Status(TypedDict):
     time_ahead_ms: NotRequired[Count]
     notes: list[str]
     note_codes: list[str]
+    note_steps: NotRequired[list[list[ServiceStepView]]]
     members: list[MemberView]
     workers: NotRequired[WorkerSummary]
     scopes: NotRequired[list[ValueOf[Scope]]]

@@ -11,6 +11,7 @@ from peercron.formats.api.history import SINCE, MissingTime, RepeatedRuns, Since
 from peercron.formats.api.overview import Backlog, ComingSlot, RecentSlot, polled
 from peercron.formats.api.parameters import QueryDuration
 from peercron.formats.api.repairs import ClusterVerdict, RepairView, Wording
+from peercron.formats.service_steps import ServiceStepView
 
 #: Maximum number of steps in the period of the activity.
 STEPS_MAX: Final = 400
@@ -91,6 +92,7 @@ class ProblemGroup(TypedDict):
     last_line: the error line; empty: there is none
     command: a command that helps the first job or the subject; empty: there is none
     repair: that command as data; null: there is none
+    steps: what the repair asks of a service of systemd; missing before release 0.7.0
     recovered: true if a later slot has succeeded, but the work of these slots is undone; else missing
     silenced_until: missing unless a silence stops its alerts
     jobs: some of the jobs that have it, sorted by key; empty: it concerns no job
@@ -107,6 +109,7 @@ class ProblemGroup(TypedDict):
     last_line: str
     command: str
     repair: NotRequired[RepairView | None]
+    steps: NotRequired[list[ServiceStepView]]
     recovered: NotRequired[bool]
     silenced_until: NotRequired[Instant]
     flow: NotRequired[StoppedFlow]

@@ -1,9 +1,10 @@
 """Relays: a member sends a message for another one that cannot."""
 
-from typing import Any, Final, TypedDict
+from typing import Any, Final, NotRequired, TypedDict
 
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import ANYTHING, Access, Content, Endpoint, NoQuery
+from peercron.formats.service_steps import ServiceStepView
 
 
 class Means(TypedDict):
@@ -21,9 +22,11 @@ class Relayed(TypedDict):
     """The result of one try to send for another member.
 
     outcome: only for members; its form may change between releases
+    steps: what the outcome asks of a service of systemd; missing before release 0.7.0
     """
 
     outcome: dict[str, Any]
+    steps: NotRequired[list[ServiceStepView]]
 
 
 MEANS: Final = Endpoint[NoQuery, Means]("readRelay", "GET", "/v1/relay", Scope.ADMIN, Access.CLUSTER)

@@ -21,6 +21,7 @@ from typing import Final
 
 import msgpack
 
+from peercron.core.service_steps import advised, change_setting
 from peercron.core.struct_rows import as_struct
 from peercron.errors import PeerRejected
 
@@ -177,7 +178,8 @@ class Channel:
         """Read the peer's greeting. Returns whether it is complete."""
         buffer = self._buffer
         if buffer.startswith(_TLS_RECORDS):
-            raise PeerRejected("the peer uses TLS, and this node does not (--tls-cert); give all nodes the same --tls")
+            reason = "the peer uses TLS, and this node does not (--tls-cert); give all nodes the same --tls"
+            raise PeerRejected(advised(reason, change_setting("--tls")))
         if not buffer.startswith(_MAGIC[: len(buffer)]):
             raise PeerRejected("not a peercron member: the greeting is missing")
         head = len(_MAGIC) + _LENGTH.size

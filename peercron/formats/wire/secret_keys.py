@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Final
 
 from peercron.core.model.secrets import KEY_ID_BYTES, NONCE_BYTES, Ciphertext
+from peercron.core.service_steps import advised, change_setting
 from peercron.system.host.references import Unresolved
 
 #: Everybody who has a snapshot can test guesses of the cluster's secret against it.
@@ -65,7 +66,8 @@ def decrypt(secrets: Sequence[bytes], ciphertext: Ciphertext | None, *, namespac
     key = next((key for key in map(key_of, secrets) if key.id == ciphertext.key_id), None)
     if key is None:
         advice = f"give the members that one as --second-secret-file, or store the value again: {command}"
-        raise Unresolved(f"{what} is encrypted with another secret of the cluster; {advice}")
+        reason = f"{what} is encrypted with another secret of the cluster; {advice}"
+        raise Unresolved(advised(reason, change_setting("--second-secret-file")))
     if (value := key.decrypt(ciphertext, namespace=namespace, name=name)) is None:
         raise Unresolved(f"{what} is damaged; store it again: {command}")
     return value

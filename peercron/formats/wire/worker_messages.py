@@ -27,8 +27,10 @@ from peercron.core.model.task_kinds import Task
 from peercron.core.queries.pools.capacity import room_on
 from peercron.core.reconciler.assignments import Assignment, AttemptTerms, assignments, attempt_terms, is_stopping
 from peercron.core.reconciler.attempt_specs import AttemptSpec
+from peercron.core.service_steps import ServiceStep, steps_of
 from peercron.core.stored_format import since
 from peercron.core.struct_rows import as_struct
+from peercron.formats.service_steps import received, step_views
 from peercron.formats.wire.codec import UnknownRow, encoder
 from peercron.formats.wire.strict_rows import strict_decoder
 
@@ -213,6 +215,8 @@ class Rejected:
     retry: bool
     #: With SESSION_IN_USE: the Raft term. A new leader restarts every lease, so the worker restarts its wait.
     term: int = 0
+    #: Only on the wire: `pack` takes them from `reason`, and `unpack_from_voter` puts them back. 0.6.0 sends none.
+    steps: tuple[ServiceStep, ...] | None = None
 
 
 @_message("expired")
@@ -346,6 +350,8 @@ def assigned_to(state: ClusterState, worker_id: str, session: int) -> Assigned:
 
 
 def pack(message: FromWorker | FromVoter) -> bytes:
+    if isinstance(message, Rejected):
+        message = replace(message, steps=steps_of(message.reason))
     return bytes(msgpack.packb((_TAGS[type(message)], encoder(type(message))(message))))
 
 
@@ -361,6 +367,9 @@ def unpack_from_worker(data: bytes) -> FromWorker | None:
 def unpack_from_voter(data: bytes) -> FromVoter | None:
     """Return a voter's message, or None if only a later release knows it. Raises only MalformedMessage."""
     message: FromVoter | None = _unpack(data, _FROM_VOTER, FROM_VOTER_BYTES_MAX)
+    if isinstance(message, Rejected):
+        views = None if message.steps is None else step_views(*message.steps)
+        return replace(message, reason=received(message.reason, views, is_worker=True), steps=None)
     return message
 
 

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from peercron.core.model.jobs import Job
 from peercron.core.queries.slots.outcomes import Outcome
+from peercron.core.service_steps import advised
 from peercron.node.history.queries import dropped_ms, gaps, too_old_ms
 from peercron.node.history.schema import OUTCOMES
 
@@ -39,7 +40,7 @@ def recorded_slots(
     shared = [Lack("this node has not written all runs to its history yet", (written_ms or 0) + 1)]
     for gap in gaps(connection, min(slots), FOR_EVER_MS):
         why = f"the history of this node has a gap in its runs, and {gap.copy_status(copy_problem)}"
-        shared.append(Lack(why, gap.from_ms, gap.through_ms))
+        shared.append(Lack(why if gap.final else advised(why, copy_problem), gap.from_ms, gap.through_ms))
     return [Recorded(_outcomes(connection, job, slots), [*_deleted(connection, job), *shared]) for job in jobs]
 
 

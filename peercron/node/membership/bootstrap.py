@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from peercron.core.service_steps import RESTART, advised
 from peercron.core.struct_rows import as_struct
 
 #: After a node has announced a list of founders to another node, it must not announce a different list for this long.
@@ -167,7 +168,10 @@ class Bootstrap:
             return Found(founders)
         names = " and the cluster of ".join(", ".join(each) for each in sorted(begun))
         return Wait(
-            f"no leader yet in the cluster of {names}; if most of these nodes are gone for good, restart the rest"
+            advised(
+                f"no leader yet in the cluster of {names}; if most of these nodes are gone for good, restart the rest",
+                RESTART,
+            )
         )
 
     def _choose(self, answers: Mapping[str, Answer]) -> tuple[tuple[str, ...], str]:

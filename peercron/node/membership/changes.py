@@ -16,6 +16,7 @@ from peercron.core.feature_level import with_missing_members
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import VOTING, Configuration, Role, Seat
 from peercron.core.queries.nodes.late_founders import joined_member
+from peercron.core.service_steps import JOIN_ANEW, advised, change_setting
 from peercron.errors import NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests
 from peercron.system.net.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address
@@ -80,9 +81,8 @@ class MembershipChanges:
         """
         member, name, address, role = body
         if member in self._state().removed:
-            raise Refused(
-                "removed", f"{member} was removed from this cluster; to join again, start it with an empty --data-dir"
-            )
+            reason = f"{member} was removed from this cluster; to join again, start it with an empty --data-dir"
+            raise Refused("removed", advised(reason, JOIN_ANEW))
         address = _normalised(address)
         if not 0 < len(member) <= ADDRESS_LENGTH_MAX:
             raise Refused("invalid", f"id: must have 1 to {ADDRESS_LENGTH_MAX} characters")
@@ -148,9 +148,11 @@ class MembershipChanges:
         wanted = [name] if name else defaults[repeats:]
         free = next((each for each in wanted if each not in taken), None)
         if free is None:
-            raise Refused("conflict", f"the name {wanted[-1]} is taken by {taken[wanted[-1]]}; choose another --name")
+            reason = f"the name {wanted[-1]} is taken by {taken[wanted[-1]]}; choose another --name"
+            raise Refused("conflict", advised(reason, change_setting("--name")))
         if not NAME_PATTERN.fullmatch(free):
-            raise Refused("invalid", f"{free!r} is not a valid node name; choose another --name")
+            reason = f"{free!r} is not a valid node name; choose another --name"
+            raise Refused("invalid", advised(reason, change_setting("--name")))
         return free
 
     def _without(self, now: Configuration, member: str) -> Seats | None:
@@ -243,7 +245,7 @@ def _with_changed(now: Configuration, member: str, name: str, address: str, role
         learns = seat.role is Role.LEARNER
         if role == Role.LEARNER and not learns:
             advice = "remove this member, and let it join again with an empty --data-dir"
-            raise Refused("conflict", f"a {seat.role} cannot become a learner: {advice}")
+            raise Refused("conflict", advised(f"a {seat.role} cannot become a learner: {advice}", JOIN_ANEW))
         wanted = replace(wanted, becomes=Role(role)) if learns else replace(wanted, role=Role(role))
     return None if wanted == seat else tuple(wanted if each is seat else each for each in now.seats)
 

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from peercron.consensus.transport import DIAL_TIMEOUT_S, UNPROVEN_MAX
 from peercron.core.limits import MEMBERS_MAX
+from peercron.core.service_steps import advised
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, Channel, Credentials, credentials_of
 from peercron.formats.wire.untyped_msgpack import pack, unpack
@@ -79,7 +80,8 @@ async def look_at(
             async with asyncio.timeout(ANSWER_S):
                 return answer_of(await ask_member(address, _as_guest(settings), {"type": "look"}, certificates))
         except (PeerRejected, ssl.SSLError) as error:
-            refused(f"{address}: {reason_of(error)}")
+            reason = reason_of(error)
+            refused(advised(f"{address}: {reason}", reason))
         except (OSError, TimeoutError, ValueError):  # ValueError: another node has named an invalid address
             pass
         return None
@@ -219,7 +221,7 @@ class _Inquiry:
                         self._settings, peers=(), join=tuple(dict.fromkeys((*members[:MEMBERS_MAX], *names)))
                     )
                 case waits:
-                    self._log("; ".join((waits.reason, *sorted(refusals))))
+                    self._log(advised("; ".join((waits.reason, *sorted(refusals))), waits.reason, *sorted(refusals)))
             await asyncio.sleep(PAUSE_S * self._rng.uniform(0.7, 1.3))
 
     def _remember_cluster(self) -> None:
@@ -261,7 +263,7 @@ class _Inquiry:
 
     def _reply(self, request: Any) -> dict[str, object]:
         if not isinstance(request, dict) or request.get("type") != "look":
-            return {"type": "later", "detail": f"{self._me} does not belong to a cluster yet"}
+            return {"type": "later", "detail": f"{self._me} does not belong to a cluster yet", "steps": []}
         own = self._bootstrap.answer(self._clock.monotonic())
         return {"type": "waiting", "expect": own.expect, "founders": own.founders, "sees": own.sees} | (
             {"has_seen": True} if own.has_seen else {}

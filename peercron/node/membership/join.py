@@ -9,7 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, DataDirError, PeerRejected, Problem, Refused
+from peercron.formats.service_steps import received
 from peercron.formats.wire.frames import credentials_of
 from peercron.node.data_dir import DataDir, Identity, cluster_name
 from peercron.node.membership.inherited_drains import Inheritance, read_inheritance, store_inheritance
@@ -71,7 +73,8 @@ async def join(
     answer = await _Joiner(settings, data_dir, identity, certificates).ask_until_admitted()
     cluster = str(answer["cluster"])
     if cluster_name(cluster) != settings.cluster:  # a member of release 0.2.0 does not compare the names
-        raise DataDirError(f"the cluster is named {cluster_name(cluster)}, but --cluster is {settings.cluster}")
+        reason = f"the cluster is named {cluster_name(cluster)}, but --cluster is {settings.cluster}"
+        raise DataDirError(advised(reason, change_setting("--cluster")))
     founders = tuple(str(address) for address in answer["founders"])
     data_dir.write(replace(identity, cluster=cluster, founders=founders))
     log.info("joined", extra={"cluster": cluster, "node": answer["name"]})
@@ -125,13 +128,15 @@ class _Joiner:
                 answer = await self._request(address)
         except PeerRejected as error:
             reason = str(error)
-            reason = reason if reason.startswith(f"{address} ") else f"{address}: {reason}"
+            reason = advised(reason if reason.startswith(f"{address} ") else f"{address}: {reason}", error)
             rejections[address] = PeerRejected(reason)
             self._log(address, reason)
             return None
         except (OSError, TimeoutError) as error:
-            self._log(address, f"{address}: {reason_of(error) or 'no answer in time'}")
+            reason = reason_of(error) or "no answer in time"
+            self._log(address, advised(f"{address}: {reason}", reason))
             return None
+        detail = received(str(answer["detail"]), answer.get("steps")) if answer.get("detail") else ""
         match answer.get("type"):
             case "admitted":
                 return answer
@@ -139,13 +144,13 @@ class _Joiner:
                 self._remember(Inheritance(drained=self._old.drained, was_member=True))
                 return await self._ask(address, rejections)
             case "refused":
-                raise Refused(str(answer["code"]), f"the cluster refused this node: {answer['detail']}")
+                raise Refused(str(answer["code"]), advised(f"the cluster refused this node: {detail}", detail))
             case "later" if "drained" in answer:
                 self._remember(Inheritance(drained=bool(answer["drained"]), was_member=True))
                 return None
             case _:
                 self._addresses = _merged(self._addresses, answer.get("members", ()))
-                self._log(address, f"{address}: {answer.get('detail') or 'try again later'}")
+                self._log(address, advised(f"{address}: {detail or 'try again later'}", detail))
                 return None
 
     def _remember(self, old: Inheritance) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from peercron.consensus.tcp_connect import connect
 from peercron.consensus.transport import DIAL_TIMEOUT_S
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import PeerRejected
 from peercron.formats.wire.frames import NONCE_BYTES, OTHER_SECRET, Channel, Credentials
 from peercron.formats.wire.untyped_msgpack import pack, unpack
@@ -63,8 +64,11 @@ async def _exchange(
             # this node's proof.
             raise PeerRejected(f"{channel.claimed.member} {OTHER_SECRET}")
         if not data:
-            hint = "" if channel.claimed.member or uses_tls else "; if it uses TLS, give --tls auto or --tls-cert"
-            raise OSError(f"the member closed the connection{hint}")
+            reason = "the member closed the connection"
+            if not (channel.claimed.member or uses_tls):
+                advice = "if it uses TLS, give --tls auto or --tls-cert"
+                reason = advised(f"{reason}; {advice}", change_setting("--tls", "auto"))
+            raise OSError(reason)
         payloads = channel.receive(data)
         writer.write(channel.take())
         if channel.peer is not None and not asked:

@@ -12,7 +12,9 @@ from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role, Seat
 from peercron.core.queries.nodes.late_founders import joined_member
+from peercron.core.service_steps import Action, ServiceStep, advised, change_setting
 from peercron.errors import ProposalError, Refused
+from peercron.formats.service_steps import step_views
 from peercron.formats.wire.frames import Claim
 from peercron.node.data_dir import Identity, cluster_name, is_of_copy
 from peercron.node.leader_requests import LeaderRequests
@@ -187,10 +189,10 @@ class OwnMembership:
         if known and claim.incarnation not in ("", known):
             seat = self._driver.replica.configuration.seat(claim.member)
             name = row.info.name if row is not None else seat.name if seat is not None else claim.member
-            return "wiped", (
-                f"the data directory was replaced, but the cluster relies on the votes that the old one contained: "
-                f"run `peercron member remove {name}`, then "
-                f"{self._rejoin_advice(seat.address if seat is not None else '')}"
+            return "wiped", self._with_rejoin_advice(
+                "the data directory was replaced, but the cluster relies on the votes that the old one contained: "
+                f"run `peercron member remove {name}`, then",
+                seat.address if seat is not None else "",
             )
         return None
 
@@ -233,25 +235,25 @@ class OwnMembership:
             own, wanted = cluster_name(self._identity.cluster), request.get("cluster")
             if wanted not in (None, own):
                 detail = f"the cluster is named {own}, but --cluster is {wanted}"
-                return {"type": "refused", "code": "conflict", "detail": detail}
+                return {"type": "refused", "code": "conflict", **_said(detail, change_setting("--cluster"))}
             drained = request.get("drained")  # release 0.5.0 never sends it
             if request.get("rejoin"):
                 if drained is None:
                     drained = await self._drains.is_due(body[0], body[2])
                 elif await self._drains.of_predecessor(body[0], body[2]) not in (None, drained):
                     detail = f"the old member is {'no longer ' * bool(drained)}drained"
-                    return {"type": "later", "detail": detail, "members": members, "drained": not drained}
+                    return {"type": "later", **_said(detail), "members": members, "drained": not drained}
                 await self._remove_predecessor(body[0], body[2])
             answer = await self._requests.ask("admit", body, ADMIT_S)
             if drained:
                 await self._drains.drain(body[0])
         except (TypeError, KeyError):
             detail = "the member that got the request runs another version of peercron, and cannot read the request"
-            return {"type": "refused", "code": "invalid", "detail": detail}
+            return {"type": "refused", "code": "invalid", **_said(detail)}
         except Refused as error:
-            return {"type": "refused", "code": error.code, "detail": str(error)}
+            return {"type": "refused", "code": error.code, **_said(str(error), error)}
         except ProposalError as error:
-            return {"type": "later", "detail": str(error), "members": members}
+            return {"type": "later", **_said(str(error), error), "members": members}
         ours = {"cluster": self._identity.cluster, "founders": self._identity.founders}
         return {"type": "admitted", **answer, **ours}
 
@@ -272,10 +274,10 @@ class OwnMembership:
         if code == "removed":
             self._expel(code, self._removed_text(self._identity.member))
         elif code == "copied":
-            advice = f"to join as a new member, {self._rejoin_advice()}"
-            self._expel(code, f"{detail}; two nodes cannot use the same data directory, so this node stops; {advice}")
+            reason = f"{detail}; two nodes cannot use the same data directory, so this node stops"
+            self._expel(code, self._with_rejoin_advice(f"{reason}; to join as a new member,"))
         elif code == "wiped":
-            self._expel(code, f"{detail}: run `peercron member remove {self.name}`, then {self._rejoin_advice()}")
+            self._expel(code, self._with_rejoin_advice(f"{detail}: run `peercron member remove {self.name}`, then"))
 
     def give_up(self, reason: str) -> None:
         """End this node's membership, because its cluster no longer exists."""
@@ -284,7 +286,7 @@ class OwnMembership:
     def _expel(self, code: str, reason: str) -> None:
         if not self.expelled:
             # The reason may come from a member that no longer knows this node's name, so the name is added here.
-            self.expelled = f"node {self.name}: {reason}"
+            self.expelled = advised(f"node {self.name}: {reason}", reason)
             self.expelled_code = code
             level = logging.INFO if self.leaves else logging.CRITICAL
             log.log(level, "expelled", extra={"code": code, "reason": reason})
@@ -296,26 +298,29 @@ class OwnMembership:
         # whose id is its original address. The ids of other members are not addresses.
         successor = next((seat for seat in self._driver.replica.configuration.seats if seat.address == member), None)
         if successor is None:
-            return f"removed from this cluster; to come back as a new member, {self._rejoin_advice(member)}"
-        return (
+            return self._with_rejoin_advice("removed from this cluster; to come back as a new member,", member)
+        return self._with_rejoin_advice(
             f"removed from this cluster, and member {successor.name} now has the address of the removed node; to run "
             f"{successor.name} there, start the node with the --data-dir of {successor.name}; if that directory is "
-            f"lost, run `peercron member remove {successor.name}`, then {self._rejoin_advice(member)}"
+            f"lost, run `peercron member remove {successor.name}`, then",
+            member,
         )
 
-    def _rejoin_advice(self, reader: str = "") -> str:
-        """Return advice on how a node can join again.
+    def _with_rejoin_advice(self, text: str, reader: str = "") -> str:
+        """Return the text, followed by advice on how a node can join again.
 
         The advice avoids the words "this node", because it also appears in the logs of other members.
 
         Args:
+            text: what has happened.
             reader: the address of the node that must join again, or "" for this node. A node cannot join via itself, so
                 the text suggests a different address for --join if there is one.
         """
         own = self._identity.address
         others = [seat.address for seat in self._driver.replica.configuration.seats]
         via = next((address for address in others if address not in (reader or own, own)), own)
-        return f"start the node with an empty --data-dir and --join {via}"
+        step = ServiceStep(Action.JOIN_ANEW, ("--join", via))
+        return advised(f"{text} start the node with an empty --data-dir and --join {via}", step)
 
     # Methods that connect this node to the other members, and change its seat if it differs from the settings.
 
@@ -343,8 +348,13 @@ class OwnMembership:
         try:
             await self._requests.ask("reseat", body, RESEAT_S)
         except Refused as error:
-            log.warning("own_seat_not_changed", extra={"reason": str(error)})
+            log.warning("own_seat_not_changed", extra={"reason": advised(str(error), error)})
             return ANSWERED_PAUSE_S
         except ProposalError:
             return 0.0
         return ANSWERED_PAUSE_S
+
+
+def _said(detail: str, *sources: object) -> dict[str, object]:
+    """Return the fields that tell a guest why it is not admitted."""
+    return {"detail": detail, "steps": step_views(*sources)}

@@ -19,7 +19,8 @@ from peercron.core.model.members import MemberInfo
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import Worker
 from peercron.core.portable_text import is_printable
-from peercron.core.reasons import shortened, words
+from peercron.core.reasons import code_of, shortened, words
+from peercron.core.service_steps import JOIN_ANEW, advised, change_setting
 from peercron.errors import NoLeader
 from peercron.formats.api.credentials import digest_of
 from peercron.formats.wire import worker_messages as codes
@@ -30,9 +31,19 @@ from peercron.views.json_rows import instant
 
 REASON_CHARS_MAX: Final = 1_000
 NEW_TOKEN: Final = "create one with `peercron token create NAME --scope worker --group GROUP`, and give --token-file"
+_JOIN_ANEW: Final = JOIN_ANEW.of("worker")
+#: Code of a reason why `apply` opens no session -> the step that its sentence asks for.
+_STEPS: Final = {
+    **dict.fromkeys(("worker_key_differs", "worker_was_removed", "worker_of_other_group"), _JOIN_ANEW),
+    **dict.fromkeys(
+        ("name_of_member", "name_in_other_group", "name_of_online_worker"), change_setting("--name").of("worker")
+    ),
+}
 WAS_REMOVED: Final = Rejected(
     codes.REMOVED,
-    "this worker was removed from the cluster; to join again, start it with an empty data directory",
+    advised(
+        "this worker was removed from the cluster; to join again, start it with an empty data directory", _JOIN_ANEW
+    ),
     retry=False,
 )
 
@@ -75,10 +86,10 @@ def objection_to_origin(settings: Settings, origin: Origin) -> Rejected | None:
     """Return why this node's settings allow no worker on this connection, or None."""
     if settings.secret is None:
         reason = "workers need a cluster with a secret; start all members with --secret-file"
-        return Rejected(codes.UNAUTHORIZED, reason, retry=False)
+        return Rejected(codes.UNAUTHORIZED, advised(reason, change_setting("--secret-file").of("member")), retry=False)
     if not (origin.is_private or settings.insecure):
         reason = "workers on other hosts need TLS; start the members with --tls auto or --tls-cert, or with --insecure"
-        return Rejected(codes.UNAUTHORIZED, reason, retry=False)
+        return Rejected(codes.UNAUTHORIZED, advised(reason, change_setting("--tls", "auto").of("member")), retry=False)
     return None
 
 
@@ -99,7 +110,7 @@ def objection_to_identity(state: ClusterState, hello: Hello, token: str, cluster
             "this worker belongs to another cluster; check --addr, restore a snapshot of that cluster here, "
             "or start the worker with an empty data directory"
         )
-        return Rejected(codes.OTHER_CLUSTER, reason, retry=False)
+        return Rejected(codes.OTHER_CLUSTER, advised(reason, _JOIN_ANEW), retry=False)
     if hello.info.id in state.removed_workers or (known is not None and known.removed):
         return WAS_REMOVED
     if not state.tokens:
@@ -109,9 +120,11 @@ def objection_to_identity(state: ClusterState, hello: Hello, token: str, cluster
         return None
     if known is not None:
         reason = "the cluster knows another key for this worker; start it with an empty data directory"
-        return Rejected(codes.UNAUTHORIZED, reason, retry=False)
-    problem = _problem_of_token(state, token, now_ms)
-    return Rejected(codes.UNAUTHORIZED, f"{problem}; {NEW_TOKEN}", retry=False) if problem else None
+        return Rejected(codes.UNAUTHORIZED, advised(reason, _JOIN_ANEW), retry=False)
+    if not (problem := _problem_of_token(state, token, now_ms)):
+        return None
+    reason = advised(f"{problem}; {NEW_TOKEN}", change_setting("--token-file").of("worker"))
+    return Rejected(codes.UNAUTHORIZED, reason, retry=False)
 
 
 def _problem_of_token(state: ClusterState, shown: str, now_ms: int) -> str:
@@ -173,5 +186,5 @@ def _resumed(state: ClusterState, known: Worker, info: MemberInfo) -> Worker | O
 def rejection(refused: Refused, term: int) -> Rejected:
     """Return the answer to a worker whose session the cluster does not open."""
     is_final = refused.code in {Refusal.REMOVED, Refusal.WIPED, Refusal.INVALID, Refusal.CONFLICT}
-    reason = words(shortened(refused.detail, REASON_CHARS_MAX))
+    reason = advised(words(shortened(refused.detail, REASON_CHARS_MAX)), _STEPS.get(code_of(refused.detail)))
     return Rejected(refused.code.value, reason, retry=not is_final, term=term)

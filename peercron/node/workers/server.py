@@ -17,6 +17,7 @@ from peercron.core.commands.workers import OpenWorkerSession, SetFaults
 from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.members import Role
 from peercron.core.model.workers import Fault, FaultKind, Worker
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ProposalError
 from peercron.formats.api.credentials import run_credential
 from peercron.formats.wire.worker_messages import (
@@ -285,7 +286,7 @@ class WorkerServer:
                     LastReport(hello.info.id, hello.session, hello.info.place, hello.info.machine, ends, hello.held)
                 )
             except ProposalError as error:
-                return unavailable(str(error))
+                return unavailable(advised(str(error), error))
         return admission.WAS_REMOVED
 
     def _session_for(self, hello: Hello, origin: Origin) -> Worker | OpenWorkerSession | Rejected | Expired:
@@ -307,7 +308,8 @@ class WorkerServer:
             return unavailable(self._stopped or "this node has stopped, or is no longer a member")
         seat = replica.configuration.seat(replica.me)
         if seat is not None and Role.WITNESS in (seat.role, seat.becomes if seat.role is Role.LEARNER else None):
-            return unavailable("this member is a witness, and serves no workers; give --addr the voters")
+            reason = "this member is a witness, and serves no workers; give --addr the voters"
+            return unavailable(advised(reason, change_setting("--addr").of("worker")))
         if self.lacks_session():  # it could confirm heartbeats, but propose no report
             return unavailable("this voter has no session with its cluster; see `peercron status`")
         return None

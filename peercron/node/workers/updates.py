@@ -16,6 +16,7 @@ from peercron.core.queries.runs.counted_shards import is_one_of_many
 from peercron.core.queries.runs.params import inherited_names
 from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
+from peercron.core.service_steps import SEE_LOG, advised
 from peercron.formats.wire.worker_messages import Assigned, Expired, Rejected, Spec, Welcome, assigned_to, pack
 from peercron.node.cooperative_iteration import TIME_SLICE_S
 from peercron.node.secrets import with_secret_values
@@ -95,7 +96,8 @@ class Updates:
                     self._update(self._machine.state, worker, has_turn=bool(reserved))
             except Exception:  # the other workers must still be served
                 log.exception("worker_update_failed", extra={"worker": worker.id})
-                worker.close(unavailable("this voter has failed to list the worker's attempts; see its log"))
+                reason = "this voter has failed to list the worker's attempts; see its log"
+                worker.close(unavailable(advised(reason, SEE_LOG.of("member"))))
             self._give_room()
             if loop.time() > until_s:
                 await asyncio.sleep(0)

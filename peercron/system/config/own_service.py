@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from peercron.core.service_steps import ServiceStep, advised, steps_of
 from peercron.errors import ConfigError, PeercronError
 from peercron.system.config.fields import CONFIG_VARIABLE, FIELDS, WORKER_FIELDS, Field, gather
-from peercron.system.config.service_steps import Installation, service_steps
+from peercron.system.config.service_steps import Installation, step_lines, steps_of_setting
 from peercron.system.config.settings import load
 from peercron.system.host.data_mount import require_mount
 
@@ -52,7 +53,9 @@ def files_may_come_late(fields: tuple[Field, ...]) -> Iterator[None]:
         values = gather({}, os.environ, fields)[0]
         read = [values[spec.key].value for spec in fields if spec.form == "FILE" and spec.key != "first_token"]
         if own_unit() and not all(map(os.path.exists, filter(None, (*read, os.environ.get(CONFIG_VARIABLE))))):
-            raise PeercronError(f"{error}\nsystemd tries again until the file is there") from None
+            text = f"{error}\nsystemd tries again until the file is there"
+            service = Installation(is_worker=fields is WORKER_FIELDS)
+            raise PeercronError(advised(text, *_steps_of_error(error, service))) from None
         raise
 
 
@@ -66,7 +69,13 @@ def own_unit() -> str:
     return found[1] if found and os.getppid() == 1 else ""
 
 
-def own_steps(advice: str) -> list[str]:
-    """Return the steps of an advice about this process, or none if it is no service."""
+def own_steps(error: Exception) -> list[str]:
+    """Return the lines for the steps of an error that ends this process, or none if it is no service."""
     service = own_installation()
-    return service_steps(advice, service) if service is not None else []
+    return step_lines(_steps_of_error(error, service), service) if service is not None else []
+
+
+def _steps_of_error(error: Exception, service: Installation) -> tuple[ServiceStep, ...]:
+    if isinstance(error, ConfigError) and error.problems:  # the further problems often follow from the first
+        return steps_of(*steps_of_setting(error.problems[0], service), error)
+    return steps_of(error)

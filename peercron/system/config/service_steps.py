@@ -1,47 +1,18 @@
-"""Decides which commands carry out an advice on a host that runs peercron as a service of systemd.
-
-An advice says what to do in the terms of any node: "start it with --join and an empty --data-dir". It may come from
-another member, from an older release or from the replicated state. So the commands are found from its words, by the
-process that shows it.
-"""
+"""Turns the steps of an advice into commands, for a host that runs peercron as a service of systemd."""
 
 from __future__ import annotations
 
-import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from peercron.core.service_steps import SEE_DATA_DIR, Action, ServiceStep, change_setting, steps_of
+from peercron.errors import Problem
 from peercron.system.config.fields import FIELDS, WORKER_FIELDS, Field, Kind
 
 _INSTALL: Final = "sudo peercron service install"
-_EMPTY: Final = re.compile(r"empty (--data-dir|data director)")
-_JOIN: Final = re.compile(r"start it with --join")
-_TOKEN: Final = re.compile(r"start (the worker|each worker) with(:| a token)")
-_RECOVER: Final = re.compile(r"peercron recover\b(?! --(force|data))")
-#: The advice of a node with damaged data has its whole command.
-_DAMAGED: Final = re.compile(r" is damaged: .*run `(peercron recover .*)`")
-_SURVIVOR: Final = re.compile(r"first stop (the [^,]+), run `peercron recover --force-new-cluster")
-_IN_USE: Final = re.compile(r"is in use by another peercron node")
-_RESTART: Final = re.compile(
-    r"(^|[;,:] |\b(then|and|or) )restart\b"
-    r"|\b[Ss]tart (\S+ again|this node (again|as before)|(the|all) missing|them\b|the (workers|node);|these members)"
-)
-#: A remark about a run asks nothing of the service, even if it says "start it again".
-_ABOUT_A_RUN: Final = re.compile(r"\(a run [^)]*\)")
-_LOG: Final = re.compile(r"\b(see|check|find|look)\b[^;]*\b(its log\b|the log of)")
-#: Words that ask for another setting of a node, in a text whose other flags may be those of a command.
-_SETTING: Final = re.compile(
-    r"start (the|all|these) (node|member|worker)s? (at \S+ )?with|\b(set|needs|give all nodes the same) --"
-)
-#: The commands in an advice have flags of their own.
-_COMMAND: Final = re.compile(r"peercron [^;`\n]*")
-#: The first flag after a verb that asks for it, and the word that follows the flag.
-_ASKED_FLAG: Final = re.compile(
-    r"\b(?:give|set|(?:re)?start|correct|check|choose|add|needs|report|but)\b[^;]*?(?P<flag>--[a-z-]+)"
-    r"(?: (?P<value>'[^']*'|(?!--)[^\s;,`)]+(?:,\S+)?))?"
-)
+_JOIN_COMMAND: Final = "sudo peercron service join-command HOST"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,109 +39,98 @@ class Installation:
     def install(self) -> str:
         return _INSTALL + " --worker" * self.is_worker
 
+    @property
+    def fields(self) -> tuple[Field, ...]:
+        return WORKER_FIELDS if self.is_worker else FIELDS
 
-def service_steps(advice: str, service: Installation, *, of_command: bool = False) -> list[str]:
-    """Return a line for each step of an advice, or none if it asks nothing of the service.
 
-    `of_command`: the advice is the error of a command, so a flag in it is not always a setting.
+def step_lines(steps: Iterable[ServiceStep], service: Installation) -> list[str]:
+    """Return a line for each step. A step about the other kind of process gets the defaults of that kind.
 
-    >>> service_steps("check its disk, then start it again", Installation())
+    >>> step_lines([ServiceStep(Action.RESTART)], Installation())
     ['under the service, to restart it, on its host: sudo systemctl restart peercron']
     """
-    if "sudo " in advice:
-        return []
-    first = _survivor_steps(advice, service)
-    if damaged := _DAMAGED.search(advice):
-        command, unit = f"sudo {damaged[1]}", service.unit
-        if "--from-peers" not in command:
-            return [f"under the service, to see what can be saved: {command}"]
-        return [*first, f"under the service, to get the data: {command} && sudo systemctl restart {unit}"]
-    if first:
-        return first
-    advice = _ABOUT_A_RUN.sub("", advice)
-    steps = _steps(advice, service, names_settings=not of_command or bool(_SETTING.search(advice)))
-    return [f"under the service, {purpose}: {command}" for purpose, command in steps]
+    lines = []
+    for step in steps:
+        is_worker = step.about == "worker" if step.about else service.is_worker
+        if found := _purpose_and_command(step, service if is_worker == service.is_worker else Installation(is_worker)):
+            lines.append(f"under the service, {found[0]}: {found[1]}")
+    return list(dict.fromkeys(lines))
 
 
-def steps_of_finding(where: str, advice: str, data_dir: str) -> list[str]:
-    """Return the steps for a finding of `peercron doctor`. `data_dir` is that of a member of the cluster."""
-    if where.startswith(("group ", "worker ")) or is_about_workers(advice):
-        return service_steps(advice, Installation(is_worker=True))
+def lines_of_finding(where: str, advice: str, data_dir: str) -> list[str]:
+    """Return the lines for a finding of `peercron doctor`. `data_dir` is that of a member of the cluster."""
     host = where.removeprefix("node ") if where.startswith("node ") else "HOST"
-    return service_steps(advice, Installation(data_dir=data_dir, identity=("--self", host)))
+    return step_lines(steps_of(advice), Installation(data_dir=data_dir, identity=("--self", host)))
 
 
-def is_about_workers(advice: str) -> bool:
-    return bool(re.search(r"\bworkers?\b", advice)) and not re.search(r"\b(member|node)s?\b", advice)
+def steps_of_setting(problem: Problem, service: Installation) -> tuple[ServiceStep, ...]:
+    """Return the steps for a problem of the service's settings. By default, the setting at its path must change."""
+    if step_lines(stated := steps_of(problem.message), service):  # a worker lacks some settings of a member
+        return stated
+    faulty = [spec for spec in service.fields if problem.path in (spec.flag, spec.variable)]
+    return tuple(SEE_DATA_DIR if spec.key == "data_dir" else change_setting(spec.flag) for spec in faulty)
 
 
-def _survivor_steps(advice: str, service: Installation) -> list[str]:
-    """Return the step on the member that must become a cluster before a damaged node can join it, if there is one."""
-    if (survivor := _SURVIVOR.search(advice)) is None:
-        return []
-    recover = f"sudo peercron recover --force-new-cluster --data-dir {shlex.quote(service.folder)}"
-    start = f"{service.install} --role voter" if "--role voter" in advice else f"sudo systemctl start {service.unit}"
-    return [f"under the service, first, on {survivor[1]}: sudo systemctl stop {service.unit} && {recover} && {start}"]
-
-
-def _steps(advice: str, service: Installation, *, names_settings: bool) -> Iterator[tuple[str, str]]:
-    unit, folder = service.unit, shlex.quote(service.folder)
+def _purpose_and_command(step: ServiceStep, service: Installation) -> tuple[str, str] | None:
+    """Return None for an action or a setting that only another release knows."""
+    unit, folder, options = service.unit, shlex.quote(service.folder), shlex.join(step.options)
+    stop, restart = f"sudo systemctl stop {unit}", f"sudo systemctl restart {unit}"
     # The reader is usually on a healthy member, whose restart may cost the cluster its majority.
     there = "" if service.is_own else ", on its host"
-    if _LOG.search(advice):
-        yield f"to see its log{there}", f"sudo journalctl -u {unit}"
-    if _RESTART.search(advice) and not re.search("systemctl restart|restart [^;]* with ", advice):
-        yield f"to restart it{there}", f"sudo systemctl restart {unit}"
-    if _EMPTY.search(advice):
-        # Healthy members repeat such an advice about another one, and must keep their data.
-        where = "" if service.is_own else ", only on the host that must start empty"
-        aside = f"sudo systemctl stop {unit} && sudo mv -T --backup=numbered {folder} {folder}.old"
-        again = f" --data-dir {folder}" * (service.folder != f"/var/lib/{unit}")
-        yield f"to join anew{where}", f"{aside} && {_join(advice, service)}{again}"
-    elif _JOIN.search(advice) and not service.is_own:
-        yield "to see its command", "sudo peercron service join-command HOST"
-    elif _JOIN.search(advice) or _TOKEN.search(advice):
-        yield "to join", _join(advice, service) + " --addr HOST,HOST,HOST" * ("--addr" in advice)
-    elif _IN_USE.search(advice):
-        yield "to stop the node", f"sudo systemctl stop {unit}"
-    elif names_settings:
-        yield from _setting_steps(_COMMAND.sub("", advice), service)
-    if _RECOVER.search(advice):
-        stop = f"sudo systemctl stop {unit}"
-        yield "only if the majority is gone for good", f"{stop} && sudo peercron recover --data-dir {folder}"
+    match step.action:
+        case Action.SEE_LOG:
+            return f"to see its log{there}", f"sudo journalctl -u {unit}"
+        case Action.RESTART:
+            return f"to restart it{there}", restart
+        case Action.STOP:
+            return "to stop the node", stop
+        case Action.JOIN if service.is_own or service.is_worker:
+            return "to join", _join(step, service)
+        case Action.JOIN:
+            return "to see its command", _JOIN_COMMAND
+        case Action.JOIN_ANEW:
+            # Healthy members repeat such an advice about another one, and must keep their data.
+            where = "" if service.is_own else ", only on the host that must start empty"
+            aside = f"{stop} && sudo mv -T --backup=numbered {folder} {folder}.old"
+            again = f" --data-dir {folder}" * (service.folder != f"/var/lib/{unit}")
+            return f"to join anew{where}", f"{aside} && {_join(step, service)}{again}"
+        case Action.CHANGE_SETTING:
+            return _change(step, service)
+        case Action.SEE_SETTINGS:
+            return f"to see the value, on {step.host}", _JOIN_COMMAND
+        case Action.SEE_DATA_DIR:
+            return "the data directory", service.folder
+        case Action.RECOVER:
+            return "only if the majority is gone for good", f"{stop} && sudo peercron recover --data-dir {folder}"
+        case Action.FORCE_NEW_CLUSTER:
+            recover = f"sudo peercron recover --force-new-cluster --data-dir {folder}"
+            start = f"{service.install} {options}" if options else f"sudo systemctl start {unit}"
+            return f"first, on {step.host}", f"{stop} && {recover} && {start}"
+        case Action.SEE_DAMAGE:
+            return "to see what can be saved", f"sudo peercron recover {options}"
+        case Action.RECOVER_FROM_PEERS:
+            return "to get the data", f"sudo peercron recover --from-peers {options} && {restart}"
+        case _:
+            return None
 
 
-def _join(advice: str, service: Installation) -> str:
+def _join(step: ServiceStep, service: Installation) -> str:
     if service.is_worker:
-        return f"{service.install} --token-file -"
-    via = re.search(r"--join ([\w.\[\]:-]+:\d+)", advice)
-    return f"{_INSTALL} {shlex.join(['--peers', '', '--join', via[1] if via else 'MEMBER', *service.identity])}"
+        return f"{service.install} {shlex.join(['--token-file', '-', *step.options])}"
+    return f"{_INSTALL} {shlex.join(['--peers', '', *(step.options or ('--join', 'MEMBER')), *service.identity])}"
 
 
-def _setting_steps(advice: str, service: Installation) -> Iterator[tuple[str, str]]:
-    if re.search(r"start (the|all) members with", advice):
-        service = Installation()
-    specs = WORKER_FIELDS if service.is_worker else FIELDS
-    fields = {name: spec for spec in specs if spec.key != "data_dir" for name in (spec.flag, spec.variable)}
-    if "--data-dir" in advice:
-        yield "the data directory", service.folder
-    if asked := [found for found in _ASKED_FLAG.finditer(advice) if found["flag"] in fields]:
-        spec, following = fields[asked[-1]["flag"]], asked[-1]["value"] or ""
-        value = "''" if f"without {spec.flag}" in asked[-1][0] else _value(spec, following, advice)
-        yield "to change it", f"{service.install} {spec.flag} {value}".rstrip()
-    elif faulty := fields.get(advice.partition(": ")[0]):
-        yield "to change it", f"{service.install} {faulty.flag} {_value(faulty, '', advice)}".rstrip()
-    elif "start options" in advice:
-        yield "to change a setting", f"{service.install} --OPTION VALUE"
-    if model := re.search(r"with the --\S+ of (\S+)$", advice):
-        yield f"to see the value, on {model[1]}", "sudo peercron service join-command HOST"
-
-
-def _value(spec: Field, following: str, advice: str) -> str:
-    """Return the value for a flag: the word that follows it if that is one, or else a placeholder."""
-    if spec.key.endswith(("secret_file", "token_file")):
-        return "-"
-    if spec.kind is Kind.SWITCH:
-        return ""
-    is_value = following in spec.choices or (following and advice.endswith(f"with {spec.flag} {following}"))
-    return following if is_value else spec.form
+def _change(step: ServiceStep, service: Installation) -> tuple[str, str] | None:
+    if not step.options:
+        return "to change a setting", f"{service.install} --OPTION VALUE"
+    flag, *given = step.options
+    if (spec := next((each for each in service.fields if each.flag == flag), None)) is None:
+        return None
+    if spec.key.endswith(("secret_file", "token_file")) and given != [""]:
+        value = "-"  # the installation reads a secret from stdin
+    elif spec.kind is Kind.SWITCH and given != [""]:
+        value = ""
+    else:
+        value = shlex.join(given) or spec.form
+    return "to change it", f"{service.install} {flag} {value}".rstrip()

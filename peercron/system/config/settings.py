@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
+from peercron.core.service_steps import advised, change_setting
 from peercron.errors import ConfigError, Problem
 from peercron.system.config.address_finder import AddressFinder, NoAddress
 from peercron.system.config.fields import FIELDS, Value, gather, misspelt_variables
@@ -324,7 +325,8 @@ class ValueReader:
             elif path is not None:
                 read_password(path)
             elif server is not None and server.user and not server.password:
-                self.wrong("smtp", "has a user, but no password; give --smtp-password-file, or write USER:PASSWORD")
+                reason = "has a user, but no password; give --smtp-password-file, or write USER:PASSWORD"
+                self.wrong("smtp", advised(reason, change_setting("--smtp-password-file")))
         except ValueError as error:
             self.wrong("smtp", str(error))
         except OSError as error:
@@ -334,8 +336,11 @@ class ValueReader:
     def runs_max(self) -> int:
         number: int = self.get("runs_max")
         if not NODE_RUNS_MAX_MIN <= number <= NODE_RUNS_MAX_MAX:
-            advice = "; to give this node no runs: --role witness, or `peercron member drain`" if number == 0 else ""
-            self.wrong("runs_max", f"must be from {NODE_RUNS_MAX_MIN} to {NODE_RUNS_MAX_MAX}, not {number}{advice}")
+            reason = f"must be from {NODE_RUNS_MAX_MIN} to {NODE_RUNS_MAX_MAX}, not {number}"
+            if number == 0:
+                advice = "to give this node no runs: --role witness, or `peercron member drain`"
+                reason = advised(f"{reason}; {advice}", change_setting("--role", "witness"))
+            self.wrong("runs_max", reason)
         return number
 
     def existing(self, key: str) -> Path | None:
@@ -614,7 +619,8 @@ class _SettingsReader(ValueReader):
             self.wrong("tls", "auto issues its own certificate; leave out either this or --tls-cert")
         make = "write a random one to a file (openssl rand -hex 32), and give the same to all nodes"
         if secret is None and not self.problems_with("secret_file"):
-            self.wrong("tls", f"auto needs --secret-file, from which the authority is derived: {make}")
+            reason = f"auto needs --secret-file, from which the authority is derived: {make}"
+            self.wrong("tls", advised(reason, change_setting("--secret-file").of("member")))
         for key, each in (("secret_file", secret), ("second_secret_file", second_secret)):
             if each is not None and len(each) < TLS_SECRET_BYTES_MIN:
                 why = f"--tls auto needs at least {TLS_SECRET_BYTES_MIN}, because its authority is derived from it"
@@ -661,7 +667,8 @@ class _SettingsReader(ValueReader):
         if sign_in.secret is None:
             if sign_in.networks:
                 risk = "every program and job at an address of --trusted-proxies can name any user"
-                self.warn("no_proxy_secret", f"{risk}; let the proxy send a secret, and give --proxy-secret-file")
+                advice = "let the proxy send a secret, and give --proxy-secret-file"
+                self.warn("no_proxy_secret", advised(f"{risk}; {advice}", change_setting("--proxy-secret-file")))
         elif sign_in.secret == secret:
             self.wrong("proxy_secret_file", f"has the secret of the cluster, which a proxy must not know; {make}")
         elif len(sign_in.secret) < SECRET_BYTES_ADVISED:

@@ -10,6 +10,7 @@ import threading
 from pathlib import Path
 from typing import Final
 
+from peercron.core.service_steps import STOP, advised
 from peercron.errors import DataDirError, DataDirInUse
 from peercron.system.host.atomic_files import make_folders, write_atomically
 from peercron.system.host.file_status import exists
@@ -44,9 +45,8 @@ class LockedDirectory:
             _take_lock(self._lock)
         except BlockingIOError:
             os.close(self._lock)
-            raise DataDirInUse(
-                f"{path} is in use by another peercron node; each node needs its own --data-dir"
-            ) from None
+            reason = f"{path} is in use by another peercron node; each node needs its own --data-dir"
+            raise DataDirInUse(advised(reason, STOP)) from None
         except OSError as error:
             raise disk_full(error, path) or DataDirError(f"{path} cannot be used: {error.strerror}") from error
 

@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from peercron.core.portable_text import is_printable
+from peercron.core.service_steps import advised, change_setting
 from peercron.system.net.address import is_ip_address, is_loopback, is_unspecified
 
 #: The value of `--proxy` that takes the proxies from the environment.
@@ -47,7 +48,10 @@ class ForwardProxy:
         if scheme in self.urls:
             return f"; the call went through the proxy {urlsplit(self.urls[scheme]).netloc.rpartition('@')[2]}"
         if scheme in self.unused:
-            return f"; {self.unused[scheme]} is set, but the node uses it only with --proxy env"
+            return advised(
+                f"; {self.unused[scheme]} is set, but the node uses it only with --proxy env",
+                change_setting("--proxy", "env"),
+            )
         return ""
 
     def _scheme_unless_direct(self, url: str) -> str:

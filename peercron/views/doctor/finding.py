@@ -30,7 +30,7 @@ class Finding:
     #: The place, for example "cluster", "node a" or "job default/x".
     where: str
     what: str
-    #: How to solve the problem, with the command if there is one.
+    #: How to solve the problem, with the command if there is one. It states its steps with `advised`.
     advice: str
     #: These two are set only for an entry of the list of problems.
     last_line: str = ""
@@ -44,7 +44,7 @@ class Finding:
             "check": self.check,
             "where": self.where,
             "what": self.what,
-            "advice": self.advice,
+            "advice": str(self.advice),
         }
         if self.last_line:
             view["last_line"] = self.last_line

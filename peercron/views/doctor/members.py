@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from peercron.core.cluster_state import ClusterState
 from peercron.core.feature_level import LEVEL, members_behind, missing_seats
 from peercron.core.reasons import words
+from peercron.core.service_steps import JOIN, RECOVER, RESTART, SEE_LOG, advised, steps_in_views
 from peercron.units import counted, span
 from peercron.views.disconnected_attempts import WORKERS_AWAITED
 from peercron.views.doctor.finding import Finding, critical, note, warning
@@ -32,14 +33,16 @@ def of_cluster(status: Status, state: ClusterState) -> Iterator[Finding]:
     if status["leader"] is None:
         notes = dict(zip(status.get("note_codes", ()), status.get("notes", ()), strict=False))
         what = notes.get("no_leader", "no leader")
-        advice = "start the missing voters; if a majority is gone for good: peercron recover"
+        advice = advised("start the missing voters; if a majority is gone for good: peercron recover", RESTART, RECOVER)
         yield critical("no_leader", "cluster", what, advice)
     elif lacks_spare(status):
         what = f"the next failure stops the cluster: {status['quorum']} of {status['voters']} voters must be online"
-        yield warning("no_spare", "cluster", what, "start the missing member, or remove it and add another one")
+        advice = advised("start the missing member, or remove it and add another one", RESTART)
+        yield warning("no_spare", "cluster", what, advice)
     yield from _planning(status)
     if state.awaited_grace_ms:
-        yield warning("workers_awaited", "cluster", WORKERS_AWAITED, "start the workers; the wait ends by itself")
+        advice = advised("start the workers; the wait ends by itself", RESTART.of("worker"))
+        yield warning("workers_awaited", "cluster", WORKERS_AWAITED, advice)
     yield from _voters(status)
     if state.paused:
         end = f" until {status['paused_until']}" if "paused_until" in status else ""
@@ -65,7 +68,7 @@ def of_members(status: Status, state: ClusterState, now_ms: int) -> Iterator[Fin
             node = invitation.name or invitation.address
             what = f"invited {span(now_ms - invitation.invited_ms)} ago, and has not joined"
             advice = f"start it with --join, or withdraw the invitation: peercron member remove {node}"
-            yield note("invited_long", f"node {node}", what, advice)
+            yield note("invited_long", f"node {node}", what, advised(advice, JOIN))
 
 
 def _member(row: MemberView, *, has_leader: bool) -> Iterator[Finding]:
@@ -73,28 +76,34 @@ def _member(row: MemberView, *, has_leader: bool) -> Iterator[Finding]:
     silent_ms = row.get("silent_ms") or 0
     if row["state"] == "unreachable" and silent_ms >= DEAD_MS:
         advice = f"start it again; if it is gone for good: peercron member remove {name}, and add another"
-        yield critical("member_dead", where, f"no contact for {span(silent_ms)}", advice)
+        yield critical("member_dead", where, f"no contact for {span(silent_ms)}", advised(advice, RESTART))
     elif row["state"] == "unreachable":
         what = f"no contact for {span(silent_ms)}" if silent_ms else "unreachable"
-        yield warning("member_unreachable", where, what, "check its process, its log and the network")
+        yield warning("member_unreachable", where, what, advised("check its process, its log and the network", SEE_LOG))
     elif row["state"] == "connected" and has_leader:  # without a leader, healthy members have this state too
         what = "connected, but has not answered the leader yet"
-        yield warning("member_silent", where, what, "if this persists, its process is stuck: see its log")
-    elif row["state"] == "halted":
-        yield critical(
-            "member_halted", where, "its consensus has stopped", "find the reason in its log, then start it again"
+        yield warning(
+            "member_silent", where, what, advised("if this persists, its process is stuck: see its log", SEE_LOG)
         )
+    elif row["state"] == "halted":
+        advice = advised("find the reason in its log, then start it again", SEE_LOG, RESTART)
+        yield critical("member_halted", where, "its consensus has stopped", advice)
     if (row.get("behind") or 0) > BEHIND_MAX:
         what = f"{row['behind']} log entries behind: it cannot replace another member yet"
         yield warning("member_behind", where, what, "it catches up by itself; if not, check its disk and its load")
 
 
 def _planning(status: Status) -> Iterator[Finding]:
-    for code, text in zip(status.get("note_codes", ()), status.get("notes", ()), strict=False):
+    codes = status.get("note_codes", ())
+    steps = dict(enumerate(status.get("note_steps", ())))
+    for place, (code, text) in enumerate(zip(codes, status.get("notes", ()), strict=False)):
         if code in ("not_planning", "session_refused", "planner_failed"):
             what, _, advice = text.rpartition("; ")
             level = critical if code == "not_planning" else warning
-            yield level(code, "cluster", what or text, advice if what else "see the log of that node")
+            if what:
+                yield level(code, "cluster", what, advised(advice, *steps_in_views(steps.get(place))))
+            else:
+                yield level(code, "cluster", text, advised("see the log of that node", SEE_LOG))
 
 
 def _drained(row: MemberView) -> Finding:
@@ -136,4 +145,4 @@ def _versions(status: Status, state: ClusterState) -> Iterator[Finding]:
     if state.level < LEVEL and (reasons := tuple(map(words, members_behind(state, LEVEL)))):
         what = f"the cluster stays at feature level {state.level} instead of {LEVEL}: {', '.join(reasons)}"
         what += "".join(f"; {seat.name} is expected at {seat.address}" for seat in missing_seats(state))
-        yield note("level_behind", "cluster", what, "upgrade or start these members, or remove them")
+        yield note("level_behind", "cluster", what, advised("upgrade or start these members, or remove them", RESTART))

@@ -11,11 +11,12 @@ from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.alerts.stalled_jobs import is_by_calendar
 from peercron.core.queries.runs.lookups import find_entry
+from peercron.core.service_steps import SEE_LOG, advised
 from peercron.units import span
 from peercron.views.doctor.finding import Finding, Severity
 from peercron.views.problems.advice import advice_for
 from peercron.views.problems.problem import ListedProblem, error_of
-from peercron.views.problems.repairs import ConfirmDown, SuggestedRepair, repair_view
+from peercron.views.problems.repairs import ConfirmDown, SuggestedRepair, repair_view, steps_of_repair
 from peercron.views.problems.unreadable_secrets import UNREADABLE_SECRETS
 from peercron.views.repair_texts import repair_text
 
@@ -80,12 +81,12 @@ def _advice(problem: ListedProblem, repair: SuggestedRepair | None) -> str:
     if problem.kind in _OF_HOSTS:
         return f"run `peercron doctor --addr` with the address of {problem.subject}"
     if problem.kind == ProblemKind.NODE_LOST and problem.known_repair is not None:
-        return "see the log of the node"  # its repair is the doctor itself
+        return advised("see the log of the node", SEE_LOG)  # its repair is the doctor itself
     if problem.kind in (ProblemKind.STATES_DIFFER, UNREADABLE_SECRETS):
         return repair.note
     if problem.kind == ProblemKind.WORKERS_LOST:
         return (
             f"{repair.command}; if they are gone for good: peercron worker remove --offline --group {problem.subject}"
         )
-    text = repair_text(repair_view(repair))
+    text = advised(repair_text(repair_view(repair)), *steps_of_repair(repair))
     return f"bring it back; if its host is off: {text}" if isinstance(repair, ConfirmDown) else text

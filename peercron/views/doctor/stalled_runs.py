@@ -13,6 +13,7 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.placement.shard_actions import shard_problem
 from peercron.core.queries.slots.admission import turn_has_come
 from peercron.core.row_copies import replace
+from peercron.core.service_steps import RESTART, advised
 from peercron.units import span
 from peercron.views.capacity_shortages import due_ms
 from peercron.views.doctor.finding import Finding, warning
@@ -34,7 +35,7 @@ def of_stalled_run(state: ClusterState, run_id: str, now_ms: int) -> Finding | N
     if job is None or not _could_start(state, job, replace(run, not_before_ms=0)):
         return None
     what = f"run {run.id} has waited for {span(now_ms - due_ms(run))}, although nothing holds it up now"
-    advice = "a new leader looks at all waiting runs: peercron member transfer, or restart the leader"
+    advice = advised("a new leader looks at all waiting runs: peercron member transfer, or restart the leader", RESTART)
     return warning("run_stalled", f"job {run.job_key}", what, advice)
 
 

@@ -12,6 +12,7 @@ from peercron.core.model.workers import Worker
 from peercron.core.names import short_name
 from peercron.core.placement.eligibility import is_candidate
 from peercron.core.queries.nodes.workers import nodes_for, worker_index, worker_named, workers_of
+from peercron.core.service_steps import RESTART, advised
 from peercron.units import counted, span
 from peercron.views.doctor.finding import Finding, note, warning
 from peercron.views.name_lists import first_names
@@ -28,7 +29,7 @@ def of_group(state: ClusterState, group: str, now_ms: int) -> Iterator[Finding]:
     remove = f"if they are gone for good: peercron worker remove --offline --group {group}"
     if stopped := [worker for worker in workers if not (worker.open or worker.lost or worker.ephemeral)]:
         what = f"{_share(stopped, workers)} stopped: {_names(stopped)}"
-        yield note("workers_stopped", where, what, f"start them; {remove}")
+        yield note("workers_stopped", where, what, advised(f"start them; {remove}", RESTART.of("worker")))
     if drained := [worker for worker in workers if worker.info.id in state.drained]:
         what = f"{_share(drained, workers)} drained: {_names(drained)}"
         yield note("workers_drained", where, what, "when their maintenance is over: peercron worker undrain NAME…")

@@ -17,6 +17,7 @@ from peercron.core.queries.jobs.revisions import find_revision
 from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
 from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry
 from peercron.core.queries.slots.outcomes import live_slots
+from peercron.core.service_steps import JOIN_ANEW, RESTART, advised
 from peercron.views.error_lines import FAILURES
 from peercron.views.job_nodes import lacks_node
 from peercron.views.json_rows import instant
@@ -108,12 +109,11 @@ def _repair_without_job(problem: ListedProblem) -> SuggestedRepair:
     if problem.kind == ProblemKind.DEAD_LETTERS:
         return ReplayQueue(problem.subject)
     if problem.kind == ProblemKind.DIVERGED:
-        note = f"once {problem.subject} is removed, start it with --join and an empty --data-dir"
+        note = advised(f"once {problem.subject} is removed, start it with --join and an empty --data-dir", JOIN_ANEW)
         return ReplaceMember(problem.subject, note=note)
     if problem.kind == ProblemKind.STATES_DIFFER:
-        return Look(
-            note="start all missing members; if none is missing, choose one state and replace the other members"
-        )
+        note = "start all missing members; if none is missing, choose one state and replace the other members"
+        return Look(note=advised(note, RESTART))
     if problem.kind == ProblemKind.WORKERS_LOST:
         return Look(group=problem.subject)
     if problem.kind == ProblemKind.WORKERS_FAULTY:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, ClassVar, Self, cast
 from peercron.core.cluster_state import ClusterState
 from peercron.core.names import short_name
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
+from peercron.core.service_steps import RESTART, ServiceStep, steps_of
 
 if TYPE_CHECKING:
     from peercron.formats.api.repairs import RepairKind, RepairView
@@ -238,4 +239,12 @@ def repair_view(repair: SuggestedRepair) -> RepairView:
     'peercron run retry 7/m9 --failed'
     """
     fields = {name: list(each) if isinstance(each, tuple) else each for name, each in asdict(repair).items() if each}
-    return cast("RepairView", {"kind": repair.kind, "command": repair.command, **fields})
+    note = {"note": str(repair.note)} if repair.note else {}
+    return cast("RepairView", {"kind": repair.kind, "command": repair.command, **fields, **note})
+
+
+def steps_of_repair(repair: SuggestedRepair | None) -> tuple[ServiceStep, ...]:
+    """Return what the command and the note of a repair ask of a service."""
+    if repair is None:
+        return ()
+    return steps_of(RESTART if isinstance(repair, Look) and repair.node else None, repair.note)

@@ -13,6 +13,7 @@ from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.queries.nodes.workers import worker_named
 from peercron.core.reasons import words
 from peercron.core.reasons.outcomes import outcome_code
+from peercron.core.service_steps import SEE_LOG, advised, steps_of
 from peercron.units import span
 from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.repairs import Look
@@ -29,7 +30,9 @@ _CAUSES: Final = {
     **dict.fromkeys(("session_expired", "session_replaced", "node_lease_ended", "lost_after_over"), _SILENT),
     "node_stopped": ("it was stopped", "drain {node}, and let its runs end before you stop it"),
 }
-_OTHER_REMEDY: Final = "find in the log of {node} what ends its processes, such as restarts or a lack of memory"
+_OTHER_REMEDY: Final = advised(
+    "find in the log of {node} what ends its processes, such as restarts or a lack of memory", SEE_LOG
+)
 
 
 def repeating_nodes(state: ClusterState, now_ms: int) -> Iterator[ListedProblem | None]:
@@ -43,7 +46,9 @@ def repair_of_node(state: ClusterState, name: str) -> Look:
     wellness = state.wellness.get(node.info.id) if node is not None else None
     if wellness is None or (last := wellness.interruptions) is None:
         return Look()
-    return Look(run=last.run_id, note=_cause_and_remedy(last.reason)[1].format(node=name))
+    remedy, is_worker = _cause_and_remedy(last.reason)[1], node is not None and node.info.id in state.workers
+    steps = [step.of("worker") if is_worker else step for step in steps_of(remedy)]
+    return Look(run=last.run_id, note=advised(remedy.format(node=name), *steps))
 
 
 def _problem_of_node(state: ClusterState, node_id: str, now_ms: int) -> ListedProblem | None:

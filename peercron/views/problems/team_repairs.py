@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from peercron.core.access import Rights
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.tokens import Scope, scope_text
+from peercron.core.service_steps import advised
 from peercron.views.problems.repairs import AskAdministrator, ConfirmDown, Look, SuggestedRepair
 from peercron.views.sight import sight_of
 
@@ -34,7 +35,7 @@ def within_sight(state: ClusterState, repair: SuggestedRepair, job_key: str = ""
     checks = {"job": sight.key, "queue": sight.key, "run": sight.run, "flow": sight.flow, "group": sight.group}
     seen = {field: sees(name) for field, sees in checks.items() if (name := getattr(repair, field, ""))}
     if not seen:  # it concerns a member or the cluster
-        return AskAdministrator(note=f"{TELL}: {repair.note}" if repair.note else TELL)
+        return AskAdministrator(note=advised(f"{TELL}: {repair.note}", repair.note) if repair.note else TELL)
     if all(seen.values()):
         return repair
     return Look(job=job_key, note=CROSSES) if job_key else AskAdministrator(note=CROSSES)

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from peercron.core.service_steps import advised, change_setting
 from peercron.units import counted
 from peercron.views.name_lists import first_names
 from peercron.views.problems.problem import ListedProblem
 from peercron.views.problems.repairs import Look
 
 UNREADABLE_SECRETS: Final = "unreadable_secrets"
-ADVICE: Final = (
+ADVICE: Final = advised(
     "restart the members with the earlier secret as --second-secret-file, or store the values again; "
-    "`peercron secret list` names all"
+    "`peercron secret list` names all",
+    change_setting("--second-secret-file").of("member"),
 )
 
 

@@ -10,6 +10,7 @@ from aiohttp import web
 
 from peercron.alerts import mail, senders
 from peercron.core.commands.alerts import RouteAlerts
+from peercron.core.service_steps import change_setting, steps_of
 from peercron.daemon.background.alert_sender import AlertSender
 from peercron.daemon.background.dead_mans_switch import BEAT_EVERY_S, WatcherPings
 from peercron.daemon.background.outage_alerts import TOLD_AFTER_S
@@ -87,6 +88,16 @@ async def test_the_error_names_each_different_cause(cluster):
     leader, *_ = await cluster({}, {}, {"smtp": f"127.0.0.1:{(port := free_port())}"})
     error = (await alert(leader)).error
     assert error == f"this host has no sendmail; set --smtp HOST:PORT; through n3: 127.0.0.1:{port}: Connection refused"
+
+
+@pytest.mark.parametrize("lacking", ["the leader", "the other member"])
+async def test_the_log_gets_the_step_of_a_member_without_sendmail(cluster, caplog, lacking):
+    closed = {"smtp": f"127.0.0.1:{free_port()}"}
+    leader, _ = await cluster(*(({}, closed) if lacking == "the leader" else (closed, {})))
+    await alert(leader)
+    (record,) = (each for each in caplog.records if each.msg == "alert_not_sent")
+    assert steps_of(record.reason) == (change_setting("--smtp"),)
+    assert "has no sendmail" in (await leader.ask("POST", "/v1/channels/ops:test")).json["answer"]
 
 
 async def test_no_further_member_is_asked_if_the_server_may_have_the_mail(cluster, serve):

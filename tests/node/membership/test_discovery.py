@@ -199,7 +199,8 @@ async def test_a_waiting_node_answers_with_its_renewed_certificate(tmp_path: Pat
     assert answer == {"type": "waiting", "expect": 3, "founders": (), "sees": ()}
     for other in ({"type": "admit", "id": "cafe"}, "admit"):
         answer = await ask_member(settings.self_address, credentials, other, renewed)
-        assert answer == {"type": "later", "detail": f"{settings.self_address} does not belong to a cluster yet"}
+        detail = f"{settings.self_address} does not belong to a cluster yet"
+        assert answer == {"type": "later", "detail": detail, "steps": ()}
     finding.cancel()
     await asyncio.gather(finding, return_exceptions=True)
 

@@ -19,6 +19,7 @@ from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
+from peercron.core.service_steps import Action, advised, change_setting, steps_of
 from peercron.errors import NoLeader, Refused
 from peercron.formats.wire.codec import pack_proposal
 from peercron.formats.wire.frames import Claim
@@ -373,10 +374,26 @@ async def test_a_node_that_wants_another_cluster_changes_nothing() -> None:
 async def test_a_new_node_is_refused_or_asked_to_try_later() -> None:
     at = Stage()
     at.requests.answers = [Refused("conflict", "taken"), NoLeader("nobody leads")]
-    assert await at.own.answer_guest(REQUEST) == {"type": "refused", "code": "conflict", "detail": "taken"}
-    assert await at.own.answer_guest(REQUEST) == {"type": "later", "detail": "nobody leads", "members": [A, B]}
+    refused, later = await at.own.answer_guest(REQUEST), await at.own.answer_guest(REQUEST)
+    assert refused == {"type": "refused", "code": "conflict", "detail": "taken", "steps": []}
+    assert later == {"type": "later", "detail": "nobody leads", "steps": [], "members": [A, B]}
     for unreadable in ({"id": 1}, 7):
         assert (await at.own.answer_guest(unreadable))["code"] == "invalid"
+
+
+async def test_a_new_node_gets_the_steps_of_its_refusal() -> None:
+    at = Stage()
+    at.requests.answers = [Refused("conflict", advised("taken", change_setting("--name")))]
+    assert (await at.own.answer_guest(REQUEST))["steps"] == [{"action": "change_setting", "options": ["--name"]}]
+
+
+@pytest.mark.parametrize("code", ["removed", "copied", "wiped"])
+async def test_an_expelled_node_keeps_the_step_to_join_anew(code: str) -> None:
+    at = Stage()
+    at.own.session_refused(code, "why")
+    (step,) = steps_of(at.own.expelled)
+    assert (step.action, at.own.expelled.endswith(" ".join(step.options))) == (Action.JOIN_ANEW, True)
+    assert step.options[0] == "--join"
 
 
 async def test_a_node_that_removes_itself_ends_when_it_is_rejected() -> None:

@@ -11,6 +11,7 @@ from peercron.daemon.http.errors import STATUS, title_of
 from peercron.daemon.http.openapi.operation import body_of
 from peercron.formats.api.endpoint import Endpoint
 from peercron.formats.api.field_types import Count, JsonObject
+from peercron.formats.service_steps import ServiceStepView
 
 #: HTTP status -> its error codes in addition to those in STATUS. The code `http` is the fallback for errors that
 #: aiohttp raises.
@@ -57,6 +58,7 @@ class ProblemDetails(JsonObject):
     code: name of the error, for programs
     retryable: true if nothing has changed and the same request may succeed later
     errors: parts of the request that are wrong
+    steps: what `detail` asks of a service of systemd; missing before release 0.7.0
     index: present if `code` is `compacted`, which means that the cluster no longer has some of the requested
         changes; the client must list everything again, and then ask for the changes after this index. With
         `unknown_outcome`, it is present if the result of an earlier try may have been dropped, so no retry can succeed
@@ -70,6 +72,7 @@ class ProblemDetails(JsonObject):
     code: Annotated[str, Meta(extra_json_schema={"enum": _CODES})]
     retryable: bool
     errors: list[ProblemItem]
+    steps: list[ServiceStepView] | UnsetType = UNSET
     index: Count | UnsetType = UNSET
 
 

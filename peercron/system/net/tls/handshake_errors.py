@@ -12,10 +12,14 @@ from contextlib import contextmanager
 from contextvars import ContextVar, Token
 from typing import Final
 
+from peercron.core.service_steps import advised, change_setting
+
 _SAME: Final = "with --tls auto, all nodes need the same secret and the same --cluster"
 _ISSUER: Final = f"with your own certificates, --tls-ca needs its issuer; {_SAME}"
 _CLOCKS: Final = "compare the clocks of both hosts"
-_ALL: Final = "give all nodes the same --tls, or all a certificate"
+_NO_TLS: Final = advised(
+    "the peer does not use TLS; give all nodes the same --tls, or all a certificate", change_setting("--tls")
+)
 #: OpenSSL's code for a refused certificate -> the remedy. 9: not yet valid; 10: expired; 19, 20: unknown issuer.
 _REMEDIES: Final = {9: _CLOCKS, 10: _CLOCKS, 19: _ISSUER, 20: _ISSUER}
 #: OpenSSL's name of an alert or an error -> a text for users that explains it.
@@ -33,8 +37,8 @@ _REASONS: Final = {
     "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "the peer refuses this node's certificate",
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer requires a certificate",
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the peer showed no certificate",
-    "WRONG_VERSION_NUMBER": f"the peer does not use TLS; {_ALL}",
-    "HTTP_REQUEST": f"the peer does not use TLS; {_ALL}",
+    "WRONG_VERSION_NUMBER": _NO_TLS,
+    "HTTP_REQUEST": _NO_TLS,
 }
 #: Errors that show that the peer does not use TLS. Such a peer gets no alert.
 _WITHOUT_ALERT: Final = frozenset({"WRONG_VERSION_NUMBER", "HTTP_REQUEST"})
@@ -104,4 +108,10 @@ def reason_of(error: Exception) -> str:
         return f"{reason}; {_REMEDIES[error.verify_code]}" if error.verify_code in _REMEDIES else reason
     if isinstance(error, ssl.SSLError) and error.reason:
         return _REASONS.get(error.reason, error.reason.lower().replace("_", " "))
-    return str(error)
+    return advised(str(error), error)
+
+
+def tls_failure(error: Exception) -> str:
+    """Return `reason_of` for the log of refused peers."""
+    reason = reason_of(error)
+    return advised(f"TLS: {reason}", reason)

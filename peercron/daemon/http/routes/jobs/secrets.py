@@ -13,6 +13,7 @@ from peercron.core.names import is_valid_name
 from peercron.core.queries.secrets import jobs_using
 from peercron.core.reasons import coded, words
 from peercron.core.row_copies import replace
+from peercron.core.service_steps import advised, change_setting
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.commit import commit, once_of
 from peercron.daemon.http.endpoints import serves
@@ -61,8 +62,9 @@ async def put_secret(request: web.Request, body: api.SecretBody) -> api.SavedSec
         raise Refused("invalid", words(coded("invalid_secret_name")))
     if not can_encrypt(node.settings.secrets):
         why = f"its key comes from the secret of the cluster, which must have at least {CLUSTER_SECRET_BYTES_MIN} bytes"
-        how = "change that secret" if node.settings.secrets else "start all members with the same --secret-file"
-        raise Refused("not_ready", f"cannot store a secret: {why}; {how} (openssl rand -hex 32)")
+        first = advised("start all members with the same --secret-file", change_setting("--secret-file").of("member"))
+        how = "change that secret" if node.settings.secrets else first
+        raise Refused("not_ready", advised(f"cannot store a secret: {why}; {how} (openssl rand -hex 32)", how))
     keys = await derive_keys(node.settings.secrets)
     command = SetSecret(namespace, name, keys[0].encrypt(body.value, namespace=namespace, name=name))
     done = await propose(node, command, await _keyed_once(request, keys), caller_of(request))

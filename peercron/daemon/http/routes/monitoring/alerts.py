@@ -145,7 +145,7 @@ async def send_test_message(request: web.Request, _: NoQuery) -> api.ChannelTest
     message = example(node.settings.cluster, name, request.app[CLOCK].wall_ms(), node.settings.dashboard_url)
     outcome = await request.app[BACKGROUND].relay.carry_out(Alert(channel, message, is_test=True))
     is_sent = outcome.result is Result.SENT
-    return {"channel": name, "node": outcome.through or node.name, "sent": is_sent, "answer": outcome.text}
+    return {"channel": name, "node": outcome.through or node.name, "sent": is_sent, "answer": str(outcome.text)}
 
 
 def _alert_view(

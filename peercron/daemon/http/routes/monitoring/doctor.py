@@ -25,7 +25,7 @@ from peercron.formats.api import cluster as api
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
 from peercron.system.config.own_service import own_unit
-from peercron.system.config.service_steps import steps_of_finding
+from peercron.system.config.service_steps import lines_of_finding
 from peercron.system.config.shared_settings import comparable_values
 from peercron.views.doctor.alerts import of_channels, of_missing_channels
 from peercron.views.doctor.calendars import calendar_trouble
@@ -86,8 +86,8 @@ async def doctor(request: web.Request, query: api.DoctorQuery) -> api.Diagnosis:
     }
     if own_unit():
         folder = diagnosis["service_data_dir"] = str(node.settings.data_dir)
-        for view in diagnosis["findings"]:
-            view["advice"] = "\n".join([view["advice"], *steps_of_finding(view["where"], view["advice"], folder)])
+        for view, each in zip(diagnosis["findings"], worst_first, strict=True):
+            view["advice"] = "\n".join([each.advice, *lines_of_finding(each.where, each.advice, folder)])
     if whole_cluster:
         diagnosis["verdict"] = await verdict_for(node, found)
     return diagnosis

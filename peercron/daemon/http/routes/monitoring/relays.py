@@ -13,6 +13,7 @@ from peercron.daemon.http.errors import BadRequest
 from peercron.daemon.http.interfaces import BACKGROUND, node_of
 from peercron.formats.api import relays as api
 from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.service_steps import step_views
 
 #: An alert about thousands of jobs exceeds the usual limit for bodies.
 ERRAND_BYTES_MAX: Final = 32 << 20
@@ -33,4 +34,4 @@ async def relay(request: web.Request, _: NoQuery) -> api.Relayed:
     except msgspec.MsgspecError as error:
         raise BadRequest("body", str(error)) from None
     outcome = await errand.carry_out(node_of(request).settings, request.app[BACKGROUND].outbox)
-    return {"outcome": msgspec.to_builtins(outcome)}
+    return {"outcome": msgspec.to_builtins(outcome, enc_hook=str), "steps": step_views(outcome.text)}

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from peercron.core.commands.members import ExpireSession
+from peercron.daemon.http.routes.monitoring import doctor
 from peercron.views.problems.problem import PlanningStop
 from tests.daemon.http.conftest import Site
 
@@ -25,3 +28,14 @@ async def test_nobody_is_told_to_start_a_member_that_runs_without_a_session(site
     assert problem["reason"] == "the node runs, but has no session"
     findings = (await site.ask("GET", "/v1/doctor")).json["findings"]
     assert [each["advice"] for each in findings if each["check"] == "member_unreachable"] == ["see the log of the node"]
+
+
+async def test_the_doctor_of_the_service_adds_only_stated_steps(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(doctor, "own_unit", lambda: "peercron")
+    (member,) = (each for each in site.node.state.members.values() if each.info.name == site.node.name)
+    await site.node.propose(ExpireSession(member.info.id, member.session), 1)
+    site.node.stop = PlanningStop("its planner fails; restart it", 5_000)
+    findings = (await site.ask("GET", "/v1/doctor")).json["findings"]
+    lines = {each["check"]: each["advice"].split("\n")[1:] for each in findings}
+    see_log = "under the service, to see its log, on its host: sudo journalctl -u peercron"
+    assert (lines["member_unreachable"], lines["not_planning"]) == ([see_log], [])

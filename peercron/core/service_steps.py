@@ -1,0 +1,114 @@
+"""The steps that carry out an advice under the service, as data.
+
+An advice says what to do in the terms of any node, and its words may change at any time. So the code that makes it
+also states its steps. `system.config.service_steps` turns them into the commands of the service.
+
+>>> advice = advised("check its disk, then start it again", RESTART)
+>>> steps_of(advised(f"this node has halted; {advice}", advice)) == (RESTART,)
+True
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Final, Literal
+
+
+class Action(StrEnum):
+    """What a step does. Other releases read these values, so never change one."""
+
+    SEE_LOG = "see_log"
+    RESTART = "restart"
+    STOP = "stop"
+    #: Join with the present data directory. The options of a member may name --join, and those of a worker --addr.
+    JOIN = "join"
+    #: Put the data directory aside, and then join.
+    JOIN_ANEW = "join_anew"
+    #: The options are a flag and its value. Those that are missing become placeholders.
+    CHANGE_SETTING = "change_setting"
+    #: See the settings of `host`.
+    SEE_SETTINGS = "see_settings"
+    SEE_DATA_DIR = "see_data_dir"
+    #: See what a survivor has for a new cluster.
+    RECOVER = "recover"
+    #: Make a cluster of `host` alone, and start it with the options.
+    FORCE_NEW_CLUSTER = "force_new_cluster"
+    #: For damaged data. The options of these two are those of `peercron recover`.
+    SEE_DAMAGE = "see_damage"
+    RECOVER_FROM_PEERS = "recover_from_peers"
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceStep:
+    """One thing to do with a member or a worker."""
+
+    #: An `Action`. Later releases may send further ones.
+    action: str
+    options: tuple[str, ...] = ()
+    #: "member" or "worker". Empty: the kind of the process that shows the step; for a command, that is a member.
+    about: str = ""
+    #: Where to take the step, in words for people, if that is not the host that the advice is about.
+    host: str = ""
+
+    def of(self, about: Literal["member", "worker"]) -> ServiceStep:
+        """Return the step for an advice that another kind of process may show."""
+        return replace(self, about=about)
+
+
+SEE_LOG: Final = ServiceStep(Action.SEE_LOG)
+RESTART: Final = ServiceStep(Action.RESTART)
+STOP: Final = ServiceStep(Action.STOP)
+JOIN: Final = ServiceStep(Action.JOIN)
+JOIN_ANEW: Final = ServiceStep(Action.JOIN_ANEW)
+SEE_DATA_DIR: Final = ServiceStep(Action.SEE_DATA_DIR)
+RECOVER: Final = ServiceStep(Action.RECOVER)
+
+
+def change_setting(flag: str, value: str | None = None) -> ServiceStep:
+    """Return the step that changes a setting. None: the user chooses the value. Empty: the setting is removed.
+
+    The error of a command shows this step only if it says `of` whom it is, because commands have such flags too.
+    """
+    return ServiceStep(Action.CHANGE_SETTING, (flag,) if value is None else (flag, value))
+
+
+class Advised(str):
+    """A text with the steps that it asks for. A text that is made from it has none, unless `advised` passes them on.
+
+    msgspec encodes no subclass of str. So an answer of the API gets `str(text)`, and its steps beside it.
+    """
+
+    steps: tuple[ServiceStep, ...] = ()
+
+
+def advised(text: str, *sources: object) -> str:
+    """Return the text with the steps of these sources, which are those of `steps_of`."""
+    if not (steps := steps_of(*sources)):
+        return text
+    found = Advised(text)
+    found.steps = steps
+    return found
+
+
+def steps_of(*sources: object) -> tuple[ServiceStep, ...]:
+    """Return each step once, in order. A source is a step, a text, or an error that was raised with a text."""
+    steps: list[ServiceStep] = []
+    for source in sources:
+        if isinstance(source, ServiceStep):
+            steps.append(source)
+        elif isinstance(source, Advised):
+            steps += source.steps
+        elif isinstance(source, BaseException):
+            steps += steps_of(*source.args, *(problem.message for problem in getattr(source, "problems", ())))
+    return tuple(dict.fromkeys(steps))
+
+
+def steps_in_views(views: object) -> list[ServiceStep]:
+    """Read the steps of an answer or a message. Leaves out those that cannot be read, so that the advice is shown."""
+    steps = []
+    for view in views if isinstance(views, list | tuple) else ():
+        if isinstance(view, dict) and isinstance(options := view.get("options", ()), list | tuple):
+            action, about, host = (str(view.get(key, "")) for key in ("action", "about", "host"))
+            steps.append(ServiceStep(action, tuple(map(str, options)), about, host))
+    return steps

@@ -1,0 +1,85 @@
+"""Steps reach other processes as data. Only the words of a process that sends none are read."""
+
+from __future__ import annotations
+
+import json
+
+import msgpack
+import pytest
+from aiohttp.test_utils import make_mocked_request
+
+from peercron.client.errors import error_of
+from peercron.core.command_result import Refusal, Refused
+from peercron.core.reasons import coded
+from peercron.core.reasons.texts import TEXTS
+from peercron.core.service_steps import JOIN_ANEW, RESTART, SEE_LOG, ServiceStep, advised, change_setting, steps_of
+from peercron.daemon.http.errors import BadRequest, response_to
+from peercron.errors import NoLeader
+from peercron.formats.service_steps import received, step_views
+from peercron.formats.wire import worker_messages as wire
+from peercron.node.workers.admission import WAS_REMOVED, rejection
+
+#: The patterns find SEE_LOG and RESTART in these words.
+WORDS = "see its log, and restart it"
+STATED = [(), (ServiceStep("force_new_cluster", ("--role", "voter"), "member", "the voter b"), ServiceStep("later"))]
+
+
+@pytest.mark.parametrize("steps", STATED)
+def test_the_words_of_this_release_are_never_read(steps):
+    assert steps_of(received(WORDS, json.loads(json.dumps(step_views(*steps))))) == steps
+
+
+def test_the_words_of_an_older_release_are_read():
+    assert steps_of(received(WORDS, None)) == (SEE_LOG, RESTART)
+
+
+@pytest.mark.parametrize("steps", STATED)
+@pytest.mark.parametrize("error", [NoLeader, lambda text: BadRequest("body", text)], ids=["plain", "with problems"])
+def test_an_error_of_the_api_brings_exactly_its_stated_steps(steps, error):
+    response = response_to(error(advised(WORDS, *steps)), make_mocked_request("GET", "/v1/x"))
+    assert steps_of(error_of(response.status, response.body, "a")) == steps
+
+
+@pytest.mark.parametrize(
+    ("detail", "steps"),
+    [
+        ("internal error; see the log of node a", (SEE_LOG,)),
+        ("start all members with the same --secret-file", (change_setting("--secret-file").of("member"),)),
+        ("worker w was removed; start it with an empty data directory", (JOIN_ANEW.of("worker"),)),
+        ("the name a is taken; choose another --name", ()),
+    ],
+)
+def test_an_error_of_an_older_node_gets_the_steps_of_its_words(detail, steps):
+    assert steps_of(error_of(409, json.dumps({"code": "conflict", "detail": detail}).encode(), "a")) == steps
+
+
+def steps_for_worker(message):
+    return steps_of(wire.unpack_from_voter(wire.pack(message)).reason)
+
+
+@pytest.mark.parametrize("steps", STATED)
+def test_a_worker_gets_exactly_the_stated_steps_of_its_rejection(steps):
+    assert steps_for_worker(wire.Rejected("any", advised(WORDS, *steps), retry=False)) == steps
+
+
+def test_the_rejection_of_an_older_voter_gets_the_steps_of_its_words():
+    rejected = wire.unpack_from_voter(msgpack.packb(("rejected", ("removed", str(WAS_REMOVED.reason), False, 0))))
+    assert steps_of(rejected.reason) == (JOIN_ANEW,)
+    assert steps_for_worker(WAS_REMOVED) == (JOIN_ANEW.of("worker"),)
+
+
+@pytest.mark.parametrize(
+    ("code", "step"),
+    [
+        *((code, JOIN_ANEW) for code in ("worker_key_differs", "worker_was_removed", "worker_of_other_group")),
+        *(
+            (code, change_setting("--name"))
+            for code in ("name_of_member", "name_in_other_group", "name_of_online_worker")
+        ),
+    ],
+)
+def test_a_reworded_reason_keeps_the_step_of_its_code(monkeypatch, code, step):
+    assert code in TEXTS
+    monkeypatch.setitem(TEXTS, code, "other words")
+    rejected = rejection(Refused(1, Refusal.REMOVED, coded(code, "w")), term=1)
+    assert (rejected.reason, steps_for_worker(rejected)) == ("other words", (step.of("worker"),))
