@@ -7,9 +7,7 @@ only if it looks like a key, and no method of the class reads it.
 from __future__ import annotations
 
 import inspect
-import re
-from collections.abc import Callable, Iterable, Iterator
-from datetime import date, timedelta
+from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 from functools import cached_property
 from types import CodeType, FunctionType
@@ -18,92 +16,11 @@ from typing import Any, Final
 from peercron.errors import ConfigError, Problem
 from peercron.jobs.foreign_keys import ADVICE, advice_for
 from peercron.jobs.job_class import OWN_PROCESS_KEYS, Job, name_of
-from peercron.jobs.keys import UNASKED_KEYS, JobKeys
+from peercron.jobs.keys import LATER_KEYS, NOT_ATTRIBUTES, UNASKED_KEYS, JobKeys
 from peercron.system.serialization.json_conversion import definition_json
 
-#: Keys of jobs.toml that are not copied from the attributes of a class. This module sets some of them itself.
-NOT_ATTRIBUTES = frozenset(
-    {"command", "shell", "http", "tcp", "class", "container", "application", "owner", "name", "background"}
-    | {"pause", "done", "script", "script_file", "script_name", "moved_from"}
-)
 #: The default of `timeout` for jobs that run in the process of an application.
 IN_PROCESS_TIMEOUT = "1m"
-_OVERLAPS = ("forbid", "allow", "queue_one", "queue_all", "replace")
-_YEAR = re.compile(r"\d{4}")
-#: Keys of jobs.toml that were added after the first release. An older job class may use an attribute of the same name
-#: for something else. So such an attribute is read as a job setting only if its value passes the test in this table.
-LATER_KEYS: dict[str, Callable[[Any], bool]] = {
-    "description": lambda value: isinstance(value, str),
-    "tags": lambda value: isinstance(value, str | list | tuple),
-    "flow": lambda value: (
-        not {"overlap", "within"}.isdisjoint(value) if isinstance(value, dict) else value in _OVERLAPS
-    ),
-    "notify": lambda value: isinstance(value, str | list | tuple | dict),
-    "expect": lambda value: isinstance(value, dict) and not {"start", "end", "success"}.isdisjoint(value),
-    "ping": lambda value: (
-        _is_reference(value)
-        if isinstance(value, dict)
-        else isinstance(value, str) and value.startswith(("http://", "https://"))
-    ),
-    "declared_params": lambda value: isinstance(value, dict) and all(isinstance(each, dict) for each in value.values()),
-    "ping_reference": lambda _: False,
-    "ping_also": lambda value: isinstance(value, list | tuple) and all(each in ("start", "fail") for each in value),
-    "keep": lambda value: (
-        isinstance(value, dict) and not {"history", "output", "output_max", "attempt_output_max"}.isdisjoint(value)
-    ),
-    "mailto": lambda value: isinstance(value, str),
-    "mailfrom": lambda value: isinstance(value, str),
-    # An older class may have the path of a file that it reads itself.
-    "env_file": lambda value: isinstance(value, dict) and _is_reference(value),
-    # An older class may have a time of day.
-    "not_before": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
-    "not_after": lambda value: isinstance(value, str | date) and bool(_YEAR.search(str(value))),
-    "exit_codes": lambda value: isinstance(value, dict) and not {"success", "retry", "no_retry"}.isdisjoint(value),
-    "lost_after": lambda value: isinstance(value, str | timedelta),
-    "keep_result": lambda value: isinstance(value, str | timedelta),
-    "shards": lambda value: type(value) is int,
-    "workers": lambda value: (
-        (isinstance(value, str) and not value.isdecimal())
-        or (isinstance(value, list | tuple) and all(isinstance(each, str) for each in value))
-    ),
-    "max_failures": lambda value: type(value) is int or (isinstance(value, str) and value.endswith("%")),
-    "priority": lambda value: isinstance(value, int) and not isinstance(value, bool),
-    "lock_per": lambda value: isinstance(value, str),
-    "for_each": lambda value: isinstance(value, dict) and not {"step", "result", "param"}.isdisjoint(value),
-}
-#: Further values of LATER_KEYS that count as keywords of a decorator, which has no attributes of its own.
-_LATER_KEYWORDS: Final[dict[str, Callable[[Any], bool]]] = {
-    "env_file": lambda value: isinstance(value, str) and value.startswith("/"),
-    "keep_result": lambda value: type(value) in (int, float),
-    "lost_after": lambda value: type(value) in (int, float),
-    "tags": lambda value: isinstance(value, set | frozenset),
-}
-#: What to write for each of LATER_KEYS.
-_FORMS: Final = {
-    "description": "text",
-    "tags": 'a list like ["billing"]',
-    "flow": 'like {"overlap": "forbid", "within": "4h"}',
-    "notify": 'a list of channels like ["ops"]',
-    "expect": 'like {"start": "5m", "end": "1h", "success": "1d"}',
-    "ping": 'a URL, or like {"env": "PING_URL"}',
-    "declared_params": 'like {"day": {"default": "monday"}}',
-    "ping_also": 'a list of "start" and "fail"',
-    "keep": 'like {"history": "30d", "output": "7d"}',
-    "mailto": "text",
-    "mailfrom": "text",
-    "env_file": 'like {"file": "/srv/shop/.env"}, with an absolute path',
-    "not_before": 'a date or an instant, like "2026-12-01"',
-    "not_after": 'a date or an instant, like "2026-12-01"',
-    "exit_codes": 'like {"success": [24]} or {"no_retry": [1]}',
-    "lost_after": 'a duration like "10m"',
-    "keep_result": 'a duration like "1d"',
-    "shards": "a whole number",
-    "workers": 'a list of groups of workers; concurrency={"per_node": 4} sets the runs at a time',
-    "max_failures": 'a whole number, or like "10%"',
-    "priority": "a whole number",
-    "lock_per": "the name of a param",
-    "for_each": 'like {"step": "list", "result": "files", "param": "file"}',
-}
 _PARALLEL_KEYS: Final = ("max_failures", "shards")
 #: Key -> the key without which it has no effect, and what to write then.
 _NEEDED_KEYS: Final = {
@@ -192,7 +109,7 @@ def _why_no_effect(kind: type[Job], name: str) -> str:
     if _is_set(kind, name):
         is_idle = kind.in_process is True and name in (*OWN_PROCESS_KEYS, "env_file")
         return "it needs a process of the job's own; leave out in_process=True" if is_idle else ""
-    return _unmet_need(kind, name) or (f"it must be {_FORMS[name]}" if name in _FORMS else "")
+    return _unmet_need(kind, name) or (f"it must be {LATER_KEYS[name].form}" if name in LATER_KEYS else "")
 
 
 def _unmet_need(kind: type[Job], key: str) -> str:
@@ -211,9 +128,9 @@ def _is_set(kind: type[Job], key: str) -> bool:
     # An older class may have a number `priority`, such as that of the mails that its methods send.
     if _unmet_need(kind, key) or (key == "priority" and key not in _meant_as_keys(kind)):
         return False
-    if key not in LATER_KEYS or LATER_KEYS[key](value):
+    if (later := LATER_KEYS.get(key)) is None or later.fits(value):
         return True
-    return is_keyword and key in _LATER_KEYWORDS and _LATER_KEYWORDS[key](value)
+    return is_keyword and later.fits_keyword is not None and later.fits_keyword(value)
 
 
 def _keywords(kind: type[Job]) -> tuple[str, ...]:
@@ -261,10 +178,3 @@ def _misspelt_key(name: str) -> str:
         return ""
     early = [key for key in _KEYS if key not in LATER_KEYS and key not in name and key != "in_process"]
     return next(iter(get_close_matches(name, early, n=1, cutoff=TYPO_SIMILARITY)), "")
-
-
-def _is_reference(table: dict[str, object]) -> bool:
-    """Return whether a table is meant as a reference. An older class may have one like {"url": …, "secret": …}."""
-    return not {"file", "env", "credential"}.isdisjoint(table) or table.keys() - {"prefix", "mask", "mask_only"} == {
-        "secret"
-    }

@@ -1,4 +1,7 @@
-"""The keys that the decorators take, for type checkers. `formats.jobspec.schema.JobTable` declares and checks them."""
+"""The keys of a Python job. Type checkers cannot read their declarations, and attempts start faster without them.
+
+`python -m tests.style.write_job_keys` writes this file from `formats.jobspec.schema`.
+"""
 
 from __future__ import annotations
 
@@ -6,14 +9,76 @@ from collections.abc import Mapping, Sequence
 from datetime import date, datetime, timedelta
 from typing import Final, TypedDict
 
+from peercron.formats.jobspec import python_values as values
+from peercron.formats.jobspec.python_values import LaterKey
 from peercron.jobs.pools import Pool
 
 Span = str | timedelta
 Names = str | Sequence[str]
 Table = Mapping[str, object]
-#: A node does not ask an attached application for these keys: one of release 0.5.0 would send any attribute of such
-#: a name. An application sends them unasked, so that a node of that release refuses them instead of ignoring them.
+#: Keys of jobs.toml that are not copied from the attributes of a class.
+NOT_ATTRIBUTES: Final = frozenset(
+    (
+        "name",
+        "owner",
+        "moved_from",
+        "command",
+        "shell",
+        "script",
+        "script_file",
+        "script_name",
+        "http",
+        "tcp",
+        "class",
+        "container",
+        "application",
+        "background",
+        "ping_reference",
+        "pause",
+        "done",
+    )
+)
+#: An application sends these keys unasked; see `formats.jobspec.schema.UNASKED_KEYS`.
 UNASKED_KEYS: Final = ("priority", "lock_per", "for_each")
+#: The keys that came after release 0.2.0.
+LATER_KEYS: Final = {
+    "description": LaterKey(values.is_text, "text"),
+    "tags": LaterKey(values.is_text_or_list, 'a list like ["billing"]', values.is_set),
+    "not_before": LaterKey(values.has_year, 'a date or an instant, like "2026-12-01"'),
+    "not_after": LaterKey(values.has_year, 'a date or an instant, like "2026-12-01"'),
+    "declared_params": LaterKey(values.is_table_of_tables, 'like {"day": {"default": "monday"}}'),
+    "workers": LaterKey(
+        values.names_groups, 'a list of groups of workers; concurrency={"per_node": 4} sets the runs at a time'
+    ),
+    "env_file": LaterKey(
+        values.is_reference, 'like {"file": "/srv/shop/.env"}, with an absolute path', values.is_absolute_path
+    ),
+    "lost_after": LaterKey(values.is_duration, 'a duration like "2m"', values.is_number),
+    "exit_codes": LaterKey(
+        values.is_table_with("success", "retry", "no_retry"), 'like {"success": [24]} or {"no_retry": [1]}'
+    ),
+    "flow": LaterKey(values.is_flow, 'like {"overlap": "forbid", "within": "4h"}'),
+    "notify": LaterKey(values.names_channels, 'a list of channels like ["ops"]'),
+    "expect": LaterKey(
+        values.is_table_with("start", "end", "success"), 'like {"start": "5m", "end": "1h", "success": "1d"}'
+    ),
+    "ping": LaterKey(values.is_url_or_reference, 'a URL, or like {"env": "PING_URL"}'),
+    "ping_also": LaterKey(values.names_signals, 'a list of "start" and "fail"'),
+    "keep": LaterKey(
+        values.is_table_with("history", "output", "output_max", "attempt_output_max"),
+        'like {"history": "30d", "output": "7d"}',
+    ),
+    "keep_result": LaterKey(values.is_duration, 'a duration like "1d"', values.is_number),
+    "mailto": LaterKey(values.is_text, "text"),
+    "mailfrom": LaterKey(values.is_text, "text"),
+    "priority": LaterKey(values.is_integer, "a whole number"),
+    "lock_per": LaterKey(values.is_text, "the name of a param"),
+    "shards": LaterKey(values.is_plain_integer, "a whole number"),
+    "for_each": LaterKey(
+        values.is_table_with("step", "result", "param"), 'like {"step": "list", "result": "files", "param": "file"}'
+    ),
+    "max_failures": LaterKey(values.is_count_or_share, 'a whole number, or like "10%"'),
+}
 
 
 class RetryKeys(TypedDict, total=False):
@@ -112,6 +177,6 @@ class OnceKeys(TypedDict, total=False):
 
 
 class JobKeys(OnceKeys, total=False):
-    """The keys of jobs.toml that a Python job may have, and `in_process`. A test compares them with the schema."""
+    """The keys of jobs.toml that a Python job may have, and `in_process`."""
 
     at: str | datetime

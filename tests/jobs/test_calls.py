@@ -15,8 +15,7 @@ import peercron
 from peercron.core.limits import RESULT_BYTES_MAX
 from peercron.errors import CallFailed, Refused, ResultDropped, ResultExpired
 from peercron.formats.jobspec.schema import JOB_KEYS
-from peercron.jobs.class_keys import NOT_ATTRIBUTES
-from peercron.jobs.keys import JobKeys
+from peercron.jobs.keys import NOT_ATTRIBUTES, JobKeys
 from peercron.system.serialization.exception_json import exception_json
 from peercron.testing import LocalCluster
 

@@ -4,10 +4,10 @@ import pytest
 
 import peercron
 from peercron.errors import ConfigError
-from peercron.jobs.class_keys import _FORMS, LATER_KEYS, job_keys, key_warnings
+from peercron.jobs.class_keys import job_keys, key_warnings
 from peercron.jobs.foreign_keys import ADVICE
 from peercron.jobs.job_class import runs_in_application
-from peercron.jobs.keys import JobKeys
+from peercron.jobs.keys import LATER_KEYS, JobKeys
 from peercron.testing import LocalCluster
 
 
@@ -48,7 +48,7 @@ def test_no_keyword_is_dropped_in_silence(value):
 
 
 def test_each_later_key_has_a_form_and_no_foreign_key_is_ours():
-    assert _FORMS.keys() == LATER_KEYS.keys() - {"ping_reference"}
+    assert all(later.form for later in LATER_KEYS.values())
     assert ADVICE.keys().isdisjoint(JobKeys.__annotations__)
 
 

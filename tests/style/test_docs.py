@@ -25,9 +25,10 @@ from peercron.core import limits
 from peercron.core.model.alerts import ProblemKind
 from peercron.daemon.http.app import BODY_BYTES_MAX
 from peercron.execution import constants as execution_limits
+from peercron.formats.jobspec.inner_tables import Table
 from peercron.formats.jobspec.keys import split_annotation
 from peercron.formats.jobspec.parse import read_document
-from peercron.formats.jobspec.schema import DOCUMENT_KEYS, TASK_KEYS, JobTable, Table
+from peercron.formats.jobspec.schema import DOCUMENT_KEYS, TASK_KEYS, JobTable
 from peercron.formats.jobspec.scripts import insert_script_files
 from peercron.system.config import settings
 from tests.style.docs_pages import PAGES, code_blocks

@@ -9,7 +9,7 @@ from functools import cache
 
 import msgspec
 
-from peercron.formats.jobspec.schema import DEFAULT_KEYS, TASK_KEYS
+from peercron.formats.jobspec.schema import DEFAULT_KEYS, TASK_KEYS, fields_of, table_types
 from tests.style.project_tools import ROOT
 from tests.teams import lists, objects
 from tests.teams.requests import Request, request
@@ -18,36 +18,8 @@ from tests.teams.team import ADMIN, GIVES, Team
 URL = "http://127.0.0.1:9/"
 #: Table of the schema -> its keys that stay within the team, or that its workers carry out.
 HARMLESS = {
-    "JobTable": """
-        name owner description tags schedule every at anchor not_before not_after webhook on command shell script
-        script_file script_name http tcp class container application memory_max background processes_max params
-        declared_params timezone dst timeout overlap guarantee misfire mode slice on_absent env env_file user cwd
-        kill_grace lost_after on_disconnect retry exit_codes jitter checks failback failback_after require flow expect
-        ping_also keep keep_result mailto mailfrom concurrency lock_per losers count sync quorum shards
-        for_each max_failures paused pause done""",
-    "OnTable": "file becomes interval timeout rise fall",
-    "HttpTable": "url method headers body body_base64 json expect references ca proxy send_token",
-    "ContainerTable": "image command entrypoint mounts network user workdir init pull engine",
-    "ApplicationTable": "function schedule version max_instances store data",
-    "CheckTable": "name process service endpoint observers interval timeout rise fall",
-    "CheckUrlTable": "url expect ca",
-    "ExpectTable": "status",
-    "ExpectResponseTable": "status body json",
-    "ProcessTable": "pid_file name",
-    "ServiceTable": "command http",
-    "TcpTable": "host port send expect",
-    "RetryTable": "max backoff base cap jitter on",
-    "ExitCodesTable": "success retry no_retry",
-    "ConcurrencyTable": "per_node per_job",
-    "ForEachTable": "step result param",
-    "CalendarTable": "move",
-    "MisfireTable": "policy window max",
-    "FlowTable": "overlap within",
-    "NotifyTable": "after remind",
-    "ExpectationsTable": "start end success",
-    "KeepTable": "history output output_max attempt_output_max",
-    "PauseTable": "until why by",
-    "DstTable": "gap overlap",
+    table.__name__: " ".join(name for name, field in fields_of(table).items() if field.key.within_team)
+    for table in table_types()
 }
 #: The other keys. The cases below try each.
 CROSSING = {

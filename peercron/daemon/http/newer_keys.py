@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
@@ -18,15 +19,34 @@ from peercron.core.model.secrets import secrets_of_job
 from peercron.core.model.task_kinds import HttpTask
 from peercron.core.reasons import words
 from peercron.errors import Refused
+from peercron.formats.jobspec.built_in_defaults import DEFAULTS
+from peercron.formats.jobspec.schema import JOB_KEYS
+
+#: Key of a job -> its field of `Definition`, and the levels that have it. The refusal of an older key names no key.
+_NAMED_KEYS: Final = {
+    name: (key.stored_as or name, rules.from_level(key.since))
+    for name, key in JOB_KEYS.items()
+    if rules.from_level(key.since) <= rules.POOL_ORDER and hasattr(DEFAULTS, key.stored_as or name)
+}
 
 
 def refuse_newer_keys(state: ClusterState, command: Command) -> None:
     """Raise Refused if the command has a setting or a key of a job that the cluster's feature level lacks."""
-    if state.level not in rules.POOL_ORDER and (name := next(_newer_keys(command), "")):
+    name = next(_newer_job_keys(command, state.level), "")
+    if not name and state.level not in rules.POOL_ORDER:
+        name = next(_newer_settings(command), "")
+    if name:
         raise Refused("unsupported", with_missing_members(state, words(objection(state, command, name=name))))
 
 
-def _newer_keys(command: Command) -> Iterator[str]:
+def _newer_job_keys(command: Command, level: int) -> Iterator[str]:
+    lacking = [(name, field) for name, (field, levels) in _NAMED_KEYS.items() if level not in levels]
+    for definition in command.definitions if lacking and isinstance(command, ApplyJobs) else ():
+        given = (name for name, field in lacking if getattr(definition, field) != getattr(DEFAULTS, field))
+        yield from (f"job {definition.key}: {name}" for name in given)
+
+
+def _newer_settings(command: Command) -> Iterator[str]:
     if isinstance(command, SetPool) and command.rate:
         yield f"pool {command.name}: rate"
     elif isinstance(command, CreateToken) and command.confined:
@@ -39,8 +59,6 @@ def _newer_keys(command: Command) -> Iterator[str]:
             f"pool {each.name}: rate" for each in command.resources if isinstance(each, DeclaredPool) and each.rate
         )
         for definition in command.definitions:
-            keys = (key for key in ("priority", "lock_per", "for_each") if getattr(definition, key))
-            yield from (f"job {definition.key}: {key}" for key in keys)
             yield from (f"job {definition.key}: secret {name}" for name in secrets_of_job(definition))
             if isinstance(definition.task, HttpTask) and not definition.task.sends_token:
                 yield f"job {definition.key}: http.send_token"

@@ -15,8 +15,7 @@ from peercron.execution.attached.processes import AttachedProcess, AttachedProce
 from peercron.execution.constants import IMPORT_S_MAX
 from peercron.execution.interfaces import ExecutionConfig, ImportedModule
 from peercron.execution.job_classes.process_pool import ClassProcessPool, Interpreter, import_environment
-from peercron.formats.jobspec.schema import JOB_KEYS
-from peercron.jobs.keys import UNASKED_KEYS
+from peercron.formats.jobspec.schema import JOB_KEYS, UNASKED_KEYS
 
 #: With this socket, the application reports its state to systemd. A job must not report for it.
 _NOTIFY_VARIABLE: Final = "NOTIFY_SOCKET"

@@ -15,10 +15,11 @@ from typing import Any, Final, Union, get_args, get_origin
 import msgspec
 
 from peercron.formats.api.key_rules import Schema, rules_of
+from peercron.formats.jobspec.inner_tables import Table
 from peercron.formats.jobspec.keys import Key
 from peercron.formats.jobspec.parse import VERSION
 from peercron.formats.jobspec.resources import RESOURCE_TABLES
-from peercron.formats.jobspec.schema import DEFAULT_KEYS, JOB_KEYS, JobTable, Table, fields_of
+from peercron.formats.jobspec.schema import DEFAULT_KEYS, JOB_KEYS, JobTable, fields_of
 
 _TYPES: Final = {str: "string", datetime: "string", int: "integer", float: "number", bool: "boolean", dict: "object"}
 

@@ -11,7 +11,6 @@ from peercron.core.model.runs import RunState
 from peercron.core.model.tokens import Scope
 from peercron.formats.api.endpoint import JSON, TEXT, Access, Content, Endpoint, NoFields, NoQuery, Reads
 from peercron.formats.api.field_types import (
-    AnyJson,
     Count,
     DurationOrSeconds,
     InputInstant,
@@ -25,6 +24,7 @@ from peercron.formats.api.field_types import (
     as_integer,
     parsed_by,
 )
+from peercron.formats.api.job_definition import JobDefinition as JobDefinition
 from peercron.formats.api.parameters import OF_JOB, After, Limit, OnlyNamespace, OnlyOwner, OnlyTag, QueryInstant
 from peercron.formats.api.runs import NodesWithReason, RunList, StartedRun
 from peercron.formats.jobspec.schema import JOB_KEYS, JobTable
@@ -57,98 +57,6 @@ class LedgerEntry(TypedDict):
     token: Number | None
     decided_at: Instant
     revision_number: NotRequired[Count]
-
-
-#: The definition of a job, with the keys of jobs.toml. A missing key has its default value.
-#: `JobTable` declares the keys. Type checkers cannot derive a TypedDict from it, so a test keeps this list equal.
-JobDefinition = TypedDict(
-    "JobDefinition",
-    {
-        "owner": str,
-        "namespace": str,
-        "description": str,
-        "tags": list[str],
-        "schedule": str,
-        "every": str,
-        "at": str,
-        "anchor": str,
-        "not_before": str,
-        "not_after": str,
-        "when": str,
-        "webhook": bool,
-        "webhook_secret": dict[str, AnyJson],
-        "on": dict[str, AnyJson],
-        "command": list[str],
-        "shell": str,
-        "script": str,
-        "script_file": str,
-        "script_name": str,
-        "http": dict[str, AnyJson],
-        "tcp": dict[str, AnyJson],
-        "class": str,
-        "application": dict[str, AnyJson],
-        "container": dict[str, AnyJson],
-        "memory_max": str,
-        "background": str,
-        "processes_max": int,
-        "params": dict[str, AnyJson],
-        "declared_params": dict[str, dict[str, AnyJson]],
-        "timezone": str,
-        "dst": dict[str, AnyJson],
-        "timeout": str,
-        "overlap": str,
-        "guarantee": str,
-        "misfire": dict[str, AnyJson],
-        "nodes": list[str],
-        "workers": list[str],
-        "slice": str,
-        "on_absent": str,
-        "env": dict[str, AnyJson],
-        "env_file": str | dict[str, AnyJson],
-        "user": str,
-        "cwd": str,
-        "kill_grace": str,
-        "lost_after": str,
-        "on_disconnect": str,
-        "retry": dict[str, AnyJson],
-        "exit_codes": dict[str, AnyJson],
-        "jitter": str,
-        "checks": list[dict[str, AnyJson]],
-        "failback": str,
-        "failback_after": str,
-        "after": list[str],
-        "require": str,
-        "flow": dict[str, AnyJson],
-        "notify": dict[str, AnyJson],
-        "expect": dict[str, AnyJson],
-        "ping": str,
-        "ping_reference": dict[str, AnyJson],
-        "ping_also": list[str],
-        "keep": dict[str, AnyJson],
-        "keep_result": str,
-        "mailto": str,
-        "mailfrom": str,
-        "concurrency": dict[str, AnyJson],
-        "pool": str,
-        "priority": int,
-        "lock": str,
-        "lock_per": str,
-        "queue": str,
-        "calendar": dict[str, AnyJson],
-        "where": str,
-        "losers": str,
-        "count": int,
-        "order": list[str],
-        "sync": bool,
-        "quorum": str,
-        "shards": int,
-        "for_each": dict[str, AnyJson],
-        "max_failures": int | str,
-        "pause": dict[str, AnyJson],
-        "done": bool,
-    },
-    total=False,
-)
 
 
 class PauseView(TypedDict):

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from peercron.formats.api.field_types import IN_NAMESPACE, JOB_NAME, NAME
+from peercron.formats.jobspec.inner_tables import ParamTable, ReferenceTable
 from peercron.formats.jobspec.keys import Form, Key
-from peercron.formats.jobspec.schema import ParamTable, ReferenceTable, fields_of
+from peercron.formats.jobspec.schema import fields_of
 
 Schema = dict[str, Any]
 

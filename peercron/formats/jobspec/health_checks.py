@@ -18,8 +18,8 @@ from peercron.core.model.health_checks import (
     ProcessProbe,
     UrlProbe,
 )
+from peercron.formats.jobspec.inner_tables import CheckTable, CheckUrlTable, ProcessTable, ServiceTable
 from peercron.formats.jobspec.problems import AddProblem, duration_ms, exactly_one_of
-from peercron.formats.jobspec.schema import CheckTable, CheckUrlTable, ProcessTable, ServiceTable
 from peercron.formats.jobspec.task_kinds import read_statuses
 from peercron.system.net.address import join_address, split_address
 from peercron.units import format_duration

@@ -9,8 +9,10 @@ from typing import Any, Final
 from peercron.core.model.jobs import Definition
 from peercron.core.model.params import DeclaredParam, Params
 from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.conversion import convert
+from peercron.formats.jobspec.inner_tables import ParamTable
 from peercron.formats.jobspec.problems import AddProblem
-from peercron.formats.jobspec.schema import JobTable, ParamTable, convert
+from peercron.formats.jobspec.schema import JobTable
 
 _VALUE_FORM: Final = "must be text, a number, true or false"
 

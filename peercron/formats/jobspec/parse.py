@@ -20,6 +20,7 @@ from peercron.core.validation.job_moves import flaws_of_moves
 from peercron.core.validation.jobs import flaw
 from peercron.core.validation.params import flaw_of_defaults
 from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.conversion import convert, join_path, unknown_keys
 from peercron.formats.jobspec.health_checks import read_checks
 from peercron.formats.jobspec.modes import read_mode, with_implied_mode
 from peercron.formats.jobspec.params import overridden, without_required
@@ -34,9 +35,6 @@ from peercron.formats.jobspec.schema import (
     KEYS_OF_TASKS,
     STORED_KEYS,
     JobTable,
-    convert,
-    join_path,
-    unknown_keys,
 )
 from peercron.formats.jobspec.spellings import respelled
 from peercron.formats.jobspec.statuses import read_status

@@ -22,10 +22,11 @@ from peercron.core.model.policies import (
     Retry,
 )
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
+from peercron.formats.jobspec.inner_tables import ExitCodesTable, KeepTable, RetryTable
 from peercron.formats.jobspec.params import read_job_params, render_params
 from peercron.formats.jobspec.problems import AddProblem, duration_ms
 from peercron.formats.jobspec.references import parse_reference, render_reference
-from peercron.formats.jobspec.schema import ExitCodesTable, JobTable, KeepTable, RetryTable
+from peercron.formats.jobspec.schema import JobTable
 from peercron.formats.jobspec.triggers import TIME_KEYS
 from peercron.units import format_duration, format_size, parse_size
 

@@ -9,9 +9,9 @@ from peercron.core.model.task_kinds import Reference, SecretSource
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
 from peercron.core.row_copies import replace
+from peercron.formats.jobspec.inner_tables import HttpTable
 from peercron.formats.jobspec.params import with_declarations_apart
 from peercron.formats.jobspec.problems import AddProblem
-from peercron.formats.jobspec.schema import HttpTable
 
 SOURCES = ("file", "env", "credential", "secret")
 FORMS = "one of {file = …}, {env = …}, {credential = …} and {secret = …}"

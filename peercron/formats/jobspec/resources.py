@@ -17,10 +17,11 @@ from peercron.core.row_copies import replace
 from peercron.core.schedule.zones import similar_zone, zone_named
 from peercron.core.validation.resources import flaw_of_resource
 from peercron.errors import ConfigError, Problem
+from peercron.formats.jobspec.conversion import convert, join_path
+from peercron.formats.jobspec.inner_tables import Table
 from peercron.formats.jobspec.keys import Key
 from peercron.formats.jobspec.problems import AddProblem
 from peercron.formats.jobspec.references import parse_reference, render_reference
-from peercron.formats.jobspec.schema import Table, convert, join_path
 from peercron.system.redaction.credentials import shown_address
 from peercron.system.text.mail_addresses import invalid_address
 

@@ -6,8 +6,9 @@ from typing import Any
 
 from peercron.core import limits
 from peercron.core.model.job_statuses import JobStatus, Pause
+from peercron.formats.jobspec.inner_tables import PausedBy, PauseTable
 from peercron.formats.jobspec.problems import AddProblem
-from peercron.formats.jobspec.schema import JobTable, PausedBy, PauseTable
+from peercron.formats.jobspec.schema import JobTable
 from peercron.units import format_instant, instant_ms
 
 

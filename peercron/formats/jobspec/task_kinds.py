@@ -31,6 +31,15 @@ from peercron.core.model.task_kinds import (
 )
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
+from peercron.formats.jobspec.conversion import unknown_keys
+from peercron.formats.jobspec.inner_tables import (
+    METHODS,
+    ContainerTable,
+    ExpectResponseTable,
+    ExpectTable,
+    HttpTable,
+    ReferenceTable,
+)
 from peercron.formats.jobspec.problems import AddProblem, exactly_one_of
 from peercron.formats.jobspec.references import (
     FORMS,
@@ -39,19 +48,7 @@ from peercron.formats.jobspec.references import (
     render_reference,
     with_references_in_place,
 )
-from peercron.formats.jobspec.schema import (
-    KEYS_OF_TASKS,
-    METHODS,
-    TASK_KEYS,
-    ContainerTable,
-    ExpectResponseTable,
-    ExpectTable,
-    HttpTable,
-    JobTable,
-    ReferenceTable,
-    fields_of,
-    unknown_keys,
-)
+from peercron.formats.jobspec.schema import KEYS_OF_TASKS, TASK_KEYS, JobTable, fields_of
 from peercron.formats.jobspec.scripts import checked_script
 from peercron.system.redaction.credentials import shown_address
 from peercron.units import format_size, parse_size

@@ -38,8 +38,9 @@ from peercron.core.schedule.in_words import date_texts
 from peercron.core.schedule.slots import check
 from peercron.core.schedule.zones import offset_at, zone_in_any_case, zone_named
 from peercron.formats.jobspec.health_checks import probe_duration_ms, read_url_probe, render_url_probe
+from peercron.formats.jobspec.inner_tables import OnTable
 from peercron.formats.jobspec.problems import AddProblem, duration_ms, exactly_one_of
-from peercron.formats.jobspec.schema import JOB_KEYS, TRIGGER_KEYS, JobTable, OnTable
+from peercron.formats.jobspec.schema import JOB_KEYS, TRIGGER_KEYS, JobTable
 from peercron.formats.jobspec.task_kinds import read_reference
 from peercron.system.net.address import join_address, split_address
 from peercron.units import INSTANT_FORM, format_duration, format_instant, instant_ms

@@ -18,7 +18,7 @@ from peercron.daemon.http.app import ROUTES
 from peercron.daemon.http.openapi.document import TAG_OF
 from peercron.formats.api.endpoint import JSON
 from peercron.formats.api.jobs import VIEW_FIELDS
-from peercron.formats.jobspec import schema as tables
+from peercron.formats.jobspec import conversion
 from tests.daemon.http.conftest import Site
 from tests.daemon.http.openapi_check import DOCUMENT, check_example, check_schema
 from tests.style.project_tools import ROOT
@@ -106,7 +106,7 @@ async def test_the_documented_fields_are_those_that_the_server_accepts(
     if "$ref" not in schema:  # the body may be any JSON
         return
     asked: list[tuple[str, ...]] = []
-    for module in (body_fields, tables):
+    for module in (body_fields, conversion):
         monkeypatch.setattr(module, "nearest", lambda word, known: asked.append(tuple(known)) or "")
     method, path = re.sub(r"\{\w+\}", "1", key).split()
     await site.put_job("1")

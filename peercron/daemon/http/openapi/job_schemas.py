@@ -10,17 +10,10 @@ from typing import Final
 from peercron.formats.api.field_types import DURATION
 from peercron.formats.api.jobs import VIEW_FIELDS
 from peercron.formats.api.key_rules import PARAM_VALUE, Schema, rules_of
+from peercron.formats.jobspec.inner_tables import ExpectResponseTable, Table
 from peercron.formats.jobspec.keys import Key
 from peercron.formats.jobspec.resources import RESOURCE_TABLES
-from peercron.formats.jobspec.schema import (
-    TASK_KEYS,
-    TRIGGER_KEYS,
-    ExpectResponseTable,
-    JobTable,
-    Table,
-    fields_of,
-    table_types,
-)
+from peercron.formats.jobspec.schema import TASK_KEYS, TRIGGER_KEYS, JobTable, fields_of, table_types
 
 
 def complete_job_view(schemas: Mapping[str, Schema]) -> None:

@@ -1,0 +1,39 @@
+"""A key of a job is declared once. The files that follow from the declarations are up to date."""
+
+import ast
+from dataclasses import fields
+
+from peercron.core.model.jobs import Definition
+from peercron.core.stored_format import level_of_field
+from peercron.formats.jobspec.schema import JOB_KEYS, UNASKED_KEYS
+from tests.style.job_keys_page import PAGE, with_tables
+from tests.style.project_tools import ROOT
+from tests.style.write_job_keys import sources
+
+ADVICE = "run `python -m tests.style.write_job_keys`"
+
+
+def test_the_types_of_the_keys_are_up_to_date():
+    for path, source in sources().items():
+        assert ast.dump(ast.parse((ROOT / path).read_text(encoding="utf-8"))) == ast.dump(ast.parse(source)), ADVICE
+
+
+def test_the_page_of_the_keys_is_up_to_date():
+    page = (ROOT / PAGE).read_text(encoding="utf-8")
+    assert with_tables(page) == page, ADVICE
+
+
+def test_a_key_has_the_level_of_its_field():
+    levels = {field.name: max(2, level_of_field(field)) for field in fields(Definition)}
+    stored = {name: levels[field] for name, key in JOB_KEYS.items() if (field := key.stored_as or name) in levels}
+    assert stored == {name: JOB_KEYS[name].since for name in stored}
+
+
+def test_no_application_of_0_5_0_is_asked_for_a_later_key():
+    assert {"priority", "lock_per", "for_each"} <= set(UNASKED_KEYS)
+    assert {"declared_params", "keep_result", "timeout"}.isdisjoint(UNASKED_KEYS)
+
+
+def test_a_description_has_no_link_into_the_manual():
+    assert JOB_KEYS["script"].description.startswith("a script that travels")
+    assert [name for name, key in JOB_KEYS.items() if "](" in key.description] == []
