@@ -34,6 +34,7 @@ from peercron.client.frame_connections import FrameConnections
 from peercron.client.idempotency import LIVE, STATUS, Progress, RepeatRule
 from peercron.client.request_encoding import Request, authorization, encode_body, path_header
 from peercron.client.retry_loop import WITHOUT_EFFECT, RetryLoop
+from peercron.core.service_steps import advised
 from peercron.errors import Busy, ConfigError, NoLeader, OutcomeUnknown, PeercronError, Problem, Unreachable
 from peercron.formats.api.frames import PATH as FRAMES_PATH
 from peercron.system.net.node_urls import addresses_to_try, is_possible_proxy
@@ -429,8 +430,9 @@ class AsyncConnection:
 
     def _unreachable(self, address: str, error: BaseException) -> Unreachable:
         is_pinned = self._trusts_pin and not isinstance(error, aiohttp.ClientResponseError)
-        reason = without_passwords(pins.explain_failure(error, self._pin, address)) if is_pinned else _reason(error)
-        return Unreachable(f"cannot reach {shown_address(address)}: {reason}")
+        reason = pins.explain_failure(error, self._pin, address) if is_pinned else _reason(error)
+        shown = without_passwords(reason) if is_pinned else reason
+        return Unreachable(advised(f"cannot reach {shown_address(address)}: {shown}", reason))
 
     def _in_order(self) -> tuple[str, ...]:
         return self.addresses[self._first :] + self.addresses[: self._first]

@@ -12,6 +12,7 @@ from peercron.cli.options import Options
 from peercron.client import Client, Connection, own_cluster, pins
 from peercron.client.application import Location
 from peercron.client.connection import AsyncConnection, Finder
+from peercron.core.service_steps import change_setting, steps_of
 from peercron.errors import ConfigError, Unreachable
 from peercron.formats.api.credentials import run_credential
 from peercron.system.net.tls import pinned_authority
@@ -145,6 +146,14 @@ async def test_cacert_wins_and_is_the_remedy_for_own_certificates(ask, tmp_path)
     async with serving(issued("b")) as server:  # the first one may still get a request that the client has given up
         await ask([server.address], token_of("a"), str(ca))
     assert PATH not in dict(server.requests)
+
+
+@pytest.mark.parametrize("ask", [blocking, awaited])
+async def test_a_wrong_name_has_the_step_that_adds_it(ask):
+    async with serving(issued("a"), "127.0.0.2") as server:
+        with pytest.raises(Unreachable) as caught:
+            await ask([server.address], token_of("a"), timeout_s=time_to_fail_s(ask))
+    assert steps_of(caught.value) == (change_setting("--tls-name").of("member"),)
 
 
 @pytest.mark.parametrize("ask", [blocking, awaited])
