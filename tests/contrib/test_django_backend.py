@@ -96,6 +96,11 @@ def finished(cluster, result):
     return result
 
 
+def task_queue():
+    """Return the module, which needs the settings of Django."""
+    return importlib.import_module("peercron.contrib.django.task_queue")
+
+
 def test_each_queue_is_one_job_that_a_node_can_load(project):
     from peercron.jobs.class_loader import document
 
@@ -188,7 +193,7 @@ def test_the_three_signals_are_sent_and_a_broken_receiver_fails_no_task(project,
         if signal is not project.signals.task_enqueued:
             raise OSError("broken receiver")
 
-    monkeypatch.setattr(project.jobs, "close_old_connections", lambda: events.append("close"))
+    monkeypatch.setattr(task_queue(), "close_old_connections", lambda: events.append("close"))
     for name in ("task_enqueued", "task_started", "task_finished"):
         getattr(project.signals, name).connect(receive)  # a weak reference, which ends with this test
     assert finished(cluster, tasks.add.enqueue(1)).return_value == 2
@@ -200,11 +205,11 @@ def test_the_three_signals_are_sent_and_a_broken_receiver_fails_no_task(project,
 def test_a_failure_counts_as_logged_only_if_django_reaches_the_root_handlers(project, monkeypatch):
     logger = logging.getLogger("django.tasks")
     monkeypatch.setattr(logging.getLogger(), "handlers", [])
-    assert not project.jobs._reaches_root_handlers(logger)
+    assert not task_queue()._reaches_root_handlers(logger)
     logging.getLogger().handlers.append(logging.NullHandler())
-    assert project.jobs._reaches_root_handlers(logger)
+    assert task_queue()._reaches_root_handlers(logger)
     monkeypatch.setattr(logger, "propagate", False)
-    assert not project.jobs._reaches_root_handlers(logger)
+    assert not task_queue()._reaches_root_handlers(logger)
 
 
 def test_wrong_guessed_and_expired_ids_do_not_exist(project, cluster, tasks):
@@ -282,7 +287,7 @@ def test_a_waiting_task_never_runs_a_namesake(cluster, deploy, before, after):
 
 def test_options_declare_a_pool_whose_rate_holds_for_all_queues(project, tasks):
     backend = project.jobs.Backend("default", TASKS["default"] | {"OPTIONS": {"pool": Pool("mail", 4, rate="2/m")}})
-    with LocalCluster(*[project.jobs._job_class(backend, name) for name in backend.job_names()]) as cluster:
+    with LocalCluster(*[project.jobs.job_class(backend, name) for name in backend.job_names()]) as cluster:
         for queue_name in ("default", "default", "Bulk Mail"):
             tasks.add.using(queue_name=queue_name).enqueue(1)
         cluster.advance("59s")

@@ -16,7 +16,7 @@ OF_OTHERS = frozenset(
     {
         Use("client/queues.py", "_connection"),
         Use("consensus/", "_t"),
-        Use("contrib/django/jobs.py", "_alias"),
+        Use("contrib/django/task_queue.py", "_alias"),
         Use("embedded/node_for_threads.py", "_thread"),
         Use("jobs/calls.py", "_queue"),
         Use("jobs/job_class.py", "_instance"),

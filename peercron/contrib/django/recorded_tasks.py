@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from peercron.client.request_encoding import as_json
-from peercron.contrib.django.backend import Backend
-from peercron.contrib.django.jobs import _job_class
+from peercron.contrib.django.task_queue import QueuesOfTasks, job_class
 from peercron.contrib.django.task_results import Payload, find_task, task_of
 from peercron.jobs.interfaces import TaskCall
 from peercron.system.serialization.type_hints import signature_of
@@ -18,10 +17,10 @@ if TYPE_CHECKING:
     from peercron.jobs import Job
 
 #: The jobs of each backend. They are not those of `jobs.JOBS`, because a test may override the setting TASKS.
-_jobs: WeakKeyDictionary[Backend, list[type[Job]]] = WeakKeyDictionary()
+_jobs: WeakKeyDictionary[QueuesOfTasks, list[type[Job]]] = WeakKeyDictionary()
 
 
-def describe(backend: Backend, queue: str, payload: Payload) -> TaskCall:
+def describe(backend: QueuesOfTasks, queue: str, payload: Payload) -> TaskCall:
     """Return what the caller of a task has given, and the job of the task's queue."""
     kind = next(kind for kind in _jobs_of(backend) if getattr(kind, "queue", None) == queue)
     task = task_of(payload, backend.alias)
@@ -34,7 +33,7 @@ def describe(backend: Backend, queue: str, payload: Payload) -> TaskCall:
     return TaskCall(kind, find_task(payload["task"]), arguments, task.run_after)
 
 
-def _jobs_of(backend: Backend) -> list[type[Job]]:
+def _jobs_of(backend: QueuesOfTasks) -> list[type[Job]]:
     if backend not in _jobs:
-        _jobs[backend] = [_job_class(backend, name) for name in backend.job_names()]
+        _jobs[backend] = [job_class(backend, name) for name in backend.job_names()]
     return _jobs[backend]
