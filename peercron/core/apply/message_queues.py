@@ -72,7 +72,7 @@ DEPARTURES: list[Departure] = []
 QUEUE_NAME_MAX = NAME_LENGTH_MAX - len(DEAD_LETTER_SUFFIX)
 
 
-def enqueue(state: ClusterState, put: PutItem) -> int | Refused:
+def add_item(state: ClusterState, put: PutItem) -> int | Refused:
     """Put an item into a queue, and create the queue if necessary. Returns the id of the item, or a refusal.
 
     If the queue has, or recently had, an item with the same unique key, this function puts nothing and returns the id
@@ -202,7 +202,7 @@ def put_item(state: ClusterState, command: PutItem) -> Verdict:
     queue_key = f"{command.namespace}/{command.name}"
     if command.marks_duplicate and command.key and (present := item_with_key(state, queue_key, command.key)):
         return Done(state.index, -present)
-    put = enqueue(state, command)
+    put = add_item(state, command)
     return put if isinstance(put, Refused) else Done(state.index, put)
 
 

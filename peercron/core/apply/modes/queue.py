@@ -15,7 +15,7 @@ the item before it has left the queue. This order also applies to consumers outs
 
 from __future__ import annotations
 
-from peercron.core.apply.message_queues import delete_waiting_item, enqueue
+from peercron.core.apply.message_queues import add_item, delete_waiting_item
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands.message_queues import PutItem
@@ -39,7 +39,7 @@ def put_item_for_run(state: ClusterState, job: Job, run: Run, *, delay_ms: int =
     if run.is_repair and not run.origin:
         _drop_former_items(state, key, run)
     put = PutItem(namespace, name, payload_of(run), key=run.id, priority=priority, group=group, delay_ms=delay_ms)
-    item = enqueue(state, put)
+    item = add_item(state, put)
     if isinstance(item, Refused):
         return coded("item_refused", key, item.detail)
     if item not in queue_index(state, key).items:
