@@ -22,11 +22,11 @@ from peercron.errors import Refused
 from peercron.formats.jobspec.built_in_defaults import DEFAULTS
 from peercron.formats.jobspec.schema import JOB_KEYS
 
-#: Key of a job -> its field of `Definition`, and the levels that have it. The refusal of an older key names no key.
+#: Key of a job -> its field of `Definition`, and its level. The refusal of a key of 0.5.0 or older names no key.
 _NAMED_KEYS: Final = {
-    name: (key.stored_as or name, rules.from_level(key.since))
+    name: (key.stored_as or name, key.since)
     for name, key in JOB_KEYS.items()
-    if rules.from_level(key.since) <= rules.POOL_ORDER and hasattr(DEFAULTS, key.stored_as or name)
+    if key.since in rules.POOL_ORDER and hasattr(DEFAULTS, key.stored_as or name)
 }
 
 
@@ -40,7 +40,7 @@ def refuse_newer_keys(state: ClusterState, command: Command) -> None:
 
 
 def _newer_job_keys(command: Command, level: int) -> Iterator[str]:
-    lacking = [(name, field) for name, (field, levels) in _NAMED_KEYS.items() if level not in levels]
+    lacking = [(name, field) for name, (field, since) in _NAMED_KEYS.items() if level < since]
     for definition in command.definitions if lacking and isinstance(command, ApplyJobs) else ():
         given = (name for name, field in lacking if getattr(definition, field) != getattr(DEFAULTS, field))
         yield from (f"job {definition.key}: {name}" for name in given)
