@@ -10,9 +10,11 @@ True
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Literal
+
+from peercron.core.row_copies import replace
 
 
 class Action(StrEnum):
@@ -76,7 +78,7 @@ def change_setting(flag: str, value: str | None = None) -> ServiceStep:
 class Advised(str):
     """A text with the steps that it asks for. A text that is made from it has none, unless `advised` passes them on.
 
-    msgspec encodes no subclass of str. So an answer of the API gets `str(text)`, and its steps beside it.
+    Another process gets only the text, unless its steps are sent beside it; see `formats.service_steps`.
     """
 
     steps: tuple[ServiceStep, ...] = ()

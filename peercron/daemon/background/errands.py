@@ -19,6 +19,7 @@ from peercron.core.model.secrets import Ciphertext, is_stored
 from peercron.core.model.task_kinds import Reference
 from peercron.core.service_steps import advised
 from peercron.formats.api.relays import Means
+from peercron.formats.json_encoding import encode_json
 from peercron.formats.wire.secret_keys import decrypt
 from peercron.system.config.settings import Settings
 
@@ -177,7 +178,7 @@ Errand = Alert | OutputMail | Ping | Beat
 
 
 def encode_errand(errand: Errand) -> bytes:
-    return msgspec.json.encode(errand)
+    return encode_json(errand)
 
 
 def decode_errand(data: bytes) -> Errand:

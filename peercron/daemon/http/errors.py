@@ -8,7 +8,6 @@ from http import HTTPStatus
 from types import MappingProxyType
 from typing import Any, Final
 
-import msgspec
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
@@ -16,6 +15,7 @@ from peercron.core.service_steps import SEE_LOG, advised
 from peercron.daemon.http.interfaces import node_of
 from peercron.daemon.http.invalid_names import colon_problem
 from peercron.errors import Compacted, ConfigError, PeercronError, Problem, Refused
+from peercron.formats.json_encoding import encode_json
 from peercron.formats.service_steps import step_views
 from peercron.node.disconnects import ClientDisconnected
 
@@ -198,14 +198,12 @@ def problem_response(
     }
     headers = {"Retry-After": RETRY_AFTER_S} if code in RETRYABLE else {}
     headers |= {"WWW-Authenticate": "Bearer"} if status == HTTPStatus.UNAUTHORIZED else {}
-    return web.Response(
-        status=status, body=msgspec.json.encode(body), content_type="application/problem+json", headers=headers
-    )
+    return web.Response(status=status, body=encode_json(body), content_type="application/problem+json", headers=headers)
 
 
 def tls_required_response(url: str) -> bytes:
     """Return the response to a request without TLS, which this server refuses. `url`: the server's https:// address."""
-    body = msgspec.json.encode(
+    body = encode_json(
         {
             "type": "urn:peercron:problem:bad_request",
             "title": "Bad Request",

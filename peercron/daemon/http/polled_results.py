@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, TypeVar
 
-import msgspec
 from aiohttp import web
 
 from peercron.daemon.http.history_periods import now_ms
@@ -15,6 +14,7 @@ from peercron.daemon.http.visible_node import visible_node
 from peercron.daemon.overview.problem_list import ProblemList, problems_of
 from peercron.daemon.overview.reused_results import ReusedResults
 from peercron.daemon.overview.running import slow_runs
+from peercron.formats.json_encoding import encode_json
 from peercron.views.problems.advice import PERIOD_MS
 
 T = TypeVar("T")
@@ -48,7 +48,7 @@ async def current_problems(request: web.Request, since_ms: int | None = None) ->
 
 def polled_response(request: web.Request, content: Any) -> web.Response:
     """Return the content as JSON with an ETag, or status 304 if the client has it already."""
-    body = msgspec.json.encode(content)
+    body = encode_json(content)
     headers = {"ETag": content_etag(body)}
     # A proxy that compresses the response makes its ETag weak.
     known = [tag.strip().removeprefix("W/") for tag in request.headers.get("If-None-Match", "").split(",")]

@@ -17,6 +17,7 @@ from peercron.daemon.http.disconnects import is_disconnected
 from peercron.daemon.http.interfaces import CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state, query_duration_ms, query_integer
 from peercron.daemon.http.rights import visible_namespaces
+from peercron.formats.json_encoding import encode_json
 from peercron.node.cooperative_iteration import iterate_cooperatively
 from peercron.node.port import NodePort
 
@@ -67,7 +68,7 @@ LAST_CHANGES: web.AppKey[LastChanges] = web.AppKey("last_changes", LastChanges)
 
 
 def json_response(body: Any, *, status: int = 200, headers: dict[str, str] | None = None) -> web.Response:
-    return encoded_response(msgspec.json.encode(body), status=status, headers=headers)
+    return encoded_response(encode_json(body), status=status, headers=headers)
 
 
 def encoded_response(
@@ -112,7 +113,7 @@ async def encoded_list(rows: Iterable[Row]) -> list[Row]:
 
 async def long_list_response(head: dict[str, Any], key: str, rows: Iterable[Any]) -> web.Response:
     """Return the JSON object `head` with the rows as its last field. Unlike `encoded_list`, this copies no row."""
-    body = await _with_array(bytearray(msgspec.json.encode(head | {key: []}).removesuffix(b"[]}")), rows)
+    body = await _with_array(bytearray(encode_json(head | {key: []}).removesuffix(b"[]}")), rows)
     body += b"}"
     return encoded_response(body)
 
@@ -122,7 +123,7 @@ async def _with_array(text: bytearray, rows: Iterable[Any]) -> bytearray:
     text += b"["
     empty = len(text)
     async for row in iterate_cooperatively(rows):
-        text += msgspec.json.encode(row)
+        text += encode_json(row)
         text += b","
     text[max(empty, len(text) - 1) :] = b"]"  # replaces the last comma
     return text
@@ -160,7 +161,7 @@ async def blocking_response(
 
 async def _body(view: View) -> bytes:
     content = view()
-    return msgspec.json.encode(await content if isawaitable(content) else content)
+    return encode_json(await content if isawaitable(content) else content)
 
 
 async def add_headers(request: web.Request, response: web.StreamResponse) -> None:

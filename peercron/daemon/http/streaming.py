@@ -7,7 +7,6 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Protocol
 
-import msgspec
 from aiohttp import web
 
 from peercron.core.cluster_state import Resource
@@ -15,6 +14,7 @@ from peercron.daemon.http.auth import authorize_again
 from peercron.daemon.http.interfaces import node_of
 from peercron.errors import Compacted, NoLeader, PeercronError
 from peercron.formats.api.streams import SSE
+from peercron.formats.json_encoding import encode_json
 
 #: Changes within this time are sent to a client in one write.
 COALESCE_S = 0.05
@@ -94,5 +94,5 @@ async def _take(source: Source) -> bytes:
 
 def _encoded_error(error: PeercronError, *, as_event: bool) -> bytes:
     index = {"index": error.index} if isinstance(error, Compacted) else {}
-    line = msgspec.json.encode({"error": {"code": error.code, "detail": error.message, **index}})
+    line = encode_json({"error": {"code": error.code, "detail": error.message, **index}})
     return b"event: error\ndata: %b\n\n" % line if as_event else line + b"\n"

@@ -37,6 +37,7 @@ from peercron.formats.api.credentials import parse_run_credential
 from peercron.formats.api.endpoint import JSON
 from peercron.formats.api.field_types import NAME
 from peercron.formats.api.frames import PREFER_ACCEPTED, RequestFrame, ResponseFrame
+from peercron.formats.json_encoding import encode_json
 from peercron.node.commit import propose, wait_applied
 from peercron.node.port import NodePort
 from peercron.node.shared_state_feed import is_json
@@ -163,7 +164,7 @@ async def _response(node: NodePort, frame: RequestFrame, command: PutKey | Relea
     else:
         headers = {"Peercron-Index": str(done.index)}
         body = locks.Released(lock=f"{command.namespace}/{command.name}", released=command.token)
-    return ResponseFrame(frame.id, HTTPStatus.OK, {**headers, "Content-Type": JSON}, msgspec.json.encode(body))
+    return ResponseFrame(frame.id, HTTPStatus.OK, {**headers, "Content-Type": JSON}, encode_json(body))
 
 
 async def _error_response(connection: web.Request, frame: RequestFrame, error: Exception) -> ResponseFrame:

@@ -38,6 +38,7 @@ from peercron.formats.api.frames import (
     ResponseFrame,
     Responses,
 )
+from peercron.formats.json_encoding import plain_text
 
 #: Interval between two pings. The server disconnects a client that does not answer a ping within half of this time.
 HEARTBEAT_S: Final = 20.0
@@ -45,7 +46,7 @@ HEARTBEAT_S: Final = 20.0
 CLOSE_S: Final = 0.25
 
 _requests = msgspec.msgpack.Decoder(Requests)
-_encode = msgspec.msgpack.Encoder().encode
+_encode = msgspec.msgpack.Encoder(enc_hook=plain_text).encode
 
 
 @serves_response(api.OPEN_FRAMES)

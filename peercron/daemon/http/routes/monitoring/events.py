@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import cast
 
-import msgspec
 from aiohttp import web
 
 from peercron.core.cluster_state import Resource
@@ -26,6 +25,7 @@ from peercron.errors import Compacted, Refused
 from peercron.formats.api import events as api
 from peercron.formats.api.history import MissingTime
 from peercron.formats.api.streams import LEADER, SSE, EventView, StreamPlace
+from peercron.formats.json_encoding import encode_json
 from peercron.node.audit_queries import Hole, OldEntries, find_holes, read_entries
 from peercron.node.history.audit_table import AuditFilter, position_before
 from peercron.views import json_rows
@@ -125,7 +125,7 @@ class _EventSource:
         place: StreamPlace = {"index": index, "id": str(index) if number == END_OF_COMMAND else f"{index}.{number}"}
         if self._missing:
             place["missing"], self._missing = self._missing, []
-        return b"event: index\nid: %b\ndata: %b\n\n" % (place["id"].encode(), msgspec.json.encode(place))
+        return b"event: index\nid: %b\ndata: %b\n\n" % (place["id"].encode(), encode_json(place))
 
     async def _next_batch(self) -> list[Event] | None:
         """Return the next events, and move the position behind them. None: there are no more."""
@@ -198,7 +198,7 @@ class _EventSource:
         if before == self._leader or (self._kinds and LEADER not in self._kinds) or self._filter.names:
             return b""
         event = {"id": None, "at": json_rows.instant(self._node.state.now_ms), "kind": LEADER, "what": "changed"}
-        return b"data: %b\n\n" % msgspec.json.encode(event | {"name": self._leader or "", "before": before or ""})
+        return b"data: %b\n\n" % encode_json(event | {"name": self._leader or "", "before": before or ""})
 
 
 def _compacted(index: int, why: str) -> Compacted:
@@ -228,7 +228,7 @@ def event_view(event: Event) -> EventView:
 
 
 def _encoded_event(event: Event) -> bytes:
-    return b"id: %d.%d\ndata: %b\n\n" % (event.index, event.n, msgspec.json.encode(event_view(event)))
+    return b"id: %d.%d\ndata: %b\n\n" % (event.index, event.n, encode_json(event_view(event)))
 
 
 def _read_id(text: str) -> Position:
