@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from peercron.client.errors import more_informative
+from peercron.core.service_steps import advised
 from peercron.errors import PeercronError, Unreachable
 from peercron.system.net.node_urls import is_possible_proxy
 
@@ -71,7 +72,7 @@ class Failover:
         self._errors[address] = shown = error
         if isinstance(error, Unreachable):
             of_node = [each for node, each in self._errors.items() if is_possible_proxy(address, (node,))]
-            shown = Unreachable(f"{of_node[0]}; {error}") if of_node else error
+            shown = Unreachable(advised(f"{of_node[0]}; {error}", of_node[0], error)) if of_node else error
         self._error = more_informative(self.error, shown)
         self._alive.discard(address)
         self._refusing.discard(address)
