@@ -15,6 +15,7 @@ import trustme
 
 from peercron.client import Client
 from peercron.client.request_encoding import authorization
+from peercron.core.service_steps import change_setting, steps_of
 from peercron.errors import ConfigError, Refused, Unreachable
 from peercron.formats.api.credentials import root_credential, split_pin, with_pin
 from peercron.jobs.cluster_client import ClusterClient
@@ -117,6 +118,23 @@ async def test_a_node_logs_why_it_cannot_fetch_output_from_another_one(
             assert answer.status == 200
     (reason,) = [record.__dict__["reason"] for record in caplog.records if record.msg == "peer_refused"]
     assert reason.startswith("TLS: the peer's certificate is refused")
+
+
+async def test_the_log_has_the_step_for_a_node_that_serves_output_without_tls(
+    start_site: StartSite, certificate: dict[str, str], caplog: pytest.LogCaptureFixture
+) -> None:
+    one = await start_site("n1", **certificate)
+    await start_site("n2")
+    trust = ssl.create_default_context(cafile=certificate["tls_ca"])
+    async with one.session.put(f"{one.url}/v1/jobs/a", json={"shell": "true", "nodes": ["n2"]}, ssl=trust) as answer:
+        assert answer.status == 201
+    async with one.session.post(f"{one.url}/v1/jobs/a:run", ssl=trust) as answer:
+        run = await answer.json()
+    with caplog.at_level(logging.WARNING):
+        async with one.session.get(f"{one.url}/v1/runs/{run['id']}/log", ssl=trust) as answer:
+            assert answer.status == 200
+    (reason,) = [record.__dict__["reason"] for record in caplog.records if record.msg == "peer_refused"]
+    assert steps_of(reason) == (change_setting("--tls"),), reason
 
 
 async def test_the_error_for_a_request_without_tls_says_to_use_https(

@@ -24,7 +24,7 @@ from peercron.formats.outputs.pieces import Piece
 from peercron.formats.outputs.short_form import ShortFormReader
 from peercron.formats.wire.worker_messages import OUTPUT_PIECE_BYTES_MAX
 from peercron.node.workers.output_reads import READ_S
-from peercron.system.net.tls.handshake_errors import reason_of, tls_errors
+from peercron.system.net.tls.handshake_errors import tls_errors, tls_failure
 
 log = logging.getLogger(__name__)
 
@@ -116,7 +116,7 @@ class Members:
                     query = self._query | {"offset": str(offset)}
                     response = await request.app[PEERS].get(url, params=query, headers=headers, ssl=tls)
         except ssl.SSLError as error:
-            reason = f"TLS: {reason_of(error)}"
+            reason = tls_failure(error)
             log.warning("peer_refused", extra={"origin": member.info.http, "reason": reason})
             raise NoAnswer(f"cannot be asked: {reason}") from None
         except (aiohttp.ClientError, OSError):
