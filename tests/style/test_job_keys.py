@@ -37,3 +37,9 @@ def test_no_application_of_0_5_0_is_asked_for_a_later_key():
 def test_a_description_has_no_link_into_the_manual():
     assert JOB_KEYS["script"].description.startswith("a script that travels")
     assert [name for name, key in JOB_KEYS.items() if "](" in key.description] == []
+
+
+def test_a_description_has_the_default_that_the_type_does_not_show():
+    defaults = {"timeout": '`"0s"` (none)', "nodes": "all", "keep_result": '`"1h"`', "workers": "none: the members"}
+    assert {name: JOB_KEYS[name].description.partition("; default: ")[2] for name in defaults} == defaults
+    assert "default" not in JOB_KEYS["slice"].description, "a required key has none"

@@ -108,8 +108,9 @@ class Key:
 
     @property
     def description(self) -> str:
-        """Return the meaning without its links."""
-        return _LINK.sub(r"\1", self.meaning)
+        """Return the meaning without its links, and with `default_text`, for which the manual has a column."""
+        is_news = self.default_text not in ("", "none", "required") and "default" not in self.meaning
+        return _LINK.sub(r"\1", f"{self.meaning}; default: {self.default_text}" if is_news else self.meaning)
 
 
 #: A key about which nothing is declared but its type.

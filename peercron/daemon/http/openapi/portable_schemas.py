@@ -54,8 +54,9 @@ def _with_default_in_words(schema: Schema) -> Schema:
     default, rest = schema.get("default"), _without(schema, "default")
     if default is None:
         return rest
-    words = f"default: {json.dumps(default)}"
-    return rest | {"x-default": default, "description": "; ".join(filter(None, (rest.get("description"), words)))}
+    description = rest.get("description", "")
+    words = "" if "; default: " in description else f"default: {json.dumps(default)}"
+    return rest | {"x-default": default, "description": "; ".join(filter(None, (description, words)))}
 
 
 def _with_choice_as_condition(schema: Schema) -> Schema:
