@@ -24,7 +24,8 @@ from tests.gate.cost_file import is_within
     ],
 )
 def test_a_file_leads_to_its_tests(changed, expected):
-    assert touched_tests.paths_for(changed) == expected
+    of_source = touched_tests.OF_ALL_SOURCE if any(path.startswith("peercron/") for path in changed) else []
+    assert touched_tests.paths_for(changed) == sorted([*expected, *of_source])
 
 
 @pytest.mark.parametrize(
@@ -32,6 +33,8 @@ def test_a_file_leads_to_its_tests(changed, expected):
     [
         ("peercron/core/rules.py", "tests/upgrade/test_recorded_commands.py"),
         ("peercron/node/state_comparison.py", "tests/e2e/test_state_comparison.py"),
+        ("peercron/contrib/django/backend.py", "tests/style/test_import_cycles.py"),
+        ("peercron/formats/jobspec/schema.py", "tests/daemon/http/test_openapi.py"),
         ("tests/dashboard/chromium.py", "tests/dashboard/test_cluster.py"),
     ],
 )

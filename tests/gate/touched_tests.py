@@ -12,6 +12,16 @@ from tests.gate.cost_file import is_within
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = "tests/style/test_scripts.py"
+#: The slow tests that read all of the source.
+OF_ALL_SOURCE = [
+    f"tests/style/test_{name}.py"
+    for name in ("docs", "function_length", "import_cycles", "literal_unpacking", "unsafe_imports")
+]
+OF_JOB_KEYS = (
+    "tests/daemon/http/test_openapi.py",
+    "tests/style/test_public_types.py",
+    "tests/teams/test_isolation.py::test_a_team_cannot_tell_whether_the_other_one_exists",
+)
 #: A folder or a file -> its tests beside those that mirror it.
 FURTHER = {
     ".ci": ("tests/gate", SCRIPTS),
@@ -19,9 +29,11 @@ FURTHER = {
     "benchmarks": ("tests/benchmarks",),
     "deploy": ("tests/deploy", SCRIPTS),
     "docs": ("tests/style/test_site.py",),
+    "peercron": OF_ALL_SOURCE,
     "peercron/core": FOR_CORE,
     "peercron/core/rules.py": ("tests/upgrade/test_recorded_commands.py",),
     "peercron/embedded": ("tests/e2e/test_embedded.py",),
+    "peercron/formats/jobspec": OF_JOB_KEYS,
     "peercron/worker": ("tests/e2e/test_worker_process.py",),
 }
 
