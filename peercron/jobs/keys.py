@@ -22,6 +22,7 @@ NOT_ATTRIBUTES: Final = frozenset(
         "name",
         "owner",
         "moved_from",
+        "done",
         "command",
         "shell",
         "script",
@@ -35,7 +36,6 @@ NOT_ATTRIBUTES: Final = frozenset(
         "background",
         "ping_reference",
         "pause",
-        "done",
     )
 )
 #: An application sends these keys unasked; see `formats.jobspec.schema.UNASKED_KEYS`.
@@ -46,6 +46,7 @@ LATER_KEYS: Final = {
     "tags": LaterKey(values.is_text_or_list, 'a list like ["billing"]', values.is_set),
     "not_before": LaterKey(values.has_year, 'a date or an instant, like "2026-12-01"'),
     "not_after": LaterKey(values.has_year, 'a date or an instant, like "2026-12-01"'),
+    "flow": LaterKey(values.is_flow, 'like {"overlap": "forbid", "within": "4h"}'),
     "declared_params": LaterKey(values.is_table_of_tables, 'like {"day": {"default": "monday"}}'),
     "workers": LaterKey(
         values.names_groups, 'a list of groups of workers; concurrency={"per_node": 4} sets the runs at a time'
@@ -57,7 +58,6 @@ LATER_KEYS: Final = {
     "exit_codes": LaterKey(
         values.is_table_with("success", "retry", "no_retry"), 'like {"success": [24]} or {"no_retry": [1]}'
     ),
-    "flow": LaterKey(values.is_flow, 'like {"overlap": "forbid", "within": "4h"}'),
     "notify": LaterKey(values.names_channels, 'a list of channels like ["ops"]'),
     "expect": LaterKey(
         values.is_table_with("start", "end", "success"), 'like {"start": "5m", "end": "1h", "success": "1d"}'
@@ -115,6 +115,10 @@ class OnceKeys(TypedDict, total=False):
     not_before: str | date
     not_after: str | date
     when: str
+    after: Names
+    require: str
+    flow: str | Table
+    queue: str
     webhook: bool
     webhook_secret: str | Table
     on: Table
@@ -131,6 +135,7 @@ class OnceKeys(TypedDict, total=False):
     mode: str
     nodes: Names
     workers: Names
+    where: str
     slice: Span
     on_absent: str
     env: Table
@@ -146,9 +151,6 @@ class OnceKeys(TypedDict, total=False):
     checks: Sequence[Table]
     failback: str
     failback_after: Span
-    after: Names
-    require: str
-    flow: str | Table
     notify: Names | Table
     expect: Table
     ping: str | Table
@@ -162,9 +164,7 @@ class OnceKeys(TypedDict, total=False):
     priority: int
     lock: str
     lock_per: str
-    queue: str
     calendar: Table
-    where: str
     losers: str
     count: int
     order: Sequence[str]

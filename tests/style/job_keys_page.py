@@ -11,7 +11,7 @@ from types import NoneType, UnionType
 from typing import Any, Union, get_args, get_origin
 
 from peercron.formats.jobspec.inner_tables import Table
-from peercron.formats.jobspec.keys import Section
+from peercron.formats.jobspec.keys import PLAIN, Key, Section
 from peercron.formats.jobspec.schema import JobTable, KeyField, fields_of, table_types
 
 PAGE = "docs/reference/job-keys.md"
@@ -70,18 +70,20 @@ def default_of(field: KeyField) -> str:
     return "required" if field.required else "none"
 
 
-def _example(path: Path) -> list[str]:
+def _example(path: Path, outer: Key = PLAIN) -> list[str]:
     """Return the keys of the outermost table of the path that the example of its last key consists of."""
     (name, table), inner = path[0], path[1:]
     fields = fields_of(table)
     key, value = fields[name].key, fields[name].key.example
     if inner:
-        value = f"{{{', '.join(_example(inner))}}}"
+        value = f"{{{', '.join(_example(inner, key))}}}"
         value = f"[{value}]" if get_origin(fields[name].kind) is tuple else value
     if table is JobTable:
         return [f"{name} = {value}", *key.beside]
     given = {other: field.key.example for other, field in fields.items() if field.required}
     given |= dict(pair.split(" = ", 1) for pair in key.beside) | {name: value}
+    if outer.main_key and outer.example:  # a table that several keys share gets its main value from each
+        given[outer.main_key] = outer.example
     return [f"{other} = {given[other]}" for other in fields if other in given]
 
 

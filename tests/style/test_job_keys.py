@@ -1,11 +1,18 @@
 """A key of a job is declared once. The files that follow from the declarations are up to date."""
 
 import ast
+import re
+import tomllib
+from contextlib import suppress
 from dataclasses import fields
+
+import pytest
 
 from peercron.core.model.jobs import Definition
 from peercron.core.stored_format import level_of_field
-from peercron.formats.jobspec.schema import JOB_KEYS, UNASKED_KEYS
+from peercron.errors import ConfigError
+from peercron.formats.jobspec.parse import read_job
+from peercron.formats.jobspec.schema import JOB_KEYS, TASK_KEYS, UNASKED_KEYS
 from tests.style.job_keys_page import PAGE, with_tables
 from tests.style.project_tools import ROOT
 from tests.style.write_job_keys import sources
@@ -21,6 +28,29 @@ def test_the_types_of_the_keys_are_up_to_date():
 def test_the_page_of_the_keys_is_up_to_date():
     page = (ROOT / PAGE).read_text(encoding="utf-8")
     assert with_tables(page) == page, ADVICE
+
+
+def examples():
+    """Yield each key of the manual with its example. `script_file` is replaced before a job is read."""
+    page = (ROOT / PAGE).read_text(encoding="utf-8").partition("## Name and owner")[2]
+    for key, cell in re.findall(r"^\| `([\w.]+)` \|[^|]*\|[^|]*\|([^|]*)\|", page, re.MULTILINE):
+        if key != "script_file":
+            yield pytest.param(key, tomllib.loads("\n".join(re.findall("`([^`]+)`", cell))), id=key)
+
+
+def without(value, path):
+    if isinstance(value, list):
+        return [without(each, path) for each in value]
+    name, _, rest = path.partition(".")
+    return value | {name: without(value[name], rest)} if rest else {key: value[key] for key in value if key != name}
+
+
+@pytest.mark.parametrize(("key", "example"), list(examples()))
+def test_no_key_is_accepted_and_then_dropped(key, example):
+    job = {"name": "example"} | ({} if example.keys() & set(TASK_KEYS) else {"shell": "true"}) | example
+    with_key = read_job(job, may_move=True)
+    with suppress(ConfigError):  # the key is required
+        assert read_job(without(job, key), may_move=True) != with_key, "read the key, or give an example with an effect"
 
 
 def test_a_key_has_the_level_of_its_field():

@@ -50,7 +50,7 @@ class ExpectResponseTable(Table):
     status: Annotated[
         int | tuple[int, ...],
         Key(
-            "statuses that count as success, in the table",
+            "statuses that count as success",
             example="[200, 204]",
             type_text="status or list",
             default_text="any 2xx",
@@ -107,7 +107,15 @@ class ServiceTable(Table):
     command: Annotated[
         tuple[str, ...] | None, Key("this command exits with 0 on the node", example='["pg_isready"]', within_team=True)
     ] = None
-    http: Annotated[CheckUrlTable | None, Key("this URL answers as expected", main_key="url", within_team=True)] = None
+    http: Annotated[
+        CheckUrlTable | None,
+        Key(
+            "this URL answers the node as expected",
+            example='"https://localhost/health"',
+            main_key="url",
+            within_team=True,
+        ),
+    ] = None
 
 
 class CheckTable(Table):
@@ -117,9 +125,10 @@ class CheckTable(Table):
         str, Key("shown by `peercron health`", example='"db"', beside=('endpoint = ":5432"',), within_team=True)
     ]
     process: Annotated[ProcessTable | None, Key("a process is alive on the node", within_team=True)] = None
-    service: Annotated[ServiceTable | None, Key("a command or a URL says that a service works", within_team=True)] = (
-        None
-    )
+    service: Annotated[
+        ServiceTable | None,
+        Key("a command or a URL says that a service works", beside=('name = "ready"',), within_team=True),
+    ] = None
     endpoint: Annotated[
         str | None,
         Key(
@@ -131,7 +140,7 @@ class CheckTable(Table):
     observers: Annotated[
         int,
         Key(
-            'how many nodes must find `":PORT"` unreachable before the node counts as unhealthy; 0: a majority',
+            'how many nodes must find `":PORT"` unreachable before the node counts as unhealthy',
             example="2",
             beside=('endpoint = ":5432"',),
             default_text="0 (a majority)",
@@ -269,7 +278,7 @@ class RetryTable(Table):
     max: Annotated[
         int,
         Key(
-            "further attempts, at most 15 except for calls; required if `retry` has another key",
+            "further attempts: at most 15, and 999 for calls; required if `retry` has another key",
             example="3",
             default_text="0",
             limits={"minimum": 0, "maximum": limits.CALL_RETRIES_MAX},
@@ -283,8 +292,9 @@ class RetryTable(Table):
     cap: Annotated[
         str | msgspec.UnsetType,
         Key(
-            "the longest pause; by default 5m, or 30 times a `base` above 1m",
+            "the longest pause",
             example='"1h"',
+            beside=("max = 9",),
             default_text="5 minutes, or 30 times a `base` above `1m`",
             duration=True,
             within_team=True,
@@ -347,12 +357,12 @@ class ForEachTable(Table):
         str,
         Key(
             "[one part for each element](../work-control.md#a-part-for-each-element) of a list in the result of this "
-            "job; implies mode `parallel`",
+            "job, which must be in `after`; implies mode `parallel`",
             example='"ingest"',
             within_team=True,
         ),
     ]
-    result: Annotated[str, Key("the name of that list", example='"files"', within_team=True)]
+    result: Annotated[str, Key("the name of the list in the result of `step`", example='"files"', within_team=True)]
     param: Annotated[str, Key("the param in which each part gets its element", example='"file"', within_team=True)]
 
 
@@ -412,7 +422,7 @@ class ContainerTable(Table):
     image: Annotated[
         str,
         Key(
-            "run this image with podman or docker, see [Containers](../containers.md)",
+            "run this image as a [container](../containers.md), with podman or docker",
             example='"app:1"',
             within_team=True,
         ),
@@ -726,7 +736,7 @@ class HttpTable(Table):
     url: Annotated[
         str | dict[str, object],
         Key(
-            "call this URL; text, or a [reference](../secrets.md) that the node reads",
+            "call this URL",
             example='"https://shop.example/jobs"',
             type_text="text or [reference](../secrets.md)",
             form="text_or_reference",

@@ -69,7 +69,7 @@ class JobTable(Table):
     owner: Annotated[
         str | None,
         Key(
-            "who manages the job; `apply` with `prune` deletes only jobs with the same `owner` as the file",
+            "who manages the job; `apply --prune` deletes only jobs with the same `owner` as the file",
             section="Name and owner",
             example='"team-a"',
             default_text="that of the file",
@@ -128,7 +128,7 @@ class JobTable(Table):
         str | None,
         Key(
             "[cron expression](../schedules.md#cron-expressions) with five fields, or six with seconds first; up to "
-            "16, separated by `;`",
+            "16, as a list or separated by `;`",
             section="Schedule",
             example='"*/5 8-18 * * mon-fri"',
             type_text="text or list",
@@ -141,8 +141,8 @@ class JobTable(Table):
     every: Annotated[
         str | None,
         Key(
-            "time between slots, counted from 1970-01-01 00:00 at the offset that `timezone` had in January 2026; "
-            "100 ms or more",
+            "time between slots, 100 ms or more; without `anchor`, they count from 1970-01-01 00:00 at the offset "
+            "that `timezone` had in January 2026",
             section="Schedule",
             example='"90s"',
             duration=True,
@@ -163,6 +163,20 @@ class JobTable(Table):
             within_team=True,
         ),
     ] = None
+    done: Annotated[
+        bool,
+        Key(
+            "with `at`: the slot has had its turn, so a new job does not run it late; an "
+            "[export](file-rules.md#export) writes it",
+            section="Schedule",
+            example="true",
+            beside=("at = 2026-12-01T10:00:00Z",),
+            in_defaults=False,
+            within_team=True,
+            since=5,
+            python=None,
+        ),
+    ] = False
     anchor: Annotated[
         dt.datetime | None,
         Key(
@@ -212,10 +226,53 @@ class JobTable(Table):
             in_defaults=False,
         ),
     ] = None
+    after: Annotated[
+        tuple[str, ...],
+        Key(
+            "runs when these jobs have ended",
+            section="Other triggers",
+            example='["ingest", "clean"]',
+            limits={"maxItems": limits.AFTER_MAX},
+            in_defaults=False,
+        ),
+    ] = ()
+    require: Annotated[
+        Require | None,
+        Key(
+            "which outcomes of `after` start the job in a [flow](../flows.md)",
+            section="Other triggers",
+            example='"all_done"',
+            beside=('after = ["ingest"]',),
+            default_text='`"all_succeeded"`',
+            within_team=True,
+        ),
+    ] = None
+    flow: Annotated[
+        FlowTable,
+        Key(
+            "settings of the flows that this job begins: whether they may overlap, and when they are reported as late",
+            section="Other triggers",
+            main_key="overlap",
+            within_team=True,
+            since=3,
+            python=InPython(fits=values.is_flow, form='like {"overlap": "forbid", "within": "4h"}'),
+        ),
+    ] = msgspec.field(default_factory=FlowTable)
+    queue: Annotated[
+        str | None,
+        Key(
+            "a run for each item of this [queue](../coordination.md#queues), `concurrency.per_node` at a time; in "
+            "mode `queue`, each slot adds an item",
+            section="Other triggers",
+            example='"mail"',
+            form="name_in_namespace",
+            in_defaults=False,
+        ),
+    ] = None
     webhook: Annotated[
         bool | None,
         Key(
-            "`POST /v1/hooks/NAME` starts a run, see [Webhooks](../triggers.md#webhooks)",
+            "a [webhook](../triggers.md#webhooks) starts a run: `POST /v1/hooks/NAME`",
             section="Other triggers",
             example="true",
             default_text="`false`",
@@ -531,7 +588,7 @@ class JobTable(Table):
     workers: Annotated[
         tuple[str, ...],
         Key(
-            "only the [workers](../workers.md) of these groups run it; 16 groups at most. [Not with every "
+            "only the [workers](../workers.md) of these groups run it; 16 groups at most, and [not in every "
             "mode](mode-rules.md#on-workers)",
             section="Nodes",
             example='["web", "db"]',
@@ -544,6 +601,15 @@ class JobTable(Table):
             ),
         ),
     ] = ()
+    where: Annotated[
+        str,
+        Key(
+            "only nodes that match: `name`, `dc` and `tag.NAME` with `==`, `!=`, `in (…)`, `and`, `or`, `not`",
+            section="Nodes",
+            example='\'dc == "fra" and tag.disk == "ssd"\'',
+            limits={"maxLength": limits.WHERE_LENGTH_MAX},
+        ),
+    ] = ""
     slice: Annotated[
         str,
         Key(
@@ -732,38 +798,6 @@ class JobTable(Table):
             within_team=True,
         ),
     ] = None
-    after: Annotated[
-        tuple[str, ...],
-        Key(
-            "runs when these jobs have ended",
-            section="Other triggers",
-            example='["ingest", "clean"]',
-            limits={"maxItems": limits.AFTER_MAX},
-            in_defaults=False,
-        ),
-    ] = ()
-    require: Annotated[
-        Require | None,
-        Key(
-            "which outcomes of `after` start the job, see [Flows](../flows.md)",
-            section="Other triggers",
-            example='"all_done"',
-            beside=('after = ["ingest"]',),
-            default_text='`"all_succeeded"`',
-            within_team=True,
-        ),
-    ] = None
-    flow: Annotated[
-        FlowTable,
-        Key(
-            "settings of the flows that this job begins: whether they may overlap, and when they are reported as late",
-            section="Other triggers",
-            main_key="overlap",
-            within_team=True,
-            since=3,
-            python=InPython(fits=values.is_flow, form='like {"overlap": "forbid", "within": "4h"}'),
-        ),
-    ] = msgspec.field(default_factory=FlowTable)
     notify: Annotated[
         NotifyTable,
         Key(
@@ -811,7 +845,8 @@ class JobTable(Table):
     ping_also: Annotated[
         tuple[PingSignal, ...],
         Key(
-            "also [report](../alerts.md#if-all-nodes-are-dead) the start and the failure of a run",
+            "also [report](../alerts.md#if-all-nodes-are-dead) the start and the failure of a run, by appending "
+            "`/start` or `/fail` to the URL",
             section="Alerts",
             example='["start", "fail"]',
             beside=('ping = {file = "/run/secrets/ping-url"}',),
@@ -902,8 +937,8 @@ class JobTable(Table):
     lock: Annotated[
         str | None,
         Key(
-            "hold this [lock](../coordination.md#locks) while an attempt runs; other jobs and programs can use the "
-            "same one",
+            "hold this [lock](../coordination.md#locks) while an attempt runs; a run waits for it, and other jobs and"
+            " programs can use the same one",
             section="Limits and locks",
             example='"reports/db"',
             form="name_in_namespace",
@@ -912,7 +947,7 @@ class JobTable(Table):
     lock_per: Annotated[
         str | None,
         Key(
-            "hold the lock `deploy.VALUE` instead: [one run at a time for each "
+            "with `lock`: hold the lock `LOCK.VALUE` instead, for [one run at a time for each "
             "value](../work-control.md#one-at-a-time-for-each-key) of this param",
             section="Limits and locks",
             example='"site"',
@@ -923,30 +958,10 @@ class JobTable(Table):
             python=InPython(form="the name of a param"),
         ),
     ] = None
-    queue: Annotated[
-        str | None,
-        Key(
-            "a run for each item of this [queue](../coordination.md#queues), `concurrency.per_node` at a time; in "
-            "mode `queue`, each slot adds an item",
-            section="Other triggers",
-            example='"mail"',
-            form="name_in_namespace",
-            in_defaults=False,
-        ),
-    ] = None
     calendar: Annotated[
         CalendarTable,
-        Key("calendars that choose the days of the schedule", section="Schedule", beside=('schedule = "0 9 1 * *"',)),
+        Key("calendars that choose the days of the schedule", section="Schedule", beside=('schedule = "0 9 * * fri"',)),
     ] = msgspec.field(default_factory=CalendarTable)
-    where: Annotated[
-        str,
-        Key(
-            "only nodes that match: `name`, `dc` and `tag.NAME` with `==`, `!=`, `in (…)`, `and`, `or`, `not`",
-            section="Nodes",
-            example='\'dc == "fra" and tag.disk == "ssd"\'',
-            limits={"maxLength": limits.WHERE_LENGTH_MAX},
-        ),
-    ] = ""
     losers: Annotated[
         Losers | None,
         Key(
@@ -1045,8 +1060,8 @@ class JobTable(Table):
     max_failures: Annotated[
         int | str | None,
         Key(
-            "how many parts may fail before a [rolling run](../many-hosts.md#rolling-runs) stops; a number, or a "
-            'share such as "5%"',
+            "in mode `parallel`: how many parts may fail before a [rolling run](../many-hosts.md#rolling-runs) stops;"
+            ' a number, or a share such as "5%"',
             section="Nodes",
             example='"5%"',
             beside=('mode = "parallel"',),
@@ -1061,8 +1076,8 @@ class JobTable(Table):
     paused: Annotated[
         bool | None,
         Key(
-            "pause the job; [a pause by hand stays](file-rules.md#pauses) whatever a file says; missing or null in a "
-            "request: no change",
+            "pause the job; [a pause by hand stays](file-rules.md#pauses) whatever a file says; an API request "
+            "without a value changes nothing",
             section="Name and owner",
             example="true",
             default_text="not paused by the file",
@@ -1082,20 +1097,6 @@ class JobTable(Table):
             python=None,
         ),
     ] = None
-    done: Annotated[
-        bool,
-        Key(
-            "with `at`: the slot has had its turn, so a new job does not run it late; an "
-            "[export](file-rules.md#export) writes it",
-            section="Schedule",
-            example="true",
-            beside=("at = 2026-12-01T10:00:00Z",),
-            in_defaults=False,
-            within_team=True,
-            since=5,
-            python=None,
-        ),
-    ] = False
 
 
 class KeyField(NamedTuple):

@@ -40,7 +40,6 @@ _REPEATING = (
     "asyncio",
     "peercron.system.net.acceptor",
     "peercron.consensus.transport",
-    "peercron.daemon.loopback_hostname",
     "peercron.daemon.http.outputs.of_members",
     "peercron.daemon.http.connection_limits",
 )

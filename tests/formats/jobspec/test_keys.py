@@ -29,4 +29,8 @@ def test_a_main_key_is_a_key_of_its_table(name):
 
 def test_only_keys_of_the_job_have_facts_that_are_read_only_there():
     keys = [field.key for table in table_types() if table is not JobTable for field in fields_of(table).values()]
-    assert [key for key in keys if key.role or key.mode or key.tasks or key.stored_as or not key.in_defaults] == []
+    advice = "these facts have no effect in an inner table; read and render its keys in the module of their part"
+    assert [key for key in keys if key.role or key.mode or key.tasks or key.stored_as or not key.in_defaults] == [], (
+        advice
+    )
+    assert [key for key in keys if key.section or key.since != 2] == [], advice
