@@ -187,7 +187,7 @@ def test_one_command_replaces_the_data_of_a_member_from_its_peers(tmp_path: Path
         assert result.exit_code == 0, result.stderr
         for _ in range(2):  # its unchanged command line has --peers, and serves later starts too
             cluster.start()
-            wait_for(lambda: other.status()["voters"] == 3, "three voters")
+            wait_for(lambda: other.status().get("voters") == 3, "three voters")
             assert keys(node, "first", "second") == ["first", "second"]
             assert run_id in runs_in_history(node)
             node.stop()

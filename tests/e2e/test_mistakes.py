@@ -22,7 +22,7 @@ def test_slots_go_on_when_the_leader_dies_beside_a_voter_with_a_copied_name(tmp_
         wait_for(lambda: "session_refused" in other.status()["note_codes"], "the others to know")
         assert (other.status()["healthy"], "a name of its own" in copy.log_text()) == (False, True)
         leader.kill()
-        wait_for(lambda: other.status()["leader"] == other.name, "the member with a session to lead")
+        wait_for(lambda: other.status().get("leader") == other.name, "the member with a session to lead")
         before = len(cluster.ledger("tick"))
         wait_for(lambda: len(cluster.ledger("tick")) > before + 2, "further slots")
 

@@ -70,7 +70,7 @@ def test_a_survivor_becomes_a_new_cluster_with_all_data(tmp_path: Path) -> None:
         # With empty data directories, n2 and n3 can join the new cluster.
         for name in ("n2", "n3"):
             cluster.add_node(via=survivor, name=name).spawn()
-        wait_for(lambda: survivor.status()["voters"] == 3, "three voters")
+        wait_for(lambda: survivor.status().get("voters") == 3, "three voters")
         cluster.wait_ready()
         survivor.kill()
         cluster.request("PUT", "/v1/state/pay/after", b"1")

@@ -46,7 +46,7 @@ def test_mails_and_the_beat_go_on_under_a_leader_that_lacks_their_settings(tmp_p
         cluster.request("PUT", "/v1/channels/ops", {"kind": "mail", "target": "ops@example.org"})
         cluster.add_job({"name": "backup", "schedule": "0 0 1 1 *", "shell": "false", "notify": {"to": ["ops"]}})
         cluster.request("POST", "/v1/jobs/backup:run", {})
-        wait_for(lambda: new.status()["voters"] == 3, "the new voter")
+        wait_for(lambda: new.status().get("voters") == 3, "the new voter")
         cluster.request("POST", "/v1/leader:transfer", {"to": new.name})
         wait_for(lambda: len(beats.paths) >= 2, "a beat under the new leader", 20)
         wait_for(lambda: mailbox.mails, "the mail", 60)
