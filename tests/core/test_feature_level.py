@@ -15,10 +15,11 @@ from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command, Proposal
 from peercron.core.commands.members import OpenSession
 from peercron.core.commands.shared_state import PutKey
-from peercron.core.feature_level import LEVEL, RELEASES, SINCE, info_in_level, level_of, objection
+from peercron.core.feature_level import LEVEL, RELEASES, SINCE, info_in_level, level_of, objection, with_missing_members
 from peercron.core.model.event_log import EventLog
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
 from peercron.core.reasons import stored, words
+from peercron.core.service_steps import RESTART, steps_of
 from peercron.core.stored_format import level_of_field, since
 from tests.core.builders import code, done, info
 from tests.formats.wire.format_listing import replicated_types
@@ -36,6 +37,16 @@ def cluster_with_seats(*names: str, **roles: Role) -> ClusterState:
     seats = [Seat(f"id-{n}", n, f"{n}:7400", roles.get(n, Role.VOTER)) for n in (*names, *roles)]
     configure(state, Configuration(tuple(seats)))
     return state
+
+
+def test_a_refusal_advises_to_start_only_a_member_that_has_never_joined() -> None:
+    state = cluster_with_seats("a", "b")
+    opened(state, "a", 2)
+    advice = with_missing_members(state, "refused")
+    assert "b:7400" in advice
+    assert steps_of(advice) == (RESTART.of("member"),)
+    opened(state, "b", 2)
+    assert with_missing_members(state, "refused") == "refused"
 
 
 def test_the_level_rises_when_the_last_member_supports_it() -> None:
