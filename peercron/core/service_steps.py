@@ -18,7 +18,7 @@ from peercron.core.row_copies import replace
 
 
 class Action(StrEnum):
-    """What a step does. Other releases read these values, so never change one."""
+    """The kind of a step. Other releases read these values, so never change one."""
 
     SEE_LOG = "see_log"
     RESTART = "restart"

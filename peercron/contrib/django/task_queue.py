@@ -19,7 +19,7 @@ from peercron.system.serialization.exception_json import class_path
 
 
 class QueuesOfTasks(Protocol):
-    """What a job needs of its `Backend`."""
+    """The parts of a `Backend` that its jobs need."""
 
     alias: str
     options: dict[str, Any]
