@@ -29,7 +29,7 @@ from peercron.core.struct_rows import as_struct
 from peercron.errors import DataDirError, TooOld
 from peercron.formats.wire.snapshot import SnapshotUnreadable
 from peercron.formats.wire.untyped_msgpack import unpack
-from peercron.node.data_dir import IDENTITY, RETIRED, DataDir, Identity, IdentityDamaged, cluster_name
+from peercron.node.data_dir import IDENTITY, RETIRED, RETIRED_STEPS, DataDir, Identity, IdentityDamaged, cluster_name
 from peercron.node.data_replacement import finish_replacement, is_being_replaced, restore_owner
 from peercron.node.membership.successor import PREDECESSOR
 from peercron.node.open_data_dir import LOG_LOST, is_log_lost, open_journal
@@ -143,6 +143,7 @@ class SurvivingMember:
         if self._may_date():
             configuration = replace(configuration, at_ms=now_ms, committed=committed)
         self._data_dir.remove_note(RETIRED)
+        self._data_dir.remove_note(RETIRED_STEPS)
         self._data_dir.write(replace(self._identity, cluster=next_cluster(self._identity, configuration.recoveries)))
         journal = self._journal
         term = max(journal.getCurrentTerm(), journal.last[1]) + 1

@@ -11,9 +11,10 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
-from peercron.core.service_steps import JOIN, JOIN_ANEW, advised, change_setting
+from peercron.core.service_steps import JOIN, JOIN_ANEW, ServiceStep, advised, change_setting, steps_of
 from peercron.core.struct_rows import as_struct
 from peercron.errors import ConfigError, DataDirError, Problem, TooOld
+from peercron.formats.service_steps import received, step_views
 from peercron.system.host.file_status import exists
 from peercron.system.host.locked_directory import SESSION_STEP, LockedDirectory
 
@@ -24,6 +25,8 @@ OWN_SECRET: Final = "root.secret"
 OWN_SECRET_BYTES: Final = 32
 #: If a file with this name exists, the directory must not be used any more. The file contains the reason.
 RETIRED: Final = "retired"
+#: The steps of that reason, as JSON. Release 0.6.0 has not written this file.
+RETIRED_STEPS: Final = "retired-steps.json"
 #: Name of the file with the events that a snapshot covers; see `early_snapshots`.
 EVENTS: Final = "events.json"
 #: This file exists while the state comes from a leader's snapshot and no majority has confirmed it.
@@ -163,8 +166,8 @@ class DataDir(LockedDirectory):
                 cluster yet.
         """
         if retired := self.read_note(RETIRED):
-            # Only the copy of another node's directory is retired.
-            raise DataDirError(advised(f"{self.path} cannot be used any more: {retired.strip()}", JOIN_ANEW))
+            steps = _steps_of_retirement(retired, self.read_note(RETIRED_STEPS))
+            raise DataDirError(advised(f"{self.path} cannot be used any more: {retired.strip()}", *steps))
         known = self.read()
         if known is None:
             known = self.found(name, address, peers, fresh)
@@ -271,3 +274,18 @@ class DataDir(LockedDirectory):
         if name == IDENTITY:
             super()._store(text, IDENTITY_COPY)
         super()._store(text, name)
+
+
+def retirement_notes(reason: str) -> list[tuple[str, str]]:
+    """Return the name and the text of each note that retires a directory, in the order in which to write them."""
+    steps = [(RETIRED_STEPS, json.dumps(views))] if (views := step_views(reason)) else []
+    return [*steps, (RETIRED, reason)]
+
+
+def _steps_of_retirement(reason: str, stored: str | None) -> tuple[ServiceStep, ...]:
+    """Only the copy of another node's directory is retired, so it must join anew even if the notes are damaged."""
+    try:
+        views = None if stored is None else json.loads(stored)
+    except ValueError:
+        views = []
+    return steps_of(received(reason, views)) or (JOIN_ANEW,)

@@ -15,7 +15,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from peercron.node.data_dir import RETIRED, STATE_COPIED
+from peercron.node.data_dir import RETIRED, RETIRED_STEPS, STATE_COPIED
 from peercron.node.membership.rejoin import ENDED
 from peercron.system.host.atomic_files import make_folders, sync_folder
 from peercron.system.host.file_status import exists
@@ -23,7 +23,7 @@ from peercron.system.host.file_status import exists
 KEPT_PREFIX: Final = "damaged-"
 _UNFINISHED, _COMMITTED = "unfinished", "replacement"
 #: These notes are about the old data, so they go with it.
-_OLD_NOTES: Final = (RETIRED, ENDED, STATE_COPIED)
+_OLD_NOTES: Final = (RETIRED, RETIRED_STEPS, ENDED, STATE_COPIED)
 
 
 @contextmanager

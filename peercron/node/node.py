@@ -31,7 +31,7 @@ from peercron.node.change_waiters import StateWaiters
 from peercron.node.client_leases import Leases
 from peercron.node.cluster_clock import ClusterClock
 from peercron.node.cluster_status import SEND_EVERY_S, ClusterStatus, two_voters_warning
-from peercron.node.data_dir import RETIRED, Identity
+from peercron.node.data_dir import Identity, retirement_notes
 from peercron.node.early_snapshots import EarlySnapshots
 from peercron.node.first_token import first_token
 from peercron.node.gradual_release import release_gradually
@@ -579,7 +579,8 @@ class Node:
         self._planning.session_refused()
         if code == "copied":
             try:
-                self._data_dir.write_note(RETIRED, self.membership.own.expelled)
+                for name, text in retirement_notes(self.membership.own.expelled):
+                    self._data_dir.write_note(name, text)
             except DataDirError as error:
                 log.warning("data_dir_not_retired", extra={"reason": str(error)})
 

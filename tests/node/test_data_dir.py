@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from peercron.core.service_steps import JOIN_ANEW, Action, ServiceStep, advised, steps_of
 from peercron.errors import ConfigError, DataDirError, TooOld
 from peercron.node.data_dir import (
     OWN_SECRET,
@@ -21,6 +22,7 @@ from peercron.node.data_dir import (
     cluster_id,
     cluster_name,
     is_of_copy,
+    retirement_notes,
 )
 from peercron.system.host import locked_directory
 
@@ -108,6 +110,25 @@ def test_a_retired_directory_is_refused(data: DataDir) -> None:
     data.write_note(RETIRED, "it was copied")
     with pytest.raises(DataDirError, match="cannot be used any more: it was copied"):
         data.identify("x", "a:1", PEERS, random_ids().__next__)
+
+
+JOIN_B = ServiceStep(Action.JOIN_ANEW, ("--join", "b:1"))
+
+
+@pytest.mark.parametrize(
+    ("reason", "damage", "step"),
+    [
+        (advised("in other words", JOIN_B), None, JOIN_B),
+        ("start it with --join b:1 and an empty --data-dir", None, JOIN_B),  # as release 0.6.0 has left it
+        (advised("in other words", JOIN_B), "[{", JOIN_ANEW),
+    ],
+)
+def test_each_start_on_a_retired_directory_says_where_to_join(data, reason, damage, step):
+    for name, text in retirement_notes(reason):
+        data.write_note(name, text if name == RETIRED else damage or text)
+    with pytest.raises(DataDirError) as refusal:
+        data.identify("x", "a:1", PEERS, random_ids().__next__)
+    assert steps_of(refusal.value) == (step,)
 
 
 def test_a_node_starts_although_an_application_tests_its_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
