@@ -31,9 +31,12 @@ REQUEST_BYTES_MAX = 1 << 18
 #: Length of a process id or an exit code in the pipe.
 NUMBER_BYTES = 4
 POLL_S = 0.01
+#: A launcher outlasts the test that starts it, so it must not get the folder or the variables of that test.
+ROOT = Path(__file__).parents[2]
+ENVIRONMENT_BEFORE_TESTS = dict(os.environ)
 #: Starts the launcher of a release, whose nodes must not find the modules of the repository.
 FOR_RELEASE = (
-    f"import sys; sys.path.append({str(Path(__file__).parents[2])!r}); import tests.e2e.node_launcher as launcher;"
+    f"import sys; sys.path.append({str(ROOT)!r}); import tests.e2e.node_launcher as launcher;"
     "sys.path.pop(); launcher.main(is_release=True)"
 )
 
@@ -109,7 +112,14 @@ def _launcher(*release: str) -> socket.socket:
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     program = ("-c", FOR_RELEASE) if release else ("-m", "tests.e2e.node_launcher")
     command = ["env", *release, sys.executable, *program, str(theirs.fileno())]
-    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, pass_fds=[theirs.fileno()])
+    process = subprocess.Popen(
+        command,
+        cwd=ROOT,
+        env=ENVIRONMENT_BEFORE_TESTS,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        pass_fds=[theirs.fileno()],
+    )
     theirs.close()
 
     def close() -> None:
