@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import subprocess
 import sys
 import types
@@ -97,6 +98,7 @@ def test_functions_become_jobs() -> None:
 
 def test_a_module_has_only_the_jobs_that_it_defines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(registry, "_tables", {})  # other tests have decorated functions here
+    gc.collect()  # and defined classes, of which the loader would warn
     assert class_loader.job_classes(HERE) == [Reindex, NightlyReport, Inherits, poll_prices]
     document = class_loader.document(__name__)
     assert document["owner"] == f"import:{__name__}"
