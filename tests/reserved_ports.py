@@ -54,7 +54,8 @@ def _reserve(port: int) -> bool:
     except OSError:
         return False
     try:
-        socket.create_server(("127.0.0.1", port)).close()
+        with socket.socket() as probe:  # without SO_REUSEADDR, which would overlook a connection in TIME_WAIT
+            probe.bind(("127.0.0.1", port))
     except OSError:
         fcntl.lockf(_locked_file(), fcntl.LOCK_UN, 1, port)
         return False
