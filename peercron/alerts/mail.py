@@ -7,7 +7,6 @@ import re
 import shutil
 import socket
 import subprocess
-import tempfile
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, field, replace
 from email.message import EmailMessage
@@ -18,6 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peercron.alerts import sendmail_socket
 from peercron.alerts.failures import MeansMissing, NotHandedOver, NotSent, Rejected, ServerUnusable
+from peercron.alerts.scratch_files import scratch_file
 from peercron.alerts.smtp import Receipt, submit
 from peercron.core.service_steps import advised, change_setting
 from peercron.system.config.mail_server import ascii_domain, parse_mail_server, read_password
@@ -138,9 +138,7 @@ def _through_sendmail(sender: str, addresses: Sequence[str], mail: bytes) -> Rec
     program, arguments = sendmail_program(), ["-i", "-f", sender, "--", *addresses]
     if program is None:
         raise MeansMissing(advised("this host has no sendmail; set --smtp HOST:PORT", change_setting("--smtp")))
-    with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as output:
-        given.write(mail)
-        given.seek(0)
+    with scratch_file(mail) as given, scratch_file() as output:
         try:
             # The socket is used directly, because an upgrade of the mail package unmounts its client from the sandbox.
             if sendmail_socket.is_needed() and Path(program).samefile(sendmail_socket.PROGRAM):

@@ -6,10 +6,10 @@ import os
 import select
 import signal
 import subprocess
-import tempfile
 from contextlib import suppress
 from typing import IO, Final
 
+from peercron.alerts.scratch_files import scratch_file
 from peercron.clock import SystemClock
 
 POLL_MS: Final = 50
@@ -26,9 +26,7 @@ def run_command(shell: str, text: str, title: str, kept_max: int, limit_s: float
     """
     clock = SystemClock()
     until_s, output = clock.monotonic() + limit_s, bytearray()
-    with tempfile.TemporaryFile() as given:
-        given.write(text.encode(errors="replace"))
-        given.seek(0)
+    with scratch_file(text.encode(errors="replace")) as given:
         process = subprocess.Popen(
             ["/bin/sh", "-c", shell],
             stdin=given,

@@ -19,7 +19,8 @@ from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import Final, Literal
 
-from peercron.system.host.atomic_files import atomic_file
+from peercron.system.host.atomic_files import atomic_file, overwrite_text
+from peercron.system.host.full_disk_errors import is_no_room
 
 DEFAULT_FOLDER: Final = "peercron-data"
 SOCKET, START_LOCK, RECORD, STDERR = "node.sock", "node.start", "node.json", "node.stderr"
@@ -62,13 +63,39 @@ def read_record(folder: Path) -> tuple[NodeRecord | None, bool]:
         return None, False
 
 
-def write_record(folder: Path, record: NodeRecord, *, serves: bool) -> int:
-    """Replace the record durably. If `serves`, its URLs count as usable until the returned descriptor is closed."""
+def write_record(folder: Path, record: NodeRecord, *, serves: bool, earlier: int | None = None) -> int:
+    """Replace the record durably. If `serves`, its URLs count as usable until the returned descriptor is closed.
+
+    `earlier` is the descriptor of this process's last record, which the caller closes afterwards.
+    """
+    path, text = folder / RECORD, json.dumps(asdict(record), indent=1).encode()
+    try:
+        return _replace_record(path, text, serves=serves)
+    except OSError as error:
+        if not is_no_room(error) or not os.path.lexists(path):
+            raise
+    return _overwrite_record(path, text, serves=serves, earlier=earlier)
+
+
+def _overwrite_record(path: Path, text: bytes, *, serves: bool, earlier: int | None) -> int:
+    """Write the record on a full disk. It is not locked meanwhile, so no reader uses the URLs of a torn one."""
+    import fcntl
+
+    if earlier is not None:
+        fcntl.flock(earlier, fcntl.LOCK_UN)
+    overwrite_text(path, text)
+    with open(path, "r+b") as file:
+        if serves:
+            fcntl.flock(file, fcntl.LOCK_EX)
+        return os.dup(file.fileno())
+
+
+def _replace_record(path: Path, text: bytes, *, serves: bool) -> int:
     import fcntl
 
     with ExitStack() as undo:
-        with atomic_file(folder / RECORD, mode=0o644, durable=True) as file:
-            file.write(json.dumps(asdict(record), indent=1).encode())
+        with atomic_file(path, mode=0o644, durable=True) as file:
+            file.write(text)
             descriptor = os.dup(file.fileno())
             undo.callback(os.close, descriptor)
             if serves:  # before the file has its name, so that no reader finds it unlocked

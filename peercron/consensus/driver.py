@@ -16,9 +16,10 @@ from peercron.clock import Clock
 from peercron.consensus.file_operations import TRANSIENT_ERRORS
 from peercron.consensus.messages import ELECTION_MESSAGES, ProtocolError
 from peercron.consensus.replica import Replica
-from peercron.consensus.snapshotter import SNAPSHOT_JOURNAL_BYTES, Snapshotter
+from peercron.consensus.snapshotter import SEGMENT_BYTES_MAX, SNAPSHOT_JOURNAL_BYTES, Snapshotter
 from peercron.consensus.step_output import Output
 from peercron.errors import NoLeader, PeercronError
+from peercron.system.host.full_disk_errors import is_no_room
 from peercron.system.telemetry.counters import Counters
 
 log = logging.getLogger(__name__)
@@ -154,6 +155,7 @@ class Driver:
         applied only a part of an entry, so its state is never saved.
 
         `is_optional`: a disk error does not halt the node, as long as the journal can go on in its old segment.
+        A lack of room is always treated so, up to SEGMENT_BYTES_MAX.
         """
         is_new = self.replica.kernel.applied > self.replica.storage.snapshot_index
         if self.halt_error is not None or self._is_closed or not is_new:
@@ -161,7 +163,9 @@ class Driver:
         try:
             return self._snapshotter.begin()
         except Exception as error:  # noqa: BLE001 - the journal could not begin a segment
-            may_fail = self.halt_reason is not None or (is_optional and not self.replica.journal.has_failed_to_publish)
+            journal = self.replica.journal
+            can_wait = is_optional or (is_no_room(error) and journal.bytes < SEGMENT_BYTES_MAX)
+            may_fail = self.halt_reason is not None or (can_wait and not journal.has_failed_to_publish)
             if isinstance(error, OSError) and (error.errno in TRANSIENT_ERRORS or may_fail):
                 self._snapshotter.postpone(error)
             else:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeVar
 
 from peercron.system.host.atomic_files import make_folders, sync_folder
-from peercron.system.host.full_disk_errors import raise_disk_full
+from peercron.system.host.disk_space import disk_space
+from peercron.system.host.full_disk_errors import disk_full, raise_disk_full
+from peercron.system.linux import allocate_keeping_size, is_copy_on_write
 
 #: The space of a large removed file is freed in steps of this many bytes.
 FREED_AT_ONCE: Final = 4 << 20
@@ -26,15 +29,26 @@ NO_DESCRIPTOR: Final = frozenset({errno.EMFILE, errno.ENFILE})
 TRANSIENT_ERRORS: Final = NO_DESCRIPTOR | {errno.ENOMEM, errno.EAGAIN}
 #: The name of a file ends with this until the file is published.
 UNFINISHED: Final = ".new"
+#: The reserve of a file takes at most this share of its disk.
+RESERVED_SHARE_MAX: Final = 0.125
+_BLOCK_BYTES: Final = 4096
 
 T = TypeVar("T")
+
+
+class Reserved(NamedTuple):
+    #: The allocated space behind the end of a file.
+    left_bytes: int = 0
+    #: True: a quota has refused more. The free space of the disk does not show that.
+    is_over_quota: bool = False
 
 
 class Disk(Protocol):
     """Reads and writes the files of one folder.
 
     If the journal gets an OSError, the node stops, because the log may be incomplete. But if one of the
-    TRANSIENT_ERRORS keeps the journal from creating a new segment, the node continues and tries again later.
+    TRANSIENT_ERRORS or a lack of room keeps the journal from creating a new segment, the node continues and tries again
+    later.
     """
 
     def names(self) -> list[str]: ...
@@ -45,7 +59,13 @@ class Disk(Protocol):
 
     def sync(self, name: str) -> None: ...
     def truncate(self, name: str, size: int) -> None:
-        """Cut a file to this size, durably."""
+        """Cut a file to this size, durably. That frees its reserve."""
+
+    def overwrite(self, name: str, offset: int, data: bytes) -> None:
+        """Write into a file in place, and wait until the disk has the whole file."""
+
+    def reserve(self, name: str, size: int, *, at_least: int = 0) -> Reserved:
+        """Keep up to `size` bytes allocated behind the end of a file. Raises OSError if it cannot keep `at_least`."""
 
     def publish(self, name: str, final: str) -> None:
         """Rename a synced file to its final name, atomically and durably."""
@@ -110,6 +130,37 @@ class FolderDisk:
         os.ftruncate(fd, size)
         os.fsync(fd)
 
+    def overwrite(self, name: str, offset: int, data: bytes) -> None:
+        with raise_disk_full(self._folder):
+            if data:  # not through `_fd`, whose descriptors only append
+                with self._opened(lambda: open(self._folder / name, "r+b")) as file:
+                    file.seek(offset)
+                    file.write(data)
+                    file.flush()
+                    os.fdatasync(file.fileno())
+                self._refill_spares()
+            else:
+                os.fdatasync(self._fd(name))
+
+    def reserve(self, name: str, size: int, *, at_least: int = 0) -> Reserved:
+        """Reserve space behind a file. Beyond `at_least`, it takes none that would make the disk full for others."""
+        fd = self._fd(name)
+        if sys.platform != "linux" or is_copy_on_write(fd):
+            return Reserved()
+        space, left = disk_space(fd), _behind_end(fd)
+        wanted = min(size, int(space.total_bytes * RESERVED_SHARE_MAX))
+        possible = max(at_least, min(wanted, left + space.spare_bytes))
+        if possible > left:
+            try:
+                if possible - left > space.free_bytes:  # a failed try would take the rest for a moment
+                    raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+                allocate_keeping_size(fd, os.fstat(fd).st_size, possible)
+            except OSError as error:  # also if this file system cannot reserve
+                if at_least and (full := disk_full(error, self._folder)):
+                    raise full from error
+                return Reserved(_behind_end(fd), error.errno == errno.EDQUOT)
+        return Reserved(_behind_end(fd))
+
     def publish(self, name: str, final: str) -> None:
         # Open the folder before the rename. If no file descriptor is free, this fails before anything has changed.
         folder = self._opened(lambda: os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
@@ -141,7 +192,8 @@ class FolderDisk:
             fd = self._opened(lambda: os.open(self._folder / name, os.O_WRONLY | os.O_CLOEXEC))
         os.unlink(self._folder / name)
         self._has_removed = True
-        if os.fstat(fd).st_size <= FREED_AT_ONCE:
+        status = os.fstat(fd)
+        if status.st_size <= FREED_AT_ONCE or status.st_nlink:  # a hard link, as that of a backup, keeps the content
             os.close(fd)
             return
         try:
@@ -182,6 +234,15 @@ class FolderDisk:
         with suppress(OSError):
             while len(self._spares) < SPARES:
                 self._spares.append(os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC))
+
+
+def _behind_end(fd: int) -> int:
+    """Return the bytes that a file has behind its end, in whole blocks.
+
+    The count of blocks tells, because some file systems accept a reservation and allocate nothing.
+    """
+    status = os.fstat(fd)
+    return max(0, status.st_blocks * 512 - status.st_size) // _BLOCK_BYTES * _BLOCK_BYTES
 
 
 def _free(fd: int) -> None:

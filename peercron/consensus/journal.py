@@ -7,7 +7,9 @@ writes one frame, and waits until the disk has it. So only the last frame can be
 - A bad frame with a good frame after it is damage. The node stops, because a cut would lose acknowledged entries.
 
 Each snapshot begins a new segment, which repeats the part of the log that is still needed. So the older segments can be
-removed as soon as the snapshot is durable, and nothing is rewritten in place.
+removed as soon as the snapshot is durable.
+
+The newest segment has a `Reserve`. On a full disk the journal stays in that segment, and opens without a new file.
 
 With --durability memory, `flush` waits for the disk only if it writes a term, a vote, a cut or a configuration. A power
 failure can then tear any later frame. The file UNSYNCED_MARK tells the next start to cut the journal there.
@@ -17,16 +19,16 @@ The checksum is the CRC-32 of zlib, because CRC-32C would need another package.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final, overload
 
 import msgpack
 
-from peercron.consensus.file_operations import Disk
+from peercron.consensus.file_operations import UNFINISHED, Disk
 from peercron.consensus.journal_frames import (
+    FRAME_BYTES_MAX,
     HEADER,
-    MAGIC,
     frame,
     frame_at,
     has_flipped_bit,
@@ -34,7 +36,9 @@ from peercron.consensus.journal_frames import (
     split_records,
 )
 from peercron.consensus.log_entry import CONFIGURATION, NO_OP, Entry
+from peercron.consensus.reserve import Reserve
 from peercron.errors import TooOld
+from peercron.system.host.full_disk_errors import is_no_room
 from peercron.system.host.machine import boot_id
 
 FORMAT: Final = 2
@@ -43,13 +47,16 @@ FORMAT: Final = 2
 TAIL_ENTRIES_MAX: Final = 2_000
 #: Once the copied entries (see TAIL_ENTRIES_MAX) add up to this many bytes, no more are copied.
 TAIL_BYTES_MAX: Final = 1 << 20
-#: Name of a file that marks the journal as incomplete. It is created before a partly written last frame is cut off, and
-#: removed once the journal itself holds an INCOMPLETE record.
+#: The reserve of the newest segment: about 50,000 runs with a line of output, which is a day of an ordinary cluster.
+RESERVE_BYTES: Final = 32 << 20
+#: Name of a file that marks the journal as incomplete. Releases up to 0.6.0 leave it if they die while they cut a tail.
 INCOMPLETE_MARK: Final = "wal-in-doubt"
 #: Name of a file that exists while the newest segment may end with unsynced frames. It has the id of the boot.
 UNSYNCED_MARK: Final = "unsynced"
 #: The newest segment is copied in parts of this many bytes when the journal is opened.
 COPIED_AT_ONCE: Final = 1 << 20
+#: The most padding that fits into a frame beside its record.
+_PADDING_BYTES_MAX: Final = FRAME_BYTES_MAX - 16
 
 #: The kinds of records. The first field of a record is its kind.
 SEGMENT, ENTRY, CUT, TERM, INCOMPLETE = range(5)
@@ -102,13 +109,16 @@ class Journal:
         self.incomplete = False
         #: Size of the newest segment in bytes. It decides when a snapshot is due.
         self.bytes = 0
+        #: How many bytes `flush` has written.
+        self.flushed_bytes = 0
+        self.reserve = Reserve(disk, RESERVE_BYTES)
+        #: Where the last intact frame of the newest segment began when the journal was opened.
+        self._last_frame_offset = 0
         #: True: the previous process did not sync all frames. And: the machine has restarted since then.
         self._was_unsynced = self._has_rebooted = False
         self._recover()
-        self._is_marked = not durable
-        if self._is_marked:
-            self._create_mark(UNSYNCED_MARK, boot_id().encode())
-        elif UNSYNCED_MARK in disk.names():
+        self._is_marked = not durable and self._mark_unsynced()
+        if not self._is_marked and UNSYNCED_MARK in disk.names():
             disk.remove(UNSYNCED_MARK)
 
     # Methods that pysyncobj calls, under the names that it expects.
@@ -204,35 +214,51 @@ class Journal:
         """
         if self._pending:
             name = self._segments[-1]
+            data = _frame_of(self._pending)
             try:
-                self._append(name, self._pending)
+                self._disk.append(name, data)
             except OSError:
                 # Remove the partly written frame. It was never acknowledged, but a restart would take it for a torn
                 # tail and assume that acknowledged entries may be lost.
                 with suppress(OSError):
                     self._disk.truncate(name, self.bytes)
                 raise
+            self.bytes += len(data)
+            self.flushed_bytes += len(data)
             self._disk.sync(name)
-            if not self._durable and any(map(_must_outlive_power, self._pending)):
+            if not self._durable and (not self._is_marked or any(map(_must_outlive_power, self._pending))):
                 self._write_through()
             self._pending = []
+            self.reserve.use(name, len(data))
 
-    def begin_segment(self, index: int, term: int) -> None:
+    def refill_reserve(self) -> None:
+        """Reserve the space that is missing, if the disk has room for it."""
+        self.reserve.refill(self._segments[-1])
+
+    def begin_segment(self, index: int, term: int, *, keeps_reserve: bool = False) -> None:
         """Begin the segment in which the log continues after a snapshot.
 
         Call `drop_old_segments` once the snapshot is durable.
 
         `index` and `term` are those of the last entry that the snapshot covers. If the log holds this entry, the later
         entries stay. Otherwise the snapshot replaces the whole log.
+
+        Raises:
+            OSError: the segment cannot be written. With `keeps_reserve`, also if it would get a smaller reserve.
         """
         kept = self.term_at(index) == term
         tail = self._entries[self._tail_position(index) :] if kept else [(NO_OP, index, term)]
         if not self._durable:
             self._write_through()  # the old segment is needed until the snapshot is durable
-        self._create_segment(tail)
+        old, old_bytes, has_reserve = self._segments[-1], self.bytes, self.reserve.left_bytes > 0
+        self._create_segment(tail, keeps_reserve=keeps_reserve)
         self._pending = []  # the new segment repeats the records that are still needed
         if not kept:
             self._entries = list(tail)
+        if has_reserve:  # if snapshots fail, the reserves of old segments must not pile up
+            with suppress(OSError):
+                self._disk.truncate(old, old_bytes)
+        self.refill_reserve()
 
     def drop_old_segments(self) -> None:
         """Remove all segments except the newest. Drop from memory the entries that only the removed segments held."""
@@ -254,8 +280,8 @@ class Journal:
     # Writing segments.
 
     def _write_through(self) -> None:
-        """Wait until the disk has the newest segment, even if its `sync` does not wait. Nothing is cut off."""
-        self._disk.truncate(self._segments[-1], self.bytes)
+        """Wait until the disk has the newest segment, even if its `sync` does not wait."""
+        self._disk.overwrite(self._segments[-1], self.bytes, b"")
 
     def _tail_position(self, index: int) -> int:
         position = index - self._entries[0][1]
@@ -266,7 +292,7 @@ class Journal:
             budget -= len(self._entries[position][0])
         return position
 
-    def _create_segment(self, tail: Sequence[Entry]) -> None:
+    def _create_segment(self, tail: Sequence[Entry], *, keeps_reserve: bool = False) -> None:
         number = int(self._segments[-1][4:-4]) + 1 if self._segments else 1
         name = f"wal-{number:016d}.log"
         command, index, term = tail[0]
@@ -274,26 +300,27 @@ class Journal:
             (SEGMENT, FORMAT, index, term, command, self._term, self._vote, self.incomplete),
             *((ENTRY, i, t, c) for c, i, t in tail[1:]),
         ]
-        if name + ".new" in self._disk.names():
-            self._disk.remove(name + ".new")  # left over from a call that a disk error has interrupted
-        size, self.bytes = self.bytes, 0
-        try:
-            for part in split_records(records):
-                self._append(name + ".new", part)
-            self._disk.sync(name + ".new")
-            self.has_failed_to_publish = True
-            self._disk.publish(name + ".new", name)
-        except OSError:
-            self.bytes = size
-            raise
+        size = self.reserve.write_successor(name, map(_frame_of, split_records(records)), keeps_reserve=keeps_reserve)
+        self.has_failed_to_publish = True
+        self._disk.publish(name + UNFINISHED, name)
         self.has_failed_to_publish = False
         self._segments.append(name)
-        self._segment_base = index
+        self._segment_base, self.bytes = index, size
 
-    def _append(self, name: str, records: Sequence[tuple[Any, ...]]) -> None:
-        payload = msgpack.packb(records)
-        self._disk.append(name, frame(payload))
-        self.bytes += HEADER.size + len(payload)
+    def _mark_unsynced(self) -> bool:
+        """Create UNSYNCED_MARK. Returns False if the disk has no room for it. Then each flush must sync."""
+        unfinished = UNSYNCED_MARK + UNFINISHED
+        if unfinished in self._disk.names():
+            self._disk.remove(unfinished)
+        try:
+            self._disk.append(unfinished, boot_id().encode())
+            self._disk.sync(unfinished)
+        except OSError as error:
+            if not is_no_room(error):
+                raise
+            return False
+        self._disk.publish(unfinished, UNSYNCED_MARK)
+        return True
 
     # Reading the segments of the previous process.
 
@@ -307,36 +334,51 @@ class Journal:
             self.incomplete = True
             self._entries = [self._first_entry]
             self._create_segment(self._entries)
+            self.refill_reserve()
             return
         if UNSYNCED_MARK in self._disk.names():
             self._was_unsynced = True
             self._has_rebooted = not boot_id() or self._disk.read(UNSYNCED_MARK) != boot_id().encode()
         for name in self._segments:
             self._replay(name, newest=name == self._segments[-1])
-        self._write_again(self._segments[-1])
         self._commit = self._entries[0][1]
-        if self._has_rebooted:  # whole frames may be missing, of which no torn one tells
-            self._create_incomplete_mark()
-        if INCOMPLETE_MARK in self._disk.names():
-            self.incomplete = True
-            self._pending.append((INCOMPLETE, True))
-            self.flush()
-            if self._was_unsynced:
-                self._write_through()
+        has_old_mark = INCOMPLETE_MARK in self._disk.names()
+        # After a reboot, whole frames may be missing, of which no torn one tells.
+        has_lost = bool(self.cut_bytes) or self._has_rebooted or has_old_mark
+        self._write_again(self._segments[-1], has_lost=has_lost)
+        self.incomplete = self.incomplete or has_lost
+        if has_old_mark:
             self._disk.remove(INCOMPLETE_MARK)
 
-    def _write_again(self, name: str) -> None:
-        """Replace a segment by a copy that is durable.
+    def _write_again(self, name: str, *, has_lost: bool) -> None:
+        """Make the intact frames of a segment durable. With `has_lost`, an INCOMPLETE record replaces its torn tail.
 
         The previous process may have been killed before its sync, or its sync may have failed. Then the end of the
         segment is only in the page cache. Another sync is not enough: after a failed sync, Linux does not write these
-        pages again.
+        pages again. So a copy replaces the segment. If the disk has no room for that, its end is written in place.
         """
-        unfinished = f"{name}.new"
-        for offset in range(0, self.bytes, COPIED_AT_ONCE):
-            self._disk.append(unfinished, self._disk.read(name, offset, COPIED_AT_ONCE))
-        self._disk.sync(unfinished)
-        self._disk.publish(unfinished, name)
+        self.refill_reserve()
+        try:
+            size = self.reserve.write_successor(name, self._parts(name, 0, padding=0 if has_lost else None))
+        except OSError as error:
+            if not is_no_room(error):
+                raise
+            size = 0 if self._was_unsynced else self._last_frame_offset
+            for part in self._parts(name, size, padding=self.cut_bytes if has_lost else None):
+                self._disk.overwrite(name, size, part)
+                size += len(part)
+        else:
+            self._disk.publish(name + UNFINISHED, name)
+        self.bytes = size
+        self.refill_reserve()
+
+    def _parts(self, name: str, begin: int, *, padding: int | None) -> Iterator[bytes]:
+        """Yield the intact bytes of a segment from `begin` on. With `padding`, INCOMPLETE records that long follow."""
+        for offset in range(begin, self.bytes, COPIED_AT_ONCE):
+            yield self._disk.read(name, offset, min(COPIED_AT_ONCE, self.bytes - offset))
+        if padding is not None:
+            for offset in range(0, padding or 1, _PADDING_BYTES_MAX):
+                yield _frame_of([(INCOMPLETE, True, bytes(min(_PADDING_BYTES_MAX, padding - offset)))])
 
     def _replay(self, name: str, *, newest: bool) -> None:
         raw = self._disk.read(name)
@@ -344,8 +386,9 @@ class Journal:
         while offset < len(raw):
             payload = frame_at(raw, offset)
             if payload is None:
-                self._cut_tail(name, raw, offset, newest=newest)
+                self._note_torn_tail(name, raw, offset, newest=newest)
                 break
+            self._last_frame_offset = offset
             for record in msgpack.unpackb(payload, use_list=False):
                 self._redo(name, record)
             offset += HEADER.size + len(payload)
@@ -353,30 +396,13 @@ class Journal:
             raise JournalDamaged(f"{name} has no readable first frame")
         self.bytes = offset
 
-    def _cut_tail(self, name: str, raw: bytes, offset: int, *, newest: bool) -> None:
+    def _note_torn_tail(self, name: str, raw: bytes, offset: int, *, newest: bool) -> None:
         # Pages that have not reached the disk read as zeros. A killed process leaves no such hole.
         may_have_hole = self._was_unsynced and (self._has_rebooted or raw.find(bytes(HEADER.size), offset) >= 0)
         is_last = may_have_hole or not has_frame_after(raw, offset + 1)
         if not newest or offset == 0 or not is_last or (self._is_alone and has_flipped_bit(raw[offset:])):
             raise JournalDamaged(f"{name} is unreadable at byte {offset} of {len(raw)}")
-        self._create_incomplete_mark()
-        self._disk.truncate(name, offset)
         self.cut_bytes = len(raw) - offset
-
-    def _create_incomplete_mark(self) -> None:
-        """Create the file INCOMPLETE_MARK before the tail is cut.
-
-        If this process is killed right after the cut, the next start still knows that the journal is incomplete.
-        """
-        self._create_mark(INCOMPLETE_MARK, MAGIC)
-
-    def _create_mark(self, name: str, content: bytes) -> None:
-        unfinished = f"{name}.new"
-        if unfinished in self._disk.names():
-            self._disk.remove(unfinished)
-        self._disk.append(unfinished, content)
-        self._disk.sync(unfinished)
-        self._disk.publish(unfinished, name)
 
     def _redo(self, name: str, record: tuple[Any, ...]) -> None:
         kind = record[0]
@@ -411,6 +437,10 @@ class Journal:
         else:
             self._entries = [(command, index, term)]
         self._segment_base = index
+
+
+def _frame_of(records: Sequence[tuple[Any, ...]]) -> bytes:
+    return frame(msgpack.packb(records))
 
 
 def _must_outlive_power(record: tuple[Any, ...]) -> bool:

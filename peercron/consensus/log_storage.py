@@ -109,7 +109,7 @@ class LogStorage:
         """
         term = self.journal.term_at(index)
         assert term is not None
-        self.journal.begin_segment(index, term)
+        self.journal.begin_segment(index, term, keeps_reserve=True)
         writer = self.snapshots.writer(index, term)
         writer.write(with_header(encode(configuration)))
         return writer

@@ -13,6 +13,7 @@ from typing import Final, TypeVar
 from peercron.clock import Clock
 from peercron.consensus.replica import Replica
 from peercron.consensus.snapshot_store import SnapshotWriter
+from peercron.system.host.full_disk_errors import is_no_room
 from peercron.system.telemetry.counters import Counters
 
 log = logging.getLogger(__name__)
@@ -22,6 +23,9 @@ T = TypeVar("T")
 #: Default of the journal limit: a snapshot is due when the newest segment of the journal has more bytes than this. The
 #: limit keeps restarts short.
 SNAPSHOT_JOURNAL_BYTES: Final = 16 << 20
+#: While the disk has no room for a snapshot, the newest segment grows up to this size. Then the node halts, because it
+#: also keeps these entries in memory.
+SEGMENT_BYTES_MAX: Final = 512 << 20
 #: The journal limit grows with the state: it is at least the size of the last snapshot divided by this number. With a
 #: larger number, a large state would be written too often, although little of it has changed. With a smaller number,
 #: restarts would be slower, because a restart replays the whole segment.
@@ -75,6 +79,8 @@ class Snapshotter:
         self._loop = asyncio.get_running_loop()
         self._task: asyncio.Task[None] | None = None
         self._not_before_s = float("-inf")
+        #: True: the last snapshot has failed for a lack of room.
+        self._lacks_room = False
         #: Awaited before a snapshot is published. From then on, a restart no longer applies the entries that it covers.
         self.before_publishing: Callable[[], Awaitable[None]] | None = None
 
@@ -143,6 +149,7 @@ class Snapshotter:
         self._counters.snapshot_bytes = info.size
         self._counters.snapshot_s.observe(self._clock.monotonic() - started_s)
         self._counters.snapshots["written"] += 1
+        self._lacks_room = False
         self._replica.storage.snapshot_published(info.index)
         log.info("snapshot_written", extra={"index": info.index, "bytes": info.size})
 
@@ -191,5 +198,7 @@ class Snapshotter:
 
     def _failed(self, error: BaseException | None) -> None:
         self._not_before_s = self._clock.monotonic() + RETRY_S
-        self._counters.snapshots["failed"] += 1
-        log.error("snapshot_failed", extra={"reason": str(error)})
+        lacked_room, self._lacks_room = self._lacks_room, error is not None and is_no_room(error)
+        if not (lacked_room and self._lacks_room):  # a disk may be full for a day
+            self._counters.snapshots["failed"] += 1
+            log.error("snapshot_failed", extra={"reason": str(error)})

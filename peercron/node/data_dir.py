@@ -271,9 +271,22 @@ class DataDir(LockedDirectory):
         return _intact_text(self.path)
 
     def _store(self, text: str, name: str) -> None:
-        if name == IDENTITY:
-            super()._store(text, IDENTITY_COPY)
-        super()._store(text, name)
+        names = [IDENTITY_COPY, name] if name == IDENTITY else [name]
+        if name == IDENTITY and self._is_intact(IDENTITY_COPY) and not self._is_intact(IDENTITY):
+            names.reverse()  # the only intact file comes last
+        for each in names:
+            super()._store(text, each)
+
+    def _may_overwrite(self, text: str, name: str) -> bool:
+        """Allow it for one file of the identity while the other one is intact. The checksum reveals a torn write."""
+        other = {IDENTITY: IDENTITY_COPY, IDENTITY_COPY: IDENTITY}.get(name)
+        return super()._may_overwrite(text, name) if other is None else self._is_intact(other)
+
+    def _is_intact(self, name: str) -> bool:
+        try:
+            return not _flaw(self.read_note(name) or "")
+        except OSError:
+            return False
 
 
 def retirement_notes(reason: str) -> list[tuple[str, str]]:

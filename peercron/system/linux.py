@@ -22,6 +22,9 @@ MCL_CURRENT = 1
 MCL_ONFAULT = 4
 CLONE_FILES = 0x400
 MFD_CLOEXEC = 1
+FALLOC_FL_KEEP_SIZE = 1
+#: The `f_type` of btrfs, bcachefs and ZFS. It is the first field of `struct statfs`, which fits into STATFS_BYTES.
+COPY_ON_WRITE, STATFS_BYTES = frozenset({0x9123683E, 0xCA451A4E, 0x2FC12FC1}), 256
 AT_FDCWD, AT_SYMLINK_NOFOLLOW, AT_NO_AUTOMOUNT, STATX_BTIME = -100, 0x100, 0x800, 0x800
 #: The size of `struct statx`, and the offset of its `stx_btime`. Both are the same on all architectures.
 STATX_BYTES, STATX_BTIME_OFFSET = 256, 80
@@ -128,6 +131,18 @@ def birth_time_ns(path: str) -> int:
         return 0
     seconds = ctypes.c_int64.from_buffer(status, STATX_BTIME_OFFSET).value
     return seconds * 10**9 + ctypes.c_uint32.from_buffer(status, STATX_BTIME_OFFSET + 8).value
+
+
+def allocate_keeping_size(descriptor: int, offset: int, length: int) -> None:
+    """Allocate disk space for this range of a file, also behind its end, and leave its size. Raises OSError."""
+    call = _libc.fallocate64 if hasattr(_libc, "fallocate64") else _libc.fallocate  # musl has only 64-bit offsets
+    _checked(call(descriptor, FALLOC_FL_KEEP_SIZE, ctypes.c_int64(offset), ctypes.c_int64(length)))
+
+
+def is_copy_on_write(descriptor: int) -> bool:
+    """Return whether the file system of an open file needs free space even to write into allocated blocks."""
+    status = ctypes.create_string_buffer(STATFS_BYTES)
+    return _libc.fstatfs(descriptor, status) == 0 and ctypes.c_uint32.from_buffer(status).value in COPY_ON_WRITE
 
 
 def pidfd_open(pid: int) -> int:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
@@ -14,6 +13,7 @@ from peercron.core.limits import REASON_LENGTH_MAX
 from peercron.core.model.workers import FaultKind
 from peercron.formats.wire.worker_messages import ClusterTime, HostReport
 from peercron.system.host.atomic_files import write_atomically
+from peercron.system.host.disk_space import disk_space
 from peercron.system.host.full_disk_errors import free_space
 from peercron.system.text.decoding import without_surrogates
 from peercron.units import span
@@ -26,19 +26,16 @@ CHECK_EVERY_S: Final = 10.0
 REPEAT_EVERY: Final = 6
 #: A clock is a fault beyond this difference from the cluster's time, and until it is back within half of it.
 CLOCK_OFF_MS_MAX: Final = 5_000
-#: A disk is full below this free space, or below a tenth of its size if that is less.
-FREE_BYTES_MIN: Final = 16 << 20
 
 
 def disk_fault(folder: Path, *, tries_writing: bool) -> str:
     """Return why a folder takes no files, or "". Only a write shows a used-up quota or a broken disk."""
     folder = folder.absolute()  # the text is read on other hosts
     try:
-        disk = os.statvfs(folder)
-        if disk.f_flag & os.ST_RDONLY:
+        disk = disk_space(folder)
+        if disk.is_read_only:
             return f"the disk of {folder} is read-only"
-        lacks_room = disk.f_bavail * disk.f_frsize < min(FREE_BYTES_MIN, disk.f_blocks * disk.f_frsize // 10)
-        if lacks_room or (disk.f_files and not disk.f_favail):
+        if disk.is_full:
             return f"the disk of {folder} is full ({free_space(folder)})"
         if tries_writing:
             write_atomically(folder / "write-test", b"\n")

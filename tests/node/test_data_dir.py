@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import json
 import shutil
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -25,6 +27,7 @@ from peercron.node.data_dir import (
     retirement_notes,
 )
 from peercron.system.host import locked_directory
+from peercron.system.host.atomic_files import overwrite_text
 
 PEERS = ("a:1", "b:1", "c:1")
 
@@ -301,3 +304,27 @@ def test_small_files_without_content_stop_nothing(data: DataDir, tmp_path: Path,
         (tmp_path / name).write_bytes(content)
     data.identify("x", "a:1", PEERS, random_ids().__next__)
     assert len(bytes.fromhex(data.own_secret().decode())) == 32
+
+
+@pytest.mark.parametrize("damaged", [None, "identity.json", "identity.copy"])
+@pytest.mark.parametrize("torn", [1, 2, None])
+def test_on_a_full_disk_no_crash_loses_the_identity(data, tmp_path, monkeypatch, damaged, torn):
+    def no_room(*_, **__):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    def overwrite(path, text):
+        written.append(path)
+        if len(written) == torn:
+            overwrite_text(path, text[:100] + bytes(100))
+            raise KeyboardInterrupt
+        overwrite_text(path, text)
+
+    identity, written = data.next_session(data.identify("x", "a:1", PEERS, random_ids().__next__)), []
+    if damaged:
+        (tmp_path / damaged).write_bytes(bytes(900))
+    monkeypatch.setattr("peercron.system.host.locked_directory.write_atomically", no_room)
+    monkeypatch.setattr("peercron.system.host.locked_directory.overwrite_text", overwrite)
+    with pytest.raises(KeyboardInterrupt) if torn else nullcontext():
+        identity = data.next_session(identity)
+    assert data.read().session >= identity.session
+    assert len(written) == (torn or 2)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import heapq
 import random
@@ -108,8 +109,7 @@ class Member:
         self.boot += 1
         self.turn_at = self.due_s = float("inf")
         self.paused_until_s, self._backlog = float("-inf"), []
-        self.disk.before = lambda _: None
-        self.disk.full = self.disk.sync_fails = False
+        self.disk.repair()
         self.machine, self.new_payloads = self.make_machine(), []
         peers = [n for n in world.members if n != self.name]
         try:
@@ -120,6 +120,8 @@ class Member:
         except (JournalDamaged, SnapshotDamaged) as error:
             world.violation("damaged", f"{self.name}: {error}")
             return
+        except OSError:
+            return  # its disk is still full
         self.turn_soon()
         for peer in peers:
             world.connect_later(self.name, peer)
@@ -229,7 +231,12 @@ class Member:
             self.world.send(self.name, peer, message)
 
     def _snapshot(self, replica: Replica) -> None:
-        writer = replica.begin_snapshot()
+        try:
+            writer = replica.begin_snapshot()
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+            return  # as the driver does
         writer.write(msgpack.packb(tuple(self.machine.values)))
         writer.seal()
         writer.sync()

@@ -5,6 +5,7 @@ Each fault has a letter:
 p  partition                    a  partition in one direction
 k  kill                         d  crash during a disk operation
 c  snapshots                    f  full or failing disk
+i  a disk that stays full, also through restarts; its log may have a reserve
 l  power loss (with k, d and x): unsynced data is lost
 t  leadership transfer          s  a process that stops for a while (SIGSTOP)
 w  slow disks                   x  one member loses the end of its journal, although this data was synced
@@ -26,7 +27,7 @@ from tests.sim.consensus_cluster import Member, World
 from tests.sim.simulated_disk import Crash
 
 #: The letters of all faults.
-EVERYTHING = "pakdcflstwxm"
+EVERYTHING = "pakdcfilstwxm"
 MEMBERS_MAX = 7
 
 
@@ -130,6 +131,8 @@ def _inject(world: World, fault: str) -> None:
         else:
             member.disk.sync_fails = True
         _restart_later(world, member)
+    elif fault == "i" and up:
+        _keep_disk_full(world, world.rng.choice(up))
     elif fault == "t" and world.leader():
         leader = world.leader()
         assert leader is not None
@@ -139,6 +142,19 @@ def _inject(world: World, fault: str) -> None:
         _change_members(world)
     else:
         _slow_down(world, fault, up)
+
+
+def _keep_disk_full(world: World, member: Member) -> None:
+    """Fill a disk until later. Its log may have a reserve, which its member has got by now."""
+    member.disk.reserve_max = world.rng.choice((0, 500, 1 << 30, 1 << 30))
+    member.guarded(lambda replica: replica.journal.refill_reserve())
+    member.disk.fill(world.rng)
+
+    def free() -> None:
+        member.disk.free()
+        _restart_later(world, member)
+
+    world.at(world.now_s + world.rng.uniform(0.5, 8.0), free)
 
 
 def _slow_down(world: World, fault: str, up: list[Member]) -> None:
@@ -244,8 +260,8 @@ def _restart_later(world: World, member: Member) -> None:
 def _repair(world: World) -> None:
     world.heal()
     for member in world.members.values():
-        member.disk.before = lambda _: None
-        member.disk.full = member.disk.sync_fails = False
+        member.disk.free()
+        member.disk.repair()
         member.slow_s = 0.0
         if not member.up:
             member.start()

@@ -6,6 +6,8 @@ import errno
 import random
 from collections.abc import Callable
 
+from peercron.consensus.file_operations import Reserved
+
 
 class Crash(BaseException):
     """The process is killed at this point."""
@@ -19,13 +21,35 @@ class SimDisk:
         self.files: dict[str, bytearray] = {}
         self.synced: dict[str, int] = {}
         self.full = False
+        #: True: no file can be created.
+        self.lacks_inodes = self._stays_full = False
+        #: The largest reserve of a file. 0: the file system cannot reserve.
+        self.reserve_max = 0
+        #: File -> where its allocated space ends.
+        self.allocated: dict[str, int] = {}
         #: True: the next sync fails. As on Linux, later syncs succeed without writing the data of the failed one.
         self.sync_fails = False
         #: File -> (begin, end) of data that only the page cache has, because its sync has failed. Later syncs skip this
         #: data.
         self.only_cached: dict[str, list[tuple[int, int]]] = {}
+        #: File -> (offset, earlier bytes) of an overwrite whose sync has not ended.
+        self._overwritten: dict[str, tuple[int, bytes]] = {}
         #: Called before each operation that changes a file, and after some of them. May raise Crash.
         self.before: Callable[[str], None] = lambda _: None
+
+    def repair(self) -> None:
+        """End the faults that a restart of the process ends."""
+        self.before = lambda _: None
+        self.sync_fails = False
+        self.full = self.full and self._stays_full
+
+    def fill(self, rng: random.Random) -> None:
+        """Take all free bytes, all free inodes, or both, until `free`. A restart of the process changes nothing."""
+        self.full, self.lacks_inodes = rng.choice(((True, False), (False, True), (True, True)))
+        self._stays_full = True
+
+    def free(self) -> None:
+        self.full = self.lacks_inodes = self._stays_full = False
 
     def names(self) -> list[str]:
         return sorted(self.files)
@@ -38,9 +62,11 @@ class SimDisk:
         return bytes(self.files[name][offset:end])
 
     def append(self, name: str, data: bytes) -> None:
-        if self.full:
+        if self.lacks_inodes and name not in self.files:
+            raise _no_space()
+        if self.full and len(data) > self._left(name):
             self.files.setdefault(name, bytearray()).extend(data[: self._rng.randint(0, len(data) - 1)])
-            raise OSError(errno.ENOSPC, "No space left on device")
+            raise _no_space()
         self.before("append")
         self.files.setdefault(name, bytearray()).extend(data)
         self.before("appended")
@@ -58,18 +84,49 @@ class SimDisk:
         self.before("truncate")
         del self.files[name][size:]
         self.synced[name] = size
+        self.allocated.pop(name, None)
+
+    def overwrite(self, name: str, offset: int, data: bytes) -> None:
+        content, end = self.files[name], offset + len(data)
+        if self.full and end > len(content) + self._left(name):
+            raise _no_space()
+        self.before("overwrite")
+        self._overwritten[name] = offset, bytes(content[offset:end])
+        content[offset:end] = data
+        self.before("overwritten")
+        del self._overwritten[name]
+        lost = self.only_cached.get(name, ())
+        rest = [part for begin, stop in lost for part in ((begin, min(stop, offset)), (max(begin, end), stop))]
+        self.only_cached[name] = [(begin, stop) for begin, stop in rest if begin < stop]
+        self.synced[name] = len(content)
+
+    def reserve(self, name: str, size: int, *, at_least: int = 0) -> Reserved:
+        wanted = min(size, self.reserve_max)
+        if not self.full:
+            self.allocated[name] = len(self.files[name]) + max(wanted, self._left(name))
+        if self._left(name) < at_least:
+            raise _no_space()
+        return Reserved(self._left(name))
+
+    def _left(self, name: str) -> int:
+        return max(0, self.allocated.get(name, 0) - len(self.files.get(name, b"")))
 
     def publish(self, name: str, final: str) -> None:
         self.before("publish")
         self.files[final] = self.files.pop(name)
         self.synced[final] = self.synced.pop(name, 0)
         self.only_cached[final] = self.only_cached.pop(name, [])
+        self.allocated[final] = self.allocated.pop(name, 0)
+        self._overwritten.pop(final, None)
         self.before("published")
 
     def remove(self, name: str) -> None:
         self.before("remove")
-        del self.files[name]
+        if self.files.pop(name, None) is None:
+            raise FileNotFoundError(errno.ENOENT, "No such file or directory", name)
         self.synced.pop(name, None)
+        self.allocated.pop(name, None)
+        self._overwritten.pop(name, None)
         self.only_cached.pop(name, None)
 
     def close(self) -> None:
@@ -82,9 +139,13 @@ class SimDisk:
     def lose_power(self) -> None:
         """Drop a random part of the unsynced data of each file, and perhaps damage the last byte of the rest.
 
-        Data whose sync has failed becomes zeros.
+        Data whose sync has failed becomes zeros. Of an interrupted overwrite, a random part is undone.
         """
         for name, content in list(self.files.items()):
+            if name in self._overwritten:
+                offset, earlier = self._overwritten.pop(name)
+                begin, end = sorted(self._rng.randint(0, len(earlier)) for _ in range(2))
+                content[offset + begin : offset + end] = earlier[begin:end]
             for begin, end in self.only_cached.pop(name, ()):
                 content[begin:end] = bytes(len(content[begin:end]))
             synced = self.synced.get(name, 0)
@@ -94,3 +155,8 @@ class SimDisk:
                     content[-1] ^= 0xFF
             if not content:
                 del self.files[name]
+                self.allocated.pop(name, None)
+
+
+def _no_space() -> OSError:
+    return OSError(errno.ENOSPC, "No space left on device")

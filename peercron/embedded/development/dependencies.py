@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from peercron.consensus.file_operations import Disk
+from peercron.consensus.file_operations import Disk, Reserved
 from peercron.consensus.transport import Listener, PeerAdmission
 from peercron.core.model.health_checks import Probe
 from peercron.embedded.development.executor import InProcessExecutor
@@ -56,6 +56,12 @@ class MemoryDisk:
 
     def truncate(self, name: str, size: int) -> None:
         del self._file(name)[size:]
+
+    def overwrite(self, name: str, offset: int, data: bytes) -> None:
+        self._file(name)[offset : offset + len(data)] = data
+
+    def reserve(self, name: str, size: int, *, at_least: int = 0) -> Reserved:
+        return Reserved()
 
     def publish(self, name: str, final: str) -> None:
         self._files[final] = self._file(name)

@@ -188,7 +188,8 @@ class HostNode:
         )
 
     def _publish(self, record: NodeRecord, *, serves: bool) -> None:
-        earlier, self._record_file = self._record_file, write_record(self._folder, record, serves=serves)
+        earlier = self._record_file
+        self._record_file = write_record(self._folder, record, serves=serves, earlier=earlier)
         if earlier is not None:
             os.close(earlier)
         self._connections.announce(record.address, list(record.urls), serves=serves)

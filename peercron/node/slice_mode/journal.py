@@ -10,6 +10,8 @@ A torn record at the end of the file was never completely written, so nothing wa
 before the end, for example after damage to the disk, are skipped and logged. A slot whose records were lost in this way
 may start a second time.
 
+The file has a `Reserve`. While the disk has no room for a rewrite, the records are appended.
+
 The journal keeps at most GAP_SLOTS_MAX entries of each job, and at most KEPT_MAX in total. If there are more, it drops
 the oldest entry of the job with the most entries. The next entry of this job then says how many were dropped before it.
 """
@@ -21,8 +23,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from peercron.consensus.file_operations import Disk
+from peercron.consensus.file_operations import UNFINISHED, Disk
 from peercron.consensus.journal_frames import HEADER, MAGIC, frame, frame_at
+from peercron.consensus.reserve import Reserve
 from peercron.core.limits import GAP_SLOTS_MAX, SLICE_TAIL_BYTES_MAX
 from peercron.core.model.runs import RunState
 from peercron.core.model.slice_mode import SliceEntry
@@ -38,6 +41,7 @@ from peercron.formats.wire.slice_mode_journal import (
     pack_records,
     unpack_records,
 )
+from peercron.system.host.full_disk_errors import is_no_room
 from peercron.views.error_lines import FAILURES
 
 log = logging.getLogger(__name__)
@@ -49,6 +53,8 @@ KEPT_MAX: Final = 10_000
 #: shrink by an estimated factor of more than REWRITE_FACTOR.
 REWRITE_BYTES: Final = 256 << 10
 REWRITE_FACTOR: Final = 4
+#: The reserve of the file. It lasts for about 30,000 slots.
+RESERVE_BYTES: Final = 8 << 20
 #: Maximum number of records that are buffered while the disk cannot be written. If there are more, the buffer is
 #: dropped, and the next `flush` rewrites the whole file from memory.
 PENDING_MAX: Final = 2_000
@@ -81,13 +87,20 @@ class SliceJournal:
         self._count = 0
         self._pending: list[Record] = []
         self._must_rewrite = False
+        #: True: the file and `_pending` together may lack records, so that only a rewrite will do.
+        self._has_gap = False
+        #: True: the end of the file may be only in the page cache.
+        self._is_inherited = True
+        self._reserve = Reserve(disk, RESERVE_BYTES)
         self._bytes = 0
-        #: `cut_bytes`: length of the torn tail that was cut off the file. `bad_bytes`: number of unreadable bytes that
-        #: were skipped before the tail.
+        #: `cut_bytes`: length of the torn tail that is dropped. `bad_bytes`: number of unreadable bytes that were
+        #: skipped before the tail.
         self.cut_bytes, self.bad_bytes = self._recover()
         # If a sync failed in the previous process, the end of the file may exist only in the page cache, and later
         # syncs would not write it to disk. So the first flush writes everything to a new file.
         self._must_rewrite = self._bytes > 0
+        if self._bytes:
+            self._reserve.refill(NAME)
 
     # Methods that read the journal in memory.
 
@@ -160,13 +173,14 @@ class SliceJournal:
             return
         rewrites = self._must_rewrite or not self._bytes  # a rewrite also makes the name of a new file durable
         rewrites = rewrites or (self._bytes > REWRITE_BYTES and self._bytes > REWRITE_FACTOR * self._size())
-        self._must_rewrite = True  # if this call fails, the next one rewrites the file
-        if rewrites:
-            self._rewrite()
+        can_append, must_rewrite = self._bytes > 0 and not self._has_gap, self._must_rewrite
+        self._must_rewrite = self._has_gap = True  # if this call fails, the next one rewrites the file
+        if rewrites and self._rewrite(may_wait=can_append):
+            must_rewrite = False
         else:
-            self._append(NAME, self._pending)
-            self._disk.sync(NAME)
-        self._pending, self._must_rewrite = [], False
+            self._append()
+        self._pending, self._must_rewrite = [], must_rewrite
+        self._has_gap = self._is_inherited = False
 
     def close(self) -> None:
         self._disk.close()
@@ -176,7 +190,7 @@ class SliceJournal:
         if len(self._pending) < PENDING_MAX:
             self._pending.append(record)
         else:
-            self._pending, self._must_rewrite = [], True
+            self._pending, self._must_rewrite, self._has_gap = [], True, True
 
     def _apply(self, record: Record) -> None:
         match record:
@@ -239,9 +253,7 @@ class SliceJournal:
             offset += HEADER.size + len(payload)
             sound = offset
             bad += self._read(payload)
-        if sound < len(raw):
-            self._disk.truncate(NAME, sound)
-        self._bytes = sound
+        self._bytes = sound and len(raw)  # a cut would free the reserve, and the first rewrite drops the tail
         return len(raw) - sound, bad
 
     def _read(self, payload: bytes) -> int:
@@ -255,21 +267,30 @@ class SliceJournal:
             self._apply(record)
         return 0
 
-    def _append(self, name: str, records: list[Record]) -> None:
-        for first in range(0, len(records), FRAME_RECORDS_MAX):
-            data = frame(pack_records(records[first : first + FRAME_RECORDS_MAX]))
-            self._disk.append(name, data)
+    def _append(self) -> None:
+        if self._is_inherited:
+            self._disk.overwrite(NAME, 0, self._disk.read(NAME))
+        if data := b"".join(_frames(self._pending)):
+            self._disk.append(NAME, data)
             self._bytes += len(data)
+            self._disk.sync(NAME)
+            self._reserve.use(NAME, len(data))
 
-    def _rewrite(self) -> None:
-        """Write the whole content to a new file and replace the old file with it atomically."""
-        fresh = f"{NAME}.new"
-        if fresh in self._disk.names():
-            self._disk.remove(fresh)
-        self._bytes = 0
-        self._append(fresh, self._records())
-        self._disk.sync(fresh)
-        self._disk.publish(fresh, NAME)
+    def _rewrite(self, *, may_wait: bool) -> bool:
+        """Replace the file atomically by one with the whole content.
+
+        With `may_wait`, return False if the disk has no room for the new file and its reserve.
+        """
+        try:
+            size = self._reserve.write_successor(NAME, _frames(self._records()), keeps_reserve=may_wait)
+        except OSError as error:
+            if may_wait and is_no_room(error):
+                return False
+            raise
+        self._disk.publish(NAME + UNFINISHED, NAME)
+        self._bytes = size
+        self._reserve.refill(NAME)
+        return True
 
     def _records(self) -> list[Record]:
         # The first record stores `self.index`, even if there are no jobs. After a restart, the runner needs the index
@@ -288,3 +309,8 @@ class SliceJournal:
     def _size(self) -> int:
         """Estimate the size of a rewritten file: entries take a few hundred bytes, jobs about a thousand."""
         return 300 * (self._count + len(self._latest)) + 1_000 * len(self.plans)
+
+
+def _frames(records: list[Record]) -> Iterator[bytes]:
+    for first in range(0, len(records), FRAME_RECORDS_MAX):
+        yield frame(pack_records(records[first : first + FRAME_RECORDS_MAX]))

@@ -59,6 +59,17 @@ def write_atomically(path: Path, data: bytes, *, mode: int = PRIVATE, durable: b
         file.write(data)
 
 
+def overwrite_text(path: Path, text: bytes) -> None:
+    """Write into the blocks that a small file has already, durably. This works on a full disk, but is not atomic.
+
+    Spaces follow a text that is shorter than the old one. Raises OSError.
+    """
+    with open(path, "r+b") as file:
+        file.write(text.ljust(os.fstat(file.fileno()).st_size))
+        file.flush()
+        os.fsync(file.fileno())
+
+
 def make_folders(folder: Path, *, mode: int = 0o777) -> None:
     """Create a folder with its missing parents, so that they survive a power failure. Raises OSError.
 

@@ -11,10 +11,16 @@ from pathlib import Path
 from typing import Final
 
 from peercron.errors import DiskFull
+from peercron.system.host.disk_space import disk_space
 from peercron.system.host.file_status import exists
 
 #: Errors that say that the disk is full, or that the quota of this user is used up.
 NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
+
+
+def is_no_room(error: BaseException) -> bool:
+    """Return whether an error says that a disk has no free space or no free inode."""
+    return isinstance(error, DiskFull) or (isinstance(error, OSError) and error.errno in NO_ROOM)
 
 
 def disk_full(error: OSError, folder: Path) -> DiskFull | None:
@@ -32,12 +38,11 @@ def free_space(folder: Path) -> str:
     try:
         if not hasattr(os, "statvfs"):  # on Windows
             return f"{shutil.disk_usage(existing).free >> 20} MiB free"
-        disk = os.statvfs(existing)
+        disk = disk_space(existing)
     except OSError as error:
         return f"free space unknown: {error.strerror}"
-    free, all_ = (blocks * disk.f_frsize >> 20 for blocks in (disk.f_bavail, disk.f_blocks))
-    names = "; no free inodes" if disk.f_files and not disk.f_favail else ""
-    return f"{free} of {all_} MiB free{names}"
+    inodes = f"; {disk.free_inodes or 'no'} free inodes" if disk.lacks_inodes() else ""
+    return f"{disk.free_bytes >> 20} of {disk.total_bytes >> 20} MiB free{inodes}"
 
 
 @contextmanager

@@ -7,14 +7,15 @@ import hashlib
 import os
 import secrets
 import threading
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from peercron.core.service_steps import STOP, advised
 from peercron.errors import DataDirError, DataDirInUse
-from peercron.system.host.atomic_files import make_folders, write_atomically
+from peercron.system.host.atomic_files import make_folders, overwrite_text, write_atomically
 from peercron.system.host.file_status import exists
-from peercron.system.host.full_disk_errors import disk_full
+from peercron.system.host.full_disk_errors import disk_full, is_no_room
 from peercron.system.host.machine import machine_identity
 
 #: A session number is `count * SESSION_STEP + random part`, where `count` is the number of sessions so far. Because of
@@ -107,8 +108,21 @@ class LockedDirectory:
         try:
             write_atomically(self.path / name, text.encode(), durable=True)
         except OSError as error:
+            if is_no_room(error) and self._store_in_place(text, name):
+                return
             cannot = DataDirError(f"{self.path} cannot be written: {error.strerror}")
             raise disk_full(error, self.path) or cannot from error
+
+    def _store_in_place(self, text: str, name: str) -> bool:
+        """Write a file on a full disk, if a crash meanwhile can do no harm. Returns whether it is written."""
+        with suppress(OSError):
+            if self._may_overwrite(text, name):
+                overwrite_text(self.path / name, text.encode())
+                return True
+        return False
+
+    def _may_overwrite(self, text: str, name: str) -> bool:
+        return self.read_note(name) == text
 
 
 def open_lock(path: Path) -> int:

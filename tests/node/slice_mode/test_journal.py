@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -346,3 +347,22 @@ def test_a_rewrite_keeps_the_latest_slot_of_a_job_without_entries(disk: SimDisk)
     journal.flush()
     SliceJournal(disk).flush()  # the first flush after a restart rewrites the file
     assert SliceJournal(disk).latest("1") == 5_000
+
+
+@pytest.mark.parametrize("lack", ["full", "lacks_inodes"])
+def test_on_a_full_disk_slots_are_recorded_in_the_reserve(disk: SimDisk, lack: str) -> None:
+    disk.reserve_max = 1 << 20
+    journal = SliceJournal(disk)
+    journal.begin("a", 0)
+    journal.flush()
+    setattr(disk, lack, True)
+    for slot_ms in range(1, 4):
+        journal.begin("a", slot_ms)
+        disk.sync_fails = slot_ms == 2
+        with pytest.raises(OSError, match="Input/output") if disk.sync_fails else nullcontext():
+            journal.flush()
+        disk.append(disk.names()[0], b"torn")
+        journal = SliceJournal(disk)
+        journal.flush()
+    disk.lose_power()
+    assert SliceJournal(disk).begun() == [("a", slot_ms) for slot_ms in range(4)]

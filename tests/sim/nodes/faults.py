@@ -5,7 +5,8 @@
 - Crashes: k = killed process, h = death between two callbacks, x = death right after a message, d = death in a disk
   operation, e = leader killed or isolated right after its election, g = dead guardian.
 - l = power failures: the faults k, e, h, x and d then often lose unsynced data.
-- Disk and process: f = full or failing disk, w = slow disks, s = paused process.
+- Disk and process: f = full or failing disk, i = disks that stay full, also through restarts,
+  w = slow disks, s = paused process.
 - Operations: t = leadership transfer, o = orderly stop and start (SIGTERM), r = restart (SIGUSR2).
 - Clients: v = connection of a lock's client that stalls and continues.
 - Load: j = hundreds of jobs that are due at one instant.
@@ -23,7 +24,7 @@ from collections.abc import Callable, Mapping
 from tests.sim.nodes.cluster import Cluster
 from tests.sim.nodes.host import Host
 
-EVERYTHING = "pqamnbuekhxdlfwstorgczjyv" + "KTRBSGPAMNDXYEO"
+EVERYTHING = "pqamnbuekhxdlfiwstorgczjyv" + "KTRBSGPAMNDXYEO"
 #: Average pauses between two faults of a burst: from shorter than a recovery to longer than most leases.
 PACES_S = (0.3, 1.0, 2.5, 7.0)
 #: The faults p, q and m cut the network for a minimum time, chosen from these at random. When the burst ends, all cuts
@@ -31,6 +32,8 @@ PACES_S = (0.3, 1.0, 2.5, 7.0)
 HOLDS_S = (0.0, 0.0, 4.0, 9.0, 14.0)
 #: Types of messages after which a crash is most dangerous.
 TELLING = ("response_vote", "request_vote", "next_node_idx", "append_entries", "prevote_ok", "timeout_now", "read_at")
+#: The reserves of logs: none, one that is used up in seconds, and one that lasts.
+RESERVES_BYTES = (0, 5_000, 1 << 30, 1 << 30)
 #: Wall clocks without a fault are off by at most this.
 SPREAD_MS = 300
 
@@ -67,6 +70,7 @@ class Faults:
             "x": self.die_after_message,
             "d": self.die_in_disk,
             "f": self.fill_disk,
+            "i": self.keep_disks_full,
             "w": self.slow_disks,
             "s": self.pause,
             "t": self.transfer,
@@ -78,8 +82,10 @@ class Faults:
         }
 
     def settle_hosts(self) -> None:
-        """Give the clocks of all hosts small random errors."""
+        """Give the clocks of all hosts small random errors, and most of their logs a reserve."""
         for host in self.cluster.hosts.values():
+            if "i" in self.letters:
+                host.disk.reserve_max = self.rng.choice(RESERVES_BYTES)
             host.rate = 1 + self.rng.uniform(-0.0098, 0.0098) * self.rng.choice((0, 1))
             host.wall_offset_ms = self.rng.randint(-SPREAD_MS, SPREAD_MS)
 
@@ -125,8 +131,8 @@ class Faults:
         self.cluster.on_election = lambda _: None
         self._held_until_s = 0.0
         for host in self.cluster.hosts.values():
-            host.disk.before = lambda _: None
-            host.disk.full = host.disk.sync_fails = False
+            host.disk.free()
+            host.disk.repair()
             host.slow_s = 0.0
             host.power_loss = False
             host.wall_offset_ms = self.rng.randint(-SPREAD_MS, SPREAD_MS)
@@ -319,6 +325,14 @@ class Faults:
 
     def _empty_disk(self, host: Host) -> None:
         host.disk.full = host.disk.sync_fails = False
+
+    def keep_disks_full(self) -> None:
+        """Fill one disk or all, by bytes or by inodes, and free each after a while."""
+        hosts, one = list(self.cluster.hosts.values()), self._one()
+        for host in hosts if one is None or self.rng.random() < 0.3 else [one]:
+            host.disk.fill(self.rng)
+            self.cluster.note("disk full", host.name, host.disk.full, host.disk.lacks_inodes)
+            self.time.after(self.rng.uniform(1.0, 30.0), host.disk.free)
 
     def slow_disks(self) -> None:
         slow_s = self.rng.choice((0.0, 0.003, 0.05, 0.4))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import random
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,10 +11,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from peercron.consensus.file_operations import Disk
-from peercron.consensus.journal import JournalDamaged
+from peercron.consensus.journal import Journal, JournalDamaged
 from peercron.consensus.messages import ProtocolError
 from peercron.consensus.peer_connection import PeerConnection
-from peercron.consensus.snapshot_store import SnapshotDamaged
+from peercron.consensus.snapshot_store import SnapshotDamaged, SnapshotStore
 from peercron.consensus.transport import Listener, PeerAdmission, Transport
 from peercron.core.model.health_checks import CommandProbe, Probe
 from peercron.errors import DataDirError
@@ -94,6 +95,15 @@ class BootDisk:
         self._living()
         self._disk.truncate(name, size)
 
+    def overwrite(self, name: str, offset: int, data: bytes) -> None:
+        self._living()
+        self._process.wait_for_disk()
+        self._disk.overwrite(name, offset, data)
+
+    def reserve(self, name: str, size: int, *, at_least: int = 0) -> Any:
+        self._living()
+        return self._disk.reserve(name, size, at_least=at_least)
+
     def publish(self, name: str, final: str) -> None:
         self._living()
         self._disk.publish(name, final)
@@ -115,7 +125,7 @@ class SimDataDir(DataDir):
 
     def __init__(self, disk: Disk, rng: random.Random, host: Host) -> None:
         self.path, self._disk, self._rng = Path("/"), disk, rng
-        self._own_place, self._own_machine = host.place, host.machine
+        self._own_place, self._own_machine, self._files = host.place, host.machine, host.disk
 
     def close(self) -> None:
         """Do nothing, because no resource is open."""
@@ -148,7 +158,18 @@ class SimDataDir(DataDir):
             self._disk.sync(unfinished)
             self._disk.publish(unfinished, name)
         except OSError as error:
+            if error.errno == errno.ENOSPC and name == "identity.json" and hasattr(self, "_may_overwrite"):
+                self._store_identity_in_place(text, error)
+                return
             raise DataDirError(f"the data directory cannot be written: {error.strerror}") from error
+
+    def _store_identity_in_place(self, text: str, error: OSError) -> None:
+        """Do what a release with a reserve does on a full disk. Its second copy makes that atomic."""
+        if "identity.json" not in self._disk.names():
+            raise DataDirError(f"the data directory cannot be written: {error.strerror}") from error
+        self._files.files["identity.json"] = bytearray(text.encode())
+        self._files.synced["identity.json"] = len(text.encode())
+        self._files.only_cached.pop("identity.json", None)
 
 
 class SimDependencies(NodeDependencies):
@@ -471,8 +492,7 @@ class Host:
             self.process = self.process_type(self)
 
     def repair_disk(self) -> None:
-        self.disk.before = lambda _: None
-        self.disk.full = self.disk.sync_fails = False
+        self.disk.repair()
 
     def kill(self, *, power: bool = False) -> None:
         """Kill the process. With `power` the whole machine fails, and may lose unsynced data."""
@@ -526,9 +546,22 @@ class Host:
     def would_not_start(self, error: Exception) -> None:
         process = self.process
         self.cluster.note("would not start", self.name, error)
+        if isinstance(error, OSError) and error.errno == errno.ENOSPC and self._can_start_on_reserve():
+            self.cluster.violation("no start on the reserve", f"{self.name}: {error}")
         if isinstance(error, JournalDamaged | SnapshotDamaged):
             self.cluster.violation("damaged", f"{self.name}: {error}")
         self.cluster.time.after(self.cluster.rng.uniform(0.5, 3.0), lambda: self._restart(process))
+
+    def _can_start_on_reserve(self) -> bool:
+        """Return whether the log has a reserve, and no snapshot of a leader was left half installed."""
+        disk = self.disk
+        segment = max((name for name in disk.names() if name.endswith(".log") and name.startswith("wal-")), default="")
+        if self.process_type is not Process or disk.allocated.get(segment, 0) < len(disk.files.get(segment, "")) + 100:
+            return False
+        copy = SimDisk(random.Random(0))
+        copy.files = {name: bytearray(content) for name, content in disk.files.items()}
+        journal, snapshots = Journal(copy), SnapshotStore(copy).all()
+        return all(journal.term_at(info.index) == info.term for info in snapshots[:1])
 
     def _restart(self, process: Process | None) -> None:
         """Restart the process, like an init system."""

@@ -39,7 +39,7 @@ def test_other_errors_are_not_changed(tmp_path: Path) -> None:
 
 
 def test_free_space_reports_missing_inodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    seen = SimpleNamespace(f_frsize=1 << 20, f_bavail=3, f_blocks=6, f_files=9, f_favail=0)
+    seen = SimpleNamespace(f_frsize=1 << 20, f_bavail=3, f_blocks=6, f_files=9, f_favail=0, f_flag=0)
     monkeypatch.setattr(os, "statvfs", lambda _: seen)
     assert free_space(tmp_path) == "3 of 6 MiB free; no free inodes"
     seen.f_files = 0  # some file systems do not count inodes
