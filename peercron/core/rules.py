@@ -253,5 +253,11 @@ UNNAMED_HOLDERS: Final = from_level(6)
 
 #: A node says which file has appeared or disappeared, so that a file in a shared folder starts its job once.
 FILE_IDENTITIES: Final = from_level(7)
+#: A member whose disk is full reports that as a critical problem.
+FULL_DISK_PROBLEMS: Final = from_level(7)
 #: The `Retry-After` of an HTTP job's answer can lengthen the pause before a retry, but adds no retry.
 HTTP_RETRY_AFTER: Final = from_level(7)
+#: A node says which attempts have filled its disk, so that their runs stay there.
+FILLED_DISKS: Final = from_level(7)
+#: A restore or a recovery repeats no known success of the lost time, and starts none of its work with `at_most_once`.
+LOST_TIME: Final = from_level(7)

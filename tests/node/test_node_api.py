@@ -24,7 +24,7 @@ from peercron.execution.interfaces import ImportedModule
 from peercron.node.api import NodeApi, open_access_warning
 from peercron.node.change_waiters import StateWaiters
 from peercron.node.jobs_from_modules import ModuleResult
-from peercron.system.telemetry.counters import Gauges
+from peercron.system.telemetry.counters import Gauges, LogRoom
 
 #: Written out instead of imported, so that these tests fail if the code changes a value.
 AUDIT_LEVEL = 3
@@ -181,10 +181,11 @@ def test_the_gauges_show_the_consensus_the_clocks_and_the_planner() -> None:
         proposals=range(6),
         status=SimpleNamespace(name_of=lambda member: {"b": "two"}.get(member, member)),
         planner=SimpleNamespace(due_ms=7),
+        log_room=SimpleNamespace(room=LogRoom(11)),
     )
     assert NodeApi(node).gauges() == Gauges(
         leads=True, commit=9, applied=8, last=10, journal_bytes=100, campaigns=4, leader_changes=5, pending=6,
-        offsets_ms={"two": 1.5, "left": -2.0}, deviation_ms=3, due_ms=7,
+        offsets_ms={"two": 1.5, "left": -2.0}, deviation_ms=3, due_ms=7, log_room=LogRoom(11),
     )  # fmt: skip
 
 

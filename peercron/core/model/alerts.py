@@ -35,6 +35,7 @@ TOO_SLOW: Final = "s"
     orphaned_calls=6,
     crashing_calls=6,
     backup=6,
+    disk_full=7,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -73,6 +74,7 @@ class ProblemKind(StrEnum):
     ORPHANED_CALLS = "orphaned_calls"  # No job takes the calls in a queue. The leader reports this.
     CRASHING_CALLS = "crashing_calls"  # A call keeps losing its process. The leader reports this.
     BACKUP = "backup"  # A member cannot save its backups.
+    DISK_FULL = "disk_full"  # A member lives on the reserve of its log. Its reason has the time that is left.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.

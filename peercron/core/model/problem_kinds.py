@@ -58,6 +58,15 @@ _BY_RANK: Final = (
         gravity="critical",
         recovered="has a majority for one state again",
     ),
+    Kind(
+        "disk_full",
+        "node",
+        "has a full disk",
+        "its full disk",
+        check="disk_full",
+        gravity="critical",
+        recovered="has room on its disk again",
+    ),
     Kind("node_lost", "node", "is lost", "its loss", check="member_unreachable", gravity="failure"),
     Kind("disconnected", "node", "has disconnected attempts", check="attempts_disconnected", gravity="failure"),
     Kind(

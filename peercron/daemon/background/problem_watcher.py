@@ -16,15 +16,16 @@ from peercron.core import rules
 from peercron.core.apply.alerts.problems import problem_id
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.alerts import ReportProblems
-from peercron.core.limits import PROBLEM_REPORTS_MAX
+from peercron.core.limits import PROBLEM_REPORTS_MAX, REASON_LENGTH_MAX
 from peercron.core.model.alerts import OF_JOBS, REPORTED, OpenAlert, ProblemKind, ProblemReport
 from peercron.core.planner.job_problems import problems_of_jobs
 from peercron.core.queries.alerts.recipients import channels_to_remind, untold_channels
 from peercron.core.queries.nodes.late_founders import real_problems
-from peercron.core.reasons import coded
+from peercron.core.reasons import coded, shortened
 from peercron.daemon.doctor.backups import backup_findings
 from peercron.daemon.doctor.certificates import certificate_findings
-from peercron.daemon.doctor.node import clock_findings, disk_findings
+from peercron.daemon.doctor.disk import FullDisk, disk_findings, full_disk
+from peercron.daemon.doctor.node import clock_findings
 from peercron.errors import ProposalError
 from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
 from peercron.node.port import NodePort
@@ -44,8 +45,12 @@ STEADY_S: Final = 20.0
 REPORT_S: Final = 5.0
 #: At most this many nodes have an alert about repeated runs at a time. One bad network can hit thousands of workers.
 REPEATS_ALERTS_MAX: Final = 20
+#: A node reports its full disk again when the time that is left has changed by this factor.
+LEFT_FACTOR: Final = 1.25
 #: Problems that each node reports about itself.
-OWN: Final = frozenset({ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE, ProblemKind.BACKUP})
+OWN: Final = frozenset(
+    {ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.DISK_FULL, ProblemKind.CERTIFICATE, ProblemKind.BACKUP}
+)
 WATCHED: Final = REPORTED - OF_COMPARISONS
 
 Reports = dict[str, ProblemReport]
@@ -59,6 +64,8 @@ class ProblemWatcher:
         #: Problems that have begun or ended, but whose change is not in the replicated state yet. Maps the id of each
         #: to the monotonic time at which this node noticed the change.
         self._differs_since_s: dict[str, float] = {}
+        #: This node's full disk, as it was last put into words. None: the disk has room.
+        self._full_disk: FullDisk | None = None
 
     async def look(self) -> None:
         """Report the problems that have begun or ended. If that fails, they are reported at a later check."""
@@ -84,6 +91,10 @@ class ProblemWatcher:
                 if report is not None:
                     found[problem_id(report.kind, report.subject)] = report
         reports = await self._steady(found, watched)
+        for known in watched:
+            report = found.get(problem_id(known.kind, known.subject)) if known.kind is ProblemKind.DISK_FULL else None
+            if report is not None and shortened(report.reason, REASON_LENGTH_MAX) != known.reason:
+                reports.append(report)
         if leads:
             reports += await _to_tell(node.state, now_ms)
         for start in range(0, len(reports), PROBLEM_REPORTS_MAX):
@@ -91,10 +102,14 @@ class ProblemWatcher:
 
     def _own(self, now_ms: int) -> Iterator[ProblemReport]:
         """Yield the problems of this node and its host."""
-        name = self._node.name
+        name, gauges, data_dir = self._node.name, self._node.gauges(), self._node.settings.data_dir
+        if self._node.state.level in rules.FULL_DISK_PROBLEMS:
+            self._full_disk = _worth_telling(self._full_disk, full_disk(data_dir, gauges.log_room))
+        if self._full_disk is not None:
+            yield ProblemReport(ProblemKind.DISK_FULL, name, True, reason=self._full_disk.text)
         findings = {
-            ProblemKind.CLOCK: clock_findings(name, self._node.gauges()),
-            ProblemKind.DISK: disk_findings(name, self._node.settings.data_dir),
+            ProblemKind.CLOCK: clock_findings(name, gauges),
+            ProblemKind.DISK: disk_findings(name, data_dir, gauges.log_room),
             ProblemKind.CERTIFICATE: certificate_findings(name, self._certificates, now_ms),
         }
         if self._node.state.level in rules.BACKUP_PROBLEMS:
@@ -121,6 +136,13 @@ class ProblemWatcher:
             reports.append(report)
         self._differs_since_s = differs_since_s
         return reports
+
+
+def _worth_telling(told: FullDisk | None, now: FullDisk | None) -> FullDisk | None:
+    """Keep the earlier words while they are about right, because each report takes from the reserve."""
+    if told is None or now is None:
+        return now
+    return told if told.left_s / LEFT_FACTOR <= now.left_s <= told.left_s * LEFT_FACTOR else now
 
 
 def _changes(state: ClusterState, found: Reports, watched: list[OpenAlert]) -> Iterator[ProblemReport | None]:

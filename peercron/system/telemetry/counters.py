@@ -39,6 +39,23 @@ class Counters:
 
 
 @dataclass(frozen=True, slots=True)
+class LogRoom:
+    """The room of the log while the disk has none for a snapshot."""
+
+    reserve_bytes: int = 0
+    is_over_quota: bool = False
+    #: How much the log may grow without a snapshot.
+    growth_bytes_max: int = 0
+    #: How fast it has grown lately.
+    bytes_per_s: float = 0.0
+
+    def left_s(self, free_bytes: int) -> float:
+        """Return for how long the log can go on growing so. Infinite if it does not grow."""
+        room = min(self.reserve_bytes + free_bytes, self.growth_bytes_max)
+        return room / self.bytes_per_s if self.bytes_per_s else float("inf")
+
+
+@dataclass(frozen=True, slots=True)
 class Gauges:
     """The state of a node's consensus at one moment."""
 
@@ -60,6 +77,7 @@ class Gauges:
     #: When the next planned command is due, in UTC milliseconds. None: no command is planned, or this node does not
     #: lead.
     due_ms: int | None = None
+    log_room: LogRoom = LogRoom()
 
 
 @dataclass(slots=True)

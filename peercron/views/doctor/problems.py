@@ -23,7 +23,13 @@ from peercron.views.repair_texts import repair_text
 #: The check of all problems whose job has succeeded since. They are notes.
 UNDONE: Final = "slots_undone"
 #: Only the node on a host can examine these.
-_OF_HOSTS: Final = (ProblemKind.CLOCK, ProblemKind.DISK, ProblemKind.CERTIFICATE, ProblemKind.BACKUP)
+_OF_HOSTS: Final = (
+    ProblemKind.CLOCK,
+    ProblemKind.DISK,
+    ProblemKind.DISK_FULL,
+    ProblemKind.CERTIFICATE,
+    ProblemKind.BACKUP,
+)
 _VERBS: Final = {RunState.TIMED_OUT: "timed out", RunState.LOST: "was lost"}
 
 

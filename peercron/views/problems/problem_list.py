@@ -202,7 +202,12 @@ def problem_of_alert(state: ClusterState, alert: OpenAlert, known: Open) -> List
 
 
 def _covering(state: ClusterState, alert: OpenAlert, known: Open) -> ListedProblem | None:
-    """Return the problem that says all about an alert: the failure of the same job, or the step that ended a flow."""
+    """Return the problem that says all about an alert: the failure of the same job, the step that ended a flow, or
+    the full disk of the same node.
+    """
+    if alert.kind is ProblemKind.DISK:
+        full = problem_of(state, ProblemKind.DISK_FULL, alert.subject)
+        return None if full is None else problem_of_alert(state, full, known)
     if alert.kind is ProblemKind.UNFINISHED:
         return known.get((ProblemKind.UNFINISHED, alert.step))
     if alert.kind is ProblemKind.FLOW:

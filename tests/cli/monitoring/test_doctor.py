@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from peercron.client import Connection
-from peercron.daemon.doctor import node as node_findings
 from peercron.errors import Refused
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
@@ -20,7 +19,7 @@ from tests.client.refused_addresses import REFUSING
 @pytest.fixture(autouse=True)
 def _free_disk_space(monkeypatch: pytest.MonkeyPatch) -> None:
     room = os.statvfs_result([4096, 4096, 1 << 30, 1 << 29, 1 << 29, 9, 9, 9, 0, 255])
-    monkeypatch.setattr(node_findings.os, "statvfs", lambda _: room)
+    monkeypatch.setattr(os, "statvfs", lambda _: room)
 
 
 @pytest.fixture

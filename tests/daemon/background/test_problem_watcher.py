@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -15,8 +16,8 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import Member
 from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION
 from peercron.daemon.background.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
-from peercron.daemon.doctor import node as node_findings
-from peercron.system.telemetry.counters import Gauges
+from peercron.daemon.doctor import disk as disk_findings
+from peercron.system.telemetry.counters import Gauges, LogRoom
 from tests.core.builders import fired, info, job
 from tests.daemon.http.conftest import Site
 
@@ -39,14 +40,63 @@ def watcher(site: Site, tmp_path: Path) -> ProblemWatcher:
 async def test_a_full_disk_and_a_wrong_clock_are_problems_until_they_are_over(
     site: Site, watcher: ProblemWatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(node_findings, "FREE_BYTES_MIN", 1 << 60)
+    monkeypatch.setattr(disk_findings, "FREE_BYTES_MIN", 1 << 60)
     site.node.at = Gauges(leads=True, deviation_ms=9_999)
     assert await look(watcher, site, 0) == [], "a problem that has just begun is not reported yet"
     assert await look(watcher, site) == ["clock n1", "disk n1"]
-    monkeypatch.setattr(node_findings, "FREE_BYTES_MIN", 0)
+    monkeypatch.setattr(disk_findings, "FREE_BYTES_MIN", 0)
     site.node.at = Gauges(leads=True)
     assert await look(watcher, site, 0) == ["clock n1", "disk n1"]
     assert await look(watcher, site) == []
+
+
+def set_disk(monkeypatch, *, free_blocks=1 << 20, free_inodes=50_000):
+    disk = os.statvfs_result([4096, 4096, 1 << 21, free_blocks, free_blocks, 500_000, free_inodes, free_inodes, 0, 255])
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+
+
+@pytest.mark.parametrize(("level", "problems"), [(6, ["disk n1"]), (7, ["disk_full n1", "disk n1"])])
+async def test_a_full_disk_has_a_problem_of_its_own_from_level_7_on(site, watcher, monkeypatch, level, problems):
+    site.node.state.level = level
+    set_disk(monkeypatch, free_blocks=0)
+    assert await look(watcher, site) == problems
+    set_disk(monkeypatch)
+    assert await look(watcher, site) == []
+
+
+async def test_a_full_disk_is_one_critical_problem_with_the_time_that_is_left(site, watcher, monkeypatch):
+    async def told(reserve_bytes):
+        site.node.at = Gauges(leads=True, log_room=LogRoom(reserve_bytes, False, 1 << 30, 100.0))
+        await look(watcher, site)
+        answer = (await site.get("/v1/problems")).json
+        (problem,) = answer["problems"]
+        assert (problem["kind"], answer["verdict"]) == ("disk_full", "degraded")
+        return problem["reason"].partition("; ")[2], site.node.state.index
+
+    set_disk(monkeypatch, free_blocks=0)
+    text, index = await told(100 * 20 * 3_600)
+    assert text == "the log has room for about 20 h, and then the node halts"
+    assert await told(100 * 18 * 3_600) == (text, index), "a small change is not worth an entry of the log"
+    assert (await told(100 * 600))[0] == "the log has room for about 10 min, and then the node halts"
+    assert (await told(0))[0] == "the log has no reserve, so the node can halt at any moment"
+
+
+@pytest.mark.parametrize(
+    ("free_inodes", "found"),
+    [(10_000, []), (9_999, ["warning"]), (100, ["warning"]), (99, ["critical"]), (0, ["critical"])],
+)
+async def test_the_doctor_and_the_alerts_warn_of_inodes(site, watcher, monkeypatch, free_inodes, found):
+    set_disk(monkeypatch, free_inodes=free_inodes)
+    assert ("disk n1" in await look(watcher, site)) == bool(found)
+    findings = (await site.get("/v1/doctor")).json["findings"]
+    assert [row["severity"] for row in findings if row["check"] == "disk_full" and "inodes" in row["what"]] == found
+
+
+async def test_a_used_up_quota_is_a_full_disk(site, watcher, monkeypatch):
+    set_disk(monkeypatch)
+    site.node.at = Gauges(leads=True, log_room=LogRoom(1 << 20, True, 1 << 30, 0.0))
+    assert await look(watcher, site) == ["disk_full n1", "disk n1"]
+    assert "is used up; the log has room for more than 30 days" in site.node.state.problems["disk_full n1"].reason
 
 
 async def test_a_job_without_a_success_is_a_problem_which_the_report_and_the_doctor_name(
@@ -112,7 +162,7 @@ async def test_a_node_that_does_not_lead_reports_only_about_itself(
 ) -> None:
     await site.put_job("backup", expect={"success": "1h"})
     site.clock.advance(7_200)
-    monkeypatch.setattr(node_findings, "FREE_BYTES_MIN", 1 << 60)
+    monkeypatch.setattr(disk_findings, "FREE_BYTES_MIN", 1 << 60)
     monkeypatch.setattr(site.node, "leader", lambda: "n2")
     assert await look(watcher, site) == ["disk n1"]
 

@@ -24,12 +24,15 @@ from peercron.core.row_copies import replace
 def report_problems(state: ClusterState, command: ReportProblems) -> Verdict:
     """Open the problems that a node reports as open, and close those that it reports as ended.
 
-    For a problem that is open already, add the notices that are due.
+    For a problem that is open already, add the notices that are due. A full disk also gets its new reason.
     """
     for report in command.reports:
         known = problem_of(state, report.kind, report.subject)
         if known is not None and report.is_open:
-            tell_what_is_due(state, known)
+            if report.kind is ProblemKind.DISK_FULL and report.reason:
+                _open(state, report)
+            else:
+                tell_what_is_due(state, known)
         elif report.kind in REPORTED and _exists(state, report):
             if report.is_open:
                 _open(state, report)

@@ -15,6 +15,7 @@ from peercron.core.commands.tokens import CreateToken
 from peercron.core.limits import CLOCK_BOUND_MS
 from peercron.core.model.tokens import Scope
 from peercron.core.schedule.zones import TZDATA_VERSION
+from peercron.daemon.doctor import disk as disk_findings
 from peercron.daemon.doctor import node as node_findings
 from peercron.daemon.doctor.node import node_findings as findings_of
 from peercron.daemon.http.routes.monitoring import doctor
@@ -37,7 +38,7 @@ def _room(monkeypatch: pytest.MonkeyPatch) -> None:
     """Simulate a disk with enough free space."""
     disk = os.statvfs("/")
     room = os.statvfs_result([disk.f_bsize, 4096, 1 << 30, 1 << 29, 1 << 29, *list(disk)[5:]])
-    monkeypatch.setattr(node_findings.os, "statvfs", lambda _: room)
+    monkeypatch.setattr(os, "statvfs", lambda _: room)
 
 
 async def test_a_healthy_node_has_no_findings_and_needs_no_quorum(site: Site) -> None:
@@ -92,9 +93,9 @@ async def test_clock_errors_and_a_late_planner_are_found(site: Site, at: Gauges,
 @pytest.mark.parametrize(
     ("free", "wanted"),
     [
-        (node_findings.FREE_BYTES_MIN, {}),
-        (node_findings.FREE_BYTES_MIN - 4096, {"disk_full": "warning"}),
-        (node_findings.FREE_BYTES_CRITICAL - 4096, {"disk_full": "critical"}),
+        (disk_findings.FREE_BYTES_MIN, {}),
+        (disk_findings.FREE_BYTES_MIN - 4096, {"disk_full": "warning"}),
+        (disk_findings.FREE_BYTES_CRITICAL - 4096, {"disk_full": "critical"}),
     ],
 )
 async def test_low_disk_space_is_found(
@@ -102,7 +103,7 @@ async def test_low_disk_space_is_found(
 ) -> None:
     blocks = free // 4096
     room = os.statvfs_result([4096, 4096, 1 << 30, blocks, blocks, 9, 9, 9, 0, 255])
-    monkeypatch.setattr(node_findings.os, "statvfs", lambda _: room)
+    monkeypatch.setattr(os, "statvfs", lambda _: room)
     assert await found(site) == wanted
 
 
@@ -110,7 +111,7 @@ async def test_a_missing_data_directory_is_found(site: Site, monkeypatch: pytest
     def gone(_: Any) -> Any:
         raise FileNotFoundError(2, "No such file or directory")
 
-    monkeypatch.setattr(node_findings.os, "statvfs", gone)
+    monkeypatch.setattr(os, "statvfs", gone)
     assert await found(site) == {"disk_unseen": "critical"}
 
 
