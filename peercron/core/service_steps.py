@@ -27,6 +27,8 @@ class Action(StrEnum):
     JOIN = "join"
     #: Put the data directory aside, and then join.
     JOIN_ANEW = "join_anew"
+    #: Remove the member or the worker whose name is the only option. It comes before a step that joins in its place.
+    REMOVE = "remove"
     #: The options are a flag and its value. Those that are missing become placeholders.
     CHANGE_SETTING = "change_setting"
     #: See the settings of `host`.
@@ -73,6 +75,11 @@ def change_setting(flag: str, value: str | None = None) -> ServiceStep:
     The error of a command shows this step only if it says `of` whom it is, because commands have such flags too.
     """
     return ServiceStep(Action.CHANGE_SETTING, (flag,) if value is None else (flag, value))
+
+
+def remove(name: str) -> ServiceStep:
+    """Return the step that removes the member with this name, or with `of` the worker."""
+    return ServiceStep(Action.REMOVE, (name,))
 
 
 class Advised(str):

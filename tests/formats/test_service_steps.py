@@ -12,7 +12,16 @@ from peercron.client.errors import error_of
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.reasons import coded
 from peercron.core.reasons.texts import TEXTS
-from peercron.core.service_steps import JOIN_ANEW, RESTART, SEE_LOG, ServiceStep, advised, change_setting, steps_of
+from peercron.core.service_steps import (
+    JOIN_ANEW,
+    RESTART,
+    SEE_LOG,
+    ServiceStep,
+    advised,
+    change_setting,
+    remove,
+    steps_of,
+)
 from peercron.daemon.http.errors import BadRequest, response_to
 from peercron.errors import NoLeader
 from peercron.formats.service_steps import received, step_views
@@ -82,4 +91,5 @@ def test_a_reworded_reason_keeps_the_step_of_its_code(monkeypatch, code, step):
     assert code in TEXTS
     monkeypatch.setitem(TEXTS, code, "other words")
     rejected = rejection(Refused(1, Refusal.REMOVED, coded(code, "w")), term=1)
-    assert (rejected.reason, steps_for_worker(rejected)) == ("other words", (step.of("worker"),))
+    first = [remove("w").of("worker")] * (code == "worker_of_other_group")  # its old row would keep the name
+    assert (rejected.reason, steps_for_worker(rejected)) == ("other words", (*first, step.of("worker")))

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, advised, change_setting
+from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, Action, advised, change_setting, steps_of
 from peercron.system.telemetry.recent_warnings import LoggedProblem
 from peercron.views.doctor.finding import Finding, note, warning
 
@@ -25,7 +25,7 @@ class Explanation(NamedTuple):
 
     text: str
     advice: str
-    #: True: the event is logged only once, but the problem lasts until the node imports its modules again.
+    #: True: the event is logged only once, but the problem lasts until the node forgets it, as after a new import.
     lasts: bool = False
     recent_ms: int = RECENT_MS
 
@@ -79,6 +79,11 @@ EXPLANATIONS: Final[Mapping[str, Explanation]] = {
     "cluster_founded": Explanation("{reason}", "nothing to do at the first start; {advice}"),
     "cluster_recovered": Explanation("{reason}", "check for lost calls, and for slots that ran twice"),
     "majority_lost": Explanation("{reason}", "{advice}"),
+    "running_without_address": Explanation(
+        "this host does not have the address {address}, so jobs run, but other hosts cannot reach the node",
+        advised("if the host has a new name or address, give that with --self", change_setting("--self")),
+        lasts=True,
+    ),
     "cannot_listen": Explanation(
         "the node could not listen on {address}: {reason}",
         advised(
@@ -113,6 +118,24 @@ REPORTED_ELSEWHERE: Final = frozenset(
         "history_replaced",
     }
 )
+
+
+def still_open(
+    problems: Collection[LoggedProblem], *, has_leader: bool, absent: Collection[str]
+) -> list[LoggedProblem]:
+    """Leave out the problems that the cluster has left behind. Their advice would now harm a healthy member.
+
+    `absent`: the names of the members that are not online.
+    """
+    lacks_address = any(problem.event == "running_without_address" for problem in problems)
+
+    def is_over(problem: LoggedProblem) -> bool:
+        if problem.event == "peer_refused":
+            steps = steps_of(problem.fields.get("reason"))
+            return any(step.action == Action.REMOVE and step.options[0] not in absent for step in steps)
+        return {"majority_lost": has_leader, "cannot_listen": lacks_address}.get(problem.event, False)
+
+    return [problem for problem in problems if not is_over(problem)]
 
 
 def logged_findings(where: str, problems: Iterable[LoggedProblem], now_ms: int) -> Iterator[Finding]:

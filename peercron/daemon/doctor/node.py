@@ -16,7 +16,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, Action, ServiceStep, advised, change_setting
 from peercron.daemon.doctor.backups import backup_findings
-from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings
+from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings, still_open
 from peercron.node.history.damage import aside_path
 from peercron.node.injected_dependencies import HISTORY
 from peercron.node.port import HistoryPort, NodePort
@@ -96,7 +96,9 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
     yield from of_workers_beside_member(node.state, where, own_account())
     yield from _mail(where, node)
     yield from long_turn_findings(where, PROBLEMS.all(), now_ms)
-    yield from logged_findings(where, PROBLEMS.all(), now_ms)
+    absent = [row["name"] for row in node.status()["members"] if row["state"] == "unreachable"]
+    logged = still_open(PROBLEMS.all(), has_leader=node.leader() is not None, absent=absent)
+    yield from logged_findings(where, logged, now_ms)
 
 
 def _settings(where: str, node: NodePort) -> Iterator[Finding]:

@@ -16,7 +16,7 @@ from peercron.core.feature_level import with_missing_members
 from peercron.core.limits import ADDRESS_LENGTH_MAX
 from peercron.core.model.members import VOTING, Configuration, Role, Seat
 from peercron.core.queries.nodes.late_founders import joined_member
-from peercron.core.service_steps import JOIN_ANEW, advised, change_setting
+from peercron.core.service_steps import JOIN_ANEW, RESTART, advised, change_setting, remove
 from peercron.errors import NoLeader, Refused
 from peercron.node.leader_requests import LeaderRequests
 from peercron.system.net.address import NAME_PATTERN, default_name, is_unspecified, join_address, split_address
@@ -122,8 +122,10 @@ class MembershipChanges:
             return None
         for seat in now.seats:
             if seat.address == address:
-                advice = f"if that node is gone for good, first run `peercron member remove {self._name_of(seat)}`"
-                raise Refused("conflict", f"{address} is the address of member {self._name_of(seat)}; {advice}")
+                old = self._name_of(seat)
+                advice = f"if that node is gone for good, first run `peercron member remove {old}`"
+                reason = f"{address} is the address of member {old}; {advice}"
+                raise Refused("conflict", advised(reason, remove(old), RESTART))
         invitation = self._state().invitations.get(address)
         if invitation is not None:
             if role and role != invitation.role:
@@ -245,7 +247,9 @@ def _with_changed(now: Configuration, member: str, name: str, address: str, role
         learns = seat.role is Role.LEARNER
         if role == Role.LEARNER and not learns:
             advice = "remove this member, and let it join again with an empty --data-dir"
-            raise Refused("conflict", advised(f"a {seat.role} cannot become a learner: {advice}", JOIN_ANEW))
+            raise Refused(
+                "conflict", advised(f"a {seat.role} cannot become a learner: {advice}", remove(seat.name), JOIN_ANEW)
+            )
         wanted = replace(wanted, becomes=Role(role)) if learns else replace(wanted, role=Role(role))
     return None if wanted == seat else tuple(wanted if each is seat else each for each in now.seats)
 

@@ -12,7 +12,7 @@ from peercron.consensus.driver import Driver
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.members import Role, Seat
 from peercron.core.queries.nodes.late_founders import joined_member
-from peercron.core.service_steps import Action, ServiceStep, advised, change_setting
+from peercron.core.service_steps import Action, ServiceStep, advised, change_setting, remove
 from peercron.errors import ProposalError, Refused
 from peercron.formats.service_steps import step_views
 from peercron.formats.wire.frames import Claim
@@ -190,9 +190,9 @@ class OwnMembership:
             seat = self._driver.replica.configuration.seat(claim.member)
             name = row.info.name if row is not None else seat.name if seat is not None else claim.member
             return "wiped", self._with_rejoin_advice(
-                "the data directory was replaced, but the cluster relies on the votes that the old one contained: "
-                f"run `peercron member remove {name}`, then",
+                "the data directory was replaced, but the cluster relies on the votes that the old one contained:",
                 seat.address if seat is not None else "",
+                replaces=name,
             )
         return None
 
@@ -277,7 +277,7 @@ class OwnMembership:
             reason = f"{detail}; two nodes cannot use the same data directory, so this node stops"
             self._expel(code, self._with_rejoin_advice(f"{reason}; to join as a new member,"))
         elif code == "wiped":
-            self._expel(code, self._with_rejoin_advice(f"{detail}: run `peercron member remove {self.name}`, then"))
+            self._expel(code, self._with_rejoin_advice(f"{detail}:", replaces=self.name))
 
     def give_up(self, reason: str) -> None:
         """End this node's membership, because its cluster no longer exists."""
@@ -302,11 +302,12 @@ class OwnMembership:
         return self._with_rejoin_advice(
             f"removed from this cluster, and member {successor.name} now has the address of the removed node; to run "
             f"{successor.name} there, start the node with the --data-dir of {successor.name}; if that directory is "
-            f"lost, run `peercron member remove {successor.name}`, then",
+            "lost,",
             member,
+            replaces=successor.name,
         )
 
-    def _with_rejoin_advice(self, text: str, reader: str = "") -> str:
+    def _with_rejoin_advice(self, text: str, reader: str = "", *, replaces: str = "") -> str:
         """Return the text, followed by advice on how a node can join again.
 
         The advice avoids the words "this node", because it also appears in the logs of other members.
@@ -315,12 +316,15 @@ class OwnMembership:
             text: what has happened.
             reader: the address of the node that must join again, or "" for this node. A node cannot join via itself, so
                 the text suggests a different address for --join if there is one.
+            replaces: the name of the member that must be removed first, because it has the node's address.
         """
         own = self._identity.address
         others = [seat.address for seat in self._driver.replica.configuration.seats]
         via = next((address for address in others if address not in (reader or own, own)), own)
-        step = ServiceStep(Action.JOIN_ANEW, ("--join", via))
-        return advised(f"{text} start the node with an empty --data-dir and --join {via}", step)
+        steps = [ServiceStep(Action.JOIN_ANEW, ("--join", via))]
+        if replaces:
+            text, steps = f"{text} run `peercron member remove {replaces}`, then", [remove(replaces), *steps]
+        return advised(f"{text} start the node with an empty --data-dir and --join {via}", *steps)
 
     # Methods that connect this node to the other members, and change its seat if it differs from the settings.
 

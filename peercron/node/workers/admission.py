@@ -19,8 +19,8 @@ from peercron.core.model.members import MemberInfo
 from peercron.core.model.tokens import Scope
 from peercron.core.model.workers import Worker
 from peercron.core.portable_text import is_printable
-from peercron.core.reasons import code_of, shortened, words
-from peercron.core.service_steps import JOIN_ANEW, advised, change_setting
+from peercron.core.reasons import code_of, parts_of, shortened, words
+from peercron.core.service_steps import JOIN_ANEW, advised, change_setting, remove
 from peercron.errors import NoLeader
 from peercron.formats.api.credentials import digest_of
 from peercron.formats.wire import worker_messages as codes
@@ -186,5 +186,7 @@ def _resumed(state: ClusterState, known: Worker, info: MemberInfo) -> Worker | O
 def rejection(refused: Refused, term: int) -> Rejected:
     """Return the answer to a worker whose session the cluster does not open."""
     is_final = refused.code in {Refusal.REMOVED, Refusal.WIPED, Refusal.INVALID, Refusal.CONFLICT}
-    reason = advised(words(shortened(refused.detail, REASON_CHARS_MAX)), _STEPS.get(code_of(refused.detail)))
+    code = code_of(refused.detail)
+    first = remove(parts_of(refused.detail)[1]).of("worker") if code == "worker_of_other_group" else None
+    reason = advised(words(shortened(refused.detail, REASON_CHARS_MAX)), first, _STEPS.get(code))
     return Rejected(refused.code.value, reason, retry=not is_final, term=term)

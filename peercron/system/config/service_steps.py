@@ -95,6 +95,9 @@ def _purpose_and_command(step: ServiceStep, service: Installation) -> tuple[str,
             aside = f"{stop} && sudo mv -T --backup=numbered {folder} {folder}.old"
             again = f" --data-dir {folder}" * (service.folder != f"/var/lib/{unit}")
             return f"to join anew{where}", f"{aside} && {_join(step, service)}{again}"
+        case Action.REMOVE:
+            where, kind = ("a member", "worker") if service.is_worker else ("another member", "member")
+            return f"first, on {where}", f"sudo peercron {kind} remove {options}"
         case Action.CHANGE_SETTING:
             return _change(step, service)
         case Action.SEE_SETTINGS:

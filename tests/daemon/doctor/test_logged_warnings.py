@@ -8,7 +8,14 @@ from pathlib import Path
 import pytest
 
 import peercron
-from peercron.daemon.doctor.logged_warnings import EXPLANATIONS, RECENT_MS, REPORTED_ELSEWHERE, logged_findings
+from peercron.core.service_steps import JOIN_ANEW, advised, remove
+from peercron.daemon.doctor.logged_warnings import (
+    EXPLANATIONS,
+    RECENT_MS,
+    REPORTED_ELSEWHERE,
+    logged_findings,
+    still_open,
+)
 from peercron.system.telemetry.recent_warnings import LoggedProblem
 from peercron.views.doctor.finding import Severity
 
@@ -45,6 +52,13 @@ def test_a_job_that_moved_to_another_module_can_be_deleted_with_the_given_comman
 )
 def test_a_problem_is_reported_as_long_as_it_matters(event: str, age_ms: int, is_found: bool) -> None:
     assert len(list(logged_findings("node a", [problem(event, age_ms=age_ms)], NOW_MS))) == is_found
+
+
+def test_an_advice_that_would_harm_a_healed_cluster_is_dropped() -> None:
+    wiped = problem("peer_refused", origin="c:7400", reason=advised("its data is new", remove("c"), JOIN_ANEW))
+    other, lost = problem("peer_refused", origin="c:7400", reason="wrong secret"), problem("majority_lost")
+    assert still_open([wiped, other, lost], has_leader=False, absent=["c"]) == [wiped, other, lost]
+    assert still_open([wiped, other, lost], has_leader=True, absent=["b"]) == [other]
 
 
 def test_other_errors_are_warnings_and_other_warnings_are_notes() -> None:

@@ -19,7 +19,7 @@ from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember, OpenSession
 from peercron.core.commands.shared_state import PutKey
 from peercron.core.model.members import Configuration, MemberInfo, Role, Seat
-from peercron.core.service_steps import Action, advised, change_setting, steps_of
+from peercron.core.service_steps import Action, ServiceStep, advised, change_setting, steps_of
 from peercron.errors import NoLeader, Refused
 from peercron.formats.wire.codec import pack_proposal
 from peercron.formats.wire.frames import Claim
@@ -391,7 +391,8 @@ async def test_a_new_node_gets_the_steps_of_its_refusal() -> None:
 async def test_an_expelled_node_keeps_the_step_to_join_anew(code: str) -> None:
     at = Stage()
     at.own.session_refused(code, "why")
-    (step,) = steps_of(at.own.expelled)
+    *first, step = steps_of(at.own.expelled)
+    assert first == [ServiceStep(Action.REMOVE, (at.own.name,))] * (code == "wiped")
     assert (step.action, at.own.expelled.endswith(" ".join(step.options))) == (Action.JOIN_ANEW, True)
     assert step.options[0] == "--join"
 

@@ -45,6 +45,8 @@ COMMANDS = {
         f"{STOPPED} && sudo mv -T --backup=numbered '/srv/a b' '/srv/a b'.old && "
         f"{INSTALL} --peers '' --join a:7400 --self c:7400 --data-dir '/srv/a b'"
     ),
+    ServiceStep(Action.REMOVE, ("c",)): "sudo peercron member remove c",
+    ServiceStep(Action.REMOVE, ("w",), "worker"): "sudo peercron worker remove w",
     change_setting("--runs-max"): f"{INSTALL} --runs-max N",
     change_setting("--durability", ""): f"{INSTALL} --durability ''",
     change_setting("--mail-from", "A <a@x>; $(id)"): f"{INSTALL} --mail-from 'A <a@x>; $(id)'",
