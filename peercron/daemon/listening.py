@@ -17,6 +17,7 @@ from typing import Final
 from peercron.clock import Clock
 from peercron.system.net.address import is_ip_address, is_loopback, is_unspecified, split_address
 from peercron.system.net.host_addresses import host_addresses, is_missing_address, look_up, source_towards
+from peercron.system.telemetry.recent_warnings import PROBLEMS
 
 log = logging.getLogger(__name__)
 
@@ -41,6 +42,8 @@ class Port:
     listen_at: Callable[[Collection[str]], Mapping[str, OSError]]
     #: Gets the addresses under which members and commands know this host.
     known_at: Callable[[Iterable[str]], None] = lambda _: None
+    #: IP addresses at which it also listens, whether or not the host has `address`.
+    always: frozenset[str] = frozenset()
 
 
 class Listeners:
@@ -56,6 +59,10 @@ class Listeners:
         #: Port -> the IP addresses at which it listens, and the problem that was logged last.
         self._open: dict[str, set[str]] = {}
         self._problems: dict[str, str] = {}
+
+    def is_complete(self) -> bool:
+        """Return whether each port listens at its address."""
+        return bool(self._problems) and not any(self._problems.values())
 
     async def run(self) -> None:
         """Follow the addresses for ever. Returns if nothing can change any more."""
@@ -116,7 +123,7 @@ class Listeners:
             port.known_at(sorted(ip for ip in self._open[port.address] if not is_unspecified(ip)))
 
     def _listen_at(self, port: Port, named: set[str], further: set[str]) -> None:
-        failed = port.listen_at(named | further)
+        failed = port.listen_at(named | further | port.always)
         before, now = self._open.get(port.address), (named | further) - failed.keys()
         self._open[port.address] = now
         if now != before and (before is not None or now - set(self._resolved[_name(port)])):
@@ -132,7 +139,10 @@ class Listeners:
     def _report(self, port: Port, problem: str) -> None:
         if problem and problem != self._problems.get(port.address):
             log.warning("cannot_listen", extra={"address": port.address, "reason": problem})
+        has_healed = not problem and self._problems.get(port.address)
         self._problems[port.address] = problem
+        if has_healed and self.is_complete():
+            PROBLEMS.forget(["cannot_listen"])
 
 
 def _name(port: Port) -> str:

@@ -26,7 +26,7 @@ from peercron.daemon.http.route_table import route_names
 from peercron.daemon.listening import Listeners, Port
 from peercron.daemon.logged_steps import log_service_steps
 from peercron.daemon.long_turns import LongTurnLog
-from peercron.daemon.own_address import ReadSettings, next_address, wait_for_address
+from peercron.daemon.own_address import next_address, wait_for_address, wait_for_late_address
 from peercron.daemon.python_gc import GcTuning, gc_paused
 from peercron.daemon.recovery import DAMAGE
 from peercron.daemon.replicas import Replica, enter_cluster, prepare_data_dir
@@ -58,10 +58,11 @@ from peercron.node.membership.join import AddressLost
 from peercron.node.membership.own_membership import FINAL
 from peercron.system.background_tasks import Tasks, start_task
 from peercron.system.config.own_service import own_steps, require_own_disk
-from peercron.system.config.settings import OPEN_HTTP, Settings
+from peercron.system.config.settings import OPEN_HTTP, ReadSettings, Settings
 from peercron.system.host.full_disk_errors import disk_full
 from peercron.system.host.open_files_limit import raise_soft_limit
 from peercron.system.linux import close_all_but, unshare_files
+from peercron.system.net.address import LOOPBACK, split_address
 from peercron.system.net.host_addresses import cannot_listen
 from peercron.system.net.tls.certificates import NodeCertificates
 from peercron.system.telemetry.logging_setup import rename_node
@@ -277,6 +278,10 @@ def _listeners(node: Node, api: NodeApi, server: Server, certificates: NodeCerti
     for_clients = Port(settings.http, lambda: not api.open_access_warning, server.listen_at)
     if certificates is not None:
         for_clients = replace(for_clients, known_at=certificates.set_addresses)
+    if settings.lacks_address and settings.url_without_address != settings.http_url:
+        is_covered = split_address(settings.http)[0] == "0.0.0.0"  # noqa: S104 - it is only compared
+        for_clients = replace(for_clients, always=frozenset() if is_covered else frozenset({LOOPBACK}))
+        server.listen_at({*server.hosts(), *for_clients.always})
 
     def members() -> tuple[str, ...]:
         return (*settings.peers, *settings.join, *(seat.address for seat in node.status.seats))
@@ -299,6 +304,7 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
     settings = node.settings
     duties: list[Coroutine[Any, Any, None]] = [
         listeners.run(),
+        _take_late_address(node, listeners),
         _warn_open_access(api),
         _create_first_token(node, api),
         _apply_seed(api),
@@ -408,6 +414,12 @@ async def _ended(node: Node, replica: Replica, read: ReadSettings | None) -> Set
     finally:
         for wait in waits:
             wait.cancel()
+
+
+async def _take_late_address(node: Node, listeners: Listeners) -> None:
+    if node.settings.lacks_address:
+        await wait_for_late_address(node.settings, listeners.is_complete)
+        node.has_late_address = True
 
 
 async def _next_address(node: Node, read: ReadSettings) -> Settings:

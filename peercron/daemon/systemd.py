@@ -88,6 +88,8 @@ class SystemdReporter:
 
     A node without a quorum also counts as started, after some seconds. Such a node runs its jobs in mode slice, and
     systemd must not end it.
+
+    The only member turns the watchdog off. No other member waits for it, and a kill would repeat its HTTP calls.
     """
 
     def __init__(self) -> None:
@@ -97,6 +99,7 @@ class SystemdReporter:
         self.address_problem = ""
         self._reporting: asyncio.Task[None] | None = None
         self._idle_restart: IdleRestart | None = None
+        self._is_unwatched = False
 
     def start(self) -> None:
         self._reporting = start_task(self._report())
@@ -128,8 +131,16 @@ class SystemdReporter:
         every_s = watchdog_s()
         while True:
             sign_of_life = "WATCHDOG=1\n" if self.api is None or self.api.alive() else ""
-            notify(f"{sign_of_life}STATUS={self._status()}")
+            timeout = self._new_timeout() if every_s else ""
+            notify(f"{timeout}{sign_of_life}STATUS={self._status()}")
             await asyncio.sleep(every_s or STATUS_S)
+
+    def _new_timeout(self) -> str:
+        """Return the line that turns the watchdog off or on again, or "". Such a line also restarts its count."""
+        if self.api is None or self._is_unwatched == (self.api.alive() and self.api.is_only_member()):
+            return ""
+        self._is_unwatched = not self._is_unwatched
+        return f"WATCHDOG_USEC={0 if self._is_unwatched else os.environ['WATCHDOG_USEC']}\n"
 
     def _restart_ends_runs(self) -> bool:
         return self.api is not None and self.api.restart_ends_runs()

@@ -284,6 +284,9 @@ class NodeApi:
     def alive(self) -> bool:
         return self._node.driver.halt_reason is None
 
+    def is_only_member(self) -> bool:
+        return [seat.id for seat in self._node.status.seats] == [self._node.member_id]
+
     def restart_ends_runs(self) -> bool:
         return self._node.supervisor.ends_with_node()
 

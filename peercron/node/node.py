@@ -65,7 +65,7 @@ from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
-from peercron.system.net.address import split_address
+from peercron.system.net.address import LOOPBACK, split_address
 
 log = logging.getLogger(__name__)
 
@@ -99,6 +99,9 @@ class Node:
         TooOld: a newer version wrote the data.
         KernelMismatch: the installed pysyncobj is not the tested version.
     """
+
+    #: True: the host has got the address that it lacked at the start; see `Settings.lacks_address`.
+    has_late_address = False
 
     def __init__(self, settings: Settings, dependencies: NodeDependencies | None = None) -> None:
         verify_kernel()
@@ -240,10 +243,14 @@ class Node:
             self.machine,
             member_id=self.member_id,
             name=lambda: self.membership.own.name,
-            url=self.settings.http_url,
+            url=self._url_for_runs,
             credential_of=partial(run_credential, self.credential_key, self.settings.cluster, pin=self._pin),
             secrets=self.settings.secrets,
         )
+
+    def _url_for_runs(self) -> str:
+        lacks_address = self.settings.lacks_address and not self.has_late_address
+        return self.settings.url_without_address if lacks_address else self.settings.http_url
 
     def _build_reconciler(self) -> Reconciler:
         return Reconciler(
@@ -326,7 +333,8 @@ class Node:
         if self._was_moved:
             self.driver.replica.start_as_possible_copy(self.clock.monotonic())
         self.membership.own.start(self._network)
-        await self._network.start(*split_address(self.settings.self_address))
+        host, port = split_address(self.settings.self_address)
+        await self._network.start(LOOPBACK if self.settings.lacks_address else host, port)
         self.driver.start(self._network)
         self.history.start()
         self.driver.hold_snapshots_for(self.history.sync)

@@ -31,7 +31,7 @@ class StateAssignments:
         machine: holds the replicated state.
         member_id: the id of this node.
         name: returns the node's name, for the environment of runs.
-        url: the node's base URL, for the environment of runs.
+        url: returns the node's base URL, for the environment of runs.
         credential_of: takes a run id and a fencing token, and returns the credential of this attempt.
         secrets: the secrets of the cluster, which decrypt the stored ones.
     """
@@ -42,7 +42,7 @@ class StateAssignments:
         *,
         member_id: str,
         name: Callable[[], str],
-        url: str,
+        url: Callable[[], str],
         credential_of: Callable[[str, int], str],
         secrets: Sequence[bytes] = (),
     ) -> None:
@@ -79,7 +79,9 @@ class StateAssignments:
     def spec_of(self, rows: AttemptRows, *, held: bool = False) -> AttemptSpec:
         """Return the spec of an attempt on this node. Its rows need not be in the state."""
         credential = self._credential_of(rows.run.id, rows.attempt.token)
-        spec = build_spec(self._machine.state, rows, node=self._name(), url=self._url, credential=credential, held=held)
+        spec = build_spec(
+            self._machine.state, rows, node=self._name(), url=self._url(), credential=credential, held=held
+        )
         return with_secret_values(self._machine.state, spec, self._secrets)
 
     def state_of(self, key: Key) -> AttemptState | None:

@@ -75,9 +75,16 @@ def service_manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
         yield receiver
 
 
-def api(*, ready: bool, alive: bool = True, leader: str | None = None) -> Any:
+def api(*, ready: bool, alive: bool = True, leader: str | None = None, is_alone: bool = False) -> Any:
     checks = [("leader", ready, "")]
-    return SimpleNamespace(name="a", term=3, leader=lambda: leader, ready=lambda: checks, alive=lambda: alive)
+    return SimpleNamespace(
+        name="a",
+        term=3,
+        leader=lambda: leader,
+        ready=lambda: checks,
+        alive=lambda: alive,
+        is_only_member=lambda: is_alone,
+    )
 
 
 async def first_messages(reporter: SystemdReporter, receiver: socket.socket) -> list[str]:
@@ -104,6 +111,22 @@ async def test_a_node_is_started_and_alive_with_and_without_a_quorum(
     reporter.api = node
     sign_of_life = f"WATCHDOG=1\n{status}"
     assert await first_messages(reporter, service_manager) == [f"READY=1\n{status}", sign_of_life, sign_of_life]
+
+
+@pytest.mark.parametrize("later", [api(ready=True), api(ready=True, alive=False, is_alone=True)])
+async def test_the_only_member_is_watched_again_when_another_joins_or_it_halts(
+    later: Any, service_manager: socket.socket
+) -> None:
+    reporter, loop = SystemdReporter(), asyncio.get_running_loop()
+    reporter.api = api(ready=True, is_alone=True)
+    reporter.start()
+    async with asyncio.timeout(20):
+        for timeout in (b"WATCHDOG_USEC=0\n", b"WATCHDOG_USEC=2000\n"):
+            while not (await loop.sock_recv(service_manager, 1_000)).startswith(timeout):
+                pass
+            assert b"WATCHDOG_USEC" not in await loop.sock_recv(service_manager, 1_000) or reporter.api is later
+            reporter.api = later
+    reporter.stop()
 
 
 async def test_a_node_whose_consensus_has_halted_sends_no_watchdog_message(service_manager: socket.socket) -> None:

@@ -180,3 +180,49 @@ def test_a_node_that_waits_to_join_does_so_with_the_address_that_it_has_then(sit
     site.start(one, "--peers", f"{one.address}:7400", event="node_started")
     wait_for(lambda: "node_started" in site.log(two) or site.nodes[0].poll() is not None, "the start")
     assert f"{NEW_ADDRESS}:7400" in site.peercron(one, one.address, "status"), site.log(two)
+
+
+@pytest.mark.parametrize(("family", "address"), [("ipv4", "10.98.0.{}"), ("ipv6", "[fd00:98::{}]")])
+def test_a_host_that_may_bind_any_address_knows_its_own(site: Site, family: str, address: str) -> None:
+    """keepalived and HAProxy need this setting. The second host has its address as a secondary one."""
+    peers = ",".join(f"{address.format(number)}:7400" for number in (1, 2, 3))
+    for number, host in enumerate(site.hosts, 1):
+        site.run(host, "sh", "-c", f"echo 1 > /proc/sys/net/{family}/ip_nonlocal_bind")
+        assert site.run(host, "cat", f"/proc/sys/net/{family}/ip_nonlocal_bind") == "1\n"
+        for each in (20, 2) if number == 2 else (number,):
+            prefix = ("/24",) if family == "ipv4" else ("/64", "nodad")
+            site.run(
+                host, "ip", "address", "add", "dev", "eth0", address.format(each).strip("[]") + prefix[0], *prefix[1:]
+            )
+        site.start(host, "--peers", peers, event="node_started")
+    site.wait_until_healthy(site.hosts[0], address.format(2))
+
+
+def test_a_node_still_takes_a_given_address_that_its_host_may_bind_but_lacks(site: Site) -> None:
+    host = site.hosts[0]
+    site.run(host, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind")
+    site.start(host, "--peers", f"{NEW_ADDRESS}:7400", "--self", f"{NEW_ADDRESS}:7400", event="node_started")
+    assert f"{NEW_ADDRESS}:7400" in site.listening(host)
+
+
+def test_the_only_member_runs_without_its_address_and_one_of_two_waits(site: Site) -> None:
+    one, two, _ = site.hosts
+
+    def restart_without_address(event: str) -> None:
+        site.nodes[0].terminate()
+        site.nodes.pop(0).wait(30)
+        site.set_address(one, "")
+        site.start(one, "--peers", f"{one.address}:7400", event=event)
+        site.nodes.insert(0, site.nodes.pop())
+
+    site.set_address(one, one.address)
+    site.start(one, "--peers", f"{one.address}:7400", event="node_started")
+    site.wait_until_healthy(one, one.address)
+    restart_without_address("node_started")
+    site.wait_until_healthy(one, "127.0.0.1")
+    for host in (one, two):
+        site.set_address(host, host.address)
+    site.start(two, "--join", f"{one.address}:7400", event="node_started")
+    wait_for(lambda: "2/2 voters" in site.peercron(two, one.address, "status"), "two voters")
+    restart_without_address("waiting_for_address")
+    assert "node_started" not in site.log(one)

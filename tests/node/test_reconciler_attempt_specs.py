@@ -25,7 +25,7 @@ def spec_of(state: ClusterState) -> AttemptSpec:
     machine = StateMachine("id-a")
     machine.state = state
     source = StateAssignments(
-        machine, member_id="id-a", name=lambda: "a", url="http://a", credential_of=lambda *_: "credential"
+        machine, member_id="id-a", name=lambda: "a", url=lambda: "http://a", credential_of=lambda *_: "credential"
     )
     return source.spec((start.run_id, start.token), held=start.held)
 

@@ -75,7 +75,11 @@ class Stage:
         self.reconciler = Reconciler(
             node_id="id-a",
             source=StateAssignments(
-                machine, member_id="id-a", name=lambda: "a", url="http://a", credential_of=lambda *_: "credential"
+                machine,
+                member_id="id-a",
+                name=lambda: "a",
+                url=lambda: "http://a",
+                credential_of=lambda *_: "credential",
             ),
             clock=ManualClock(),
             submit=self.submit,

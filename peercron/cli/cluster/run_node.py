@@ -74,8 +74,8 @@ def node(**flags: Any) -> int:
     # `import` statement here, and this command uses `import_module` instead.
     source = import_module("peercron.system.config.settings").settings_source(flags, os.environ)
 
-    def read() -> Any:
-        return replace(source(), has_parent=has_parent)
+    def read(assumed: str = "") -> Any:
+        return replace(source(assumed), has_parent=has_parent)
 
     with import_module("peercron.system.config.own_service").files_may_come_late(FIELDS):
         settings = read()

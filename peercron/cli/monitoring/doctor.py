@@ -131,7 +131,7 @@ def _check_members(
     """
     from concurrent.futures import ThreadPoolExecutor
 
-    if not members:
+    if all(row["name"] == asked and row["state"] == "leader" for row in members):  # the only member needs no peer port
         return ()
     with ThreadPoolExecutor(len(members)) as pool:
         return list(pool.map(lambda row: _check_member(options, row, ask=row["name"] != asked), members))

@@ -16,7 +16,7 @@ from typing import Final
 from peercron.errors import PeercronError
 from peercron.system.host.atomic_files import atomic_file, sync_folder
 from peercron.system.host.file_status import exists, is_dir
-from peercron.system.net.address import is_local, split_address
+from peercron.system.net.address import is_bindable, is_local, split_address
 from peercron.system.text.decoding import TextError, decode_text, with_newlines
 
 #: The first version with LoadCredential=.
@@ -130,6 +130,18 @@ class Host:
 
     def is_local(self, name: str) -> bool:
         return is_local(name)
+
+    def is_bindable(self, name: str) -> bool:
+        return is_bindable(name)
+
+    def may_use(self, path: str, test: str, *, user: str) -> bool:
+        """Return whether `test -r`, `-w` or `-x` succeeds for the user. That of uutils would ignore its groups."""
+        return self.attempt("sh", "-c", 'test "$0" "$1"', test, path, user=user).returncode == 0
+
+    def create_folder(self, path: str, *, mode: str, owner: str) -> None:
+        """Create a folder with its parents. `install --owner` of older uutils would leave it to root."""
+        self.run("install", "-d", "-m", mode, path)
+        self.run("chown", owner, path)
 
     def is_listening(self, address: str) -> bool:
         """Return whether a program accepts connections at HOST:PORT."""

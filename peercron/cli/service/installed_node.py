@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -13,10 +13,11 @@ from peercron.cli.service.unit_files import MEMBER, WORKER, environment, install
 from peercron.client import Connection
 from peercron.client.pins import or_pin
 from peercron.clock import SystemClock
-from peercron.errors import PeercronError, Refused
+from peercron.errors import ConfigError, PeercronError, Refused
 from peercron.formats.api.credentials import root_credential, with_pin
+from peercron.system.config.address_finder import AddressFinder, last_address
 from peercron.system.config.fields import gather
-from peercron.system.config.settings import load
+from peercron.system.config.settings import Settings, settings_source
 from peercron.system.net.address import split_address
 from peercron.system.net.node_urls import is_host_alone, node_url
 
@@ -80,18 +81,30 @@ def installed_node() -> InstalledNode | None:
         values = {key: each.value for key, each in gather({}, environ)[0].items()}
         flags = {key: values[key] for key in ADDRESS_KEYS if values[key]}
         flags |= {"data_dir": str(values["data_dir"])} if values["data_dir"] else {}  # has the last address
-        settings = load(flags | {"insecure": True}, {}, local=host.is_local)
+        settings, url = _settings_and_url(host, flags | {"insecure": True})
     except (OSError, PeercronError):
         return None
     has_auto_tls, secret_file = values["tls"] == "auto", values["secret_file"]
     return InstalledNode(
-        url=f"{'https' if has_auto_tls or values['tls_cert'] else 'http'}://{settings.http_advertised}",
+        url=f"{'https' if has_auto_tls or values['tls_cert'] else 'http'}://{url.partition('://')[2]}",
         cluster=values["cluster"],
         has_auto_tls=has_auto_tls,
         cacert=str(values["tls_ca"]) if values["tls_ca"] and _content(values["tls_ca"]) else None,
         secret=_content(secret_file) if secret_file else b"",
         hosts=frozenset(split_address(each)[0] for each in (*settings.peers, *settings.join, settings.self_address)),
     )
+
+
+def _settings_and_url(host: hosts.Host, flags: Mapping[str, object]) -> tuple[Settings, str]:
+    """Return the settings of the node, and its URL. The only member also runs if the host has lost its address."""
+    read = settings_source(flags, {}, AddressFinder(host.is_local))
+    if (settings := read()).missing_address is not None:
+        if settings.expect:
+            raise ConfigError([settings.missing_address])
+        settings = read(last_address(settings.data_dir) or (*settings.peers, *settings.join)[0])
+    elif "self" not in flags or host.is_bindable(split_address(settings.self_address)[0]):
+        return settings, settings.http_url
+    return settings, settings.url_without_address
 
 
 def _content(path: Path) -> bytes:

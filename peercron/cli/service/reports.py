@@ -148,12 +148,12 @@ def print_state(host: Host, plan: Plan) -> None:
 
 
 def _require_addresses(host: Host, settings: Settings) -> None:
-    """Raise PeercronError if the node waits for an address. At an installation, that is a mistake."""
+    """Raise PeercronError if the node lacks an address. At an installation, that is a mistake."""
     for flag, address in (("--self", settings.self_address), ("--http", settings.http)):
         name = split_address(address)[0]
-        if not (is_unspecified(name) or is_loopback(name) or host.is_local(name)):
+        if not (is_unspecified(name) or is_loopback(name) or host.is_bindable(name)):
             raise PeercronError(
-                f"the node cannot listen on {address}: this host has no such address; the node waits until it has, "
+                f"the node cannot listen on {address}: this host has no such address; the node tries until it has, "
                 f"or correct it with: sudo peercron service install {flag} HOST:PORT"
             )
 

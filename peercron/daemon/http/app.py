@@ -198,6 +198,10 @@ class Server:
         if self._certificates is not None:
             self._certificates.set_addresses(each for each in self._acceptor.hosts() if not is_unspecified(each))
 
+    def hosts(self) -> list[str]:
+        """Return the IP addresses at which it listens."""
+        return self._acceptor.hosts()
+
     def listen_at(self, addresses: Collection[str]) -> Mapping[str, OSError]:
         """Listen at these IP addresses from now on. Returns the error of each that is not available."""
         return self._acceptor.listen_at(addresses, self._port)

@@ -80,6 +80,11 @@ class AddressFinder:
         return port == split_address(address)[1] and not self.local(host)
 
 
+def last_address(data_dir: Path) -> str:
+    """Return the address at which the member with this directory ran last, or ""."""
+    return _last_start(data_dir).address
+
+
 class _Start(NamedTuple):
     address: str = ""
     #: As from `machine_identity`.

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from peercron.core.limits import LOST_AFTER_MS_MAX, MEMBERS_MAX, NODE_RUNS_MAX, NODE_RUNS_MAX_MAX, NODE_RUNS_MAX_MIN
 from peercron.core.service_steps import advised, change_setting
@@ -24,6 +24,7 @@ from peercron.system.config.timeouts import PROFILES, Timers
 from peercron.system.host.file_status import is_file
 from peercron.system.host.private_files import cannot_read, readable_by_all
 from peercron.system.net.address import (
+    LOOPBACK,
     NAME_PATTERN,
     address_towards,
     beside,
@@ -184,6 +185,8 @@ class Settings:
     finds_address: bool = False
     #: Why `self_address` is still empty, and all that depends on it is provisional. None after `load`.
     missing_address: Problem | None = None
+    #: True: the node is the only member, and starts although its host does not have `self_address`.
+    lacks_address: bool = False
     #: Key of node.toml -> where its value comes from, for `peercron config`.
     origins: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
@@ -216,6 +219,13 @@ class Settings:
         """The base URL of this node."""
         return f"{'https' if self.uses_tls else 'http'}://{self.http_advertised}"
 
+    @property
+    def url_without_address(self) -> str:
+        """The base URL at which the only member serves its own host while that does not have `self_address`."""
+        host, port = split_address(self.http_advertised)
+        address = join_address(LOOPBACK if host == split_address(self.self_address)[0] else host, port)
+        return f"{'https' if self.uses_tls else 'http'}://{address}"
+
 
 def load(
     flags: Mapping[str, object],
@@ -246,13 +256,22 @@ def load(
     return settings
 
 
+class ReadSettings(Protocol):
+    def __call__(self, assumed: str = "") -> Settings:
+        """Read the settings with the addresses that the host has now. `assumed` stands in for a missing address."""
+
+
 def settings_source(
     flags: Mapping[str, object], environ: Mapping[str, str], finder: AddressFinder | None = None
-) -> Callable[[], Settings]:
+) -> ReadSettings:
     """Return a function like `load` that may be called again and again. A missing address is no error for it."""
     values, problems = gather(flags, environ)
     read_once = cache(Path.read_bytes)  # a secret may come from a pipe
-    return lambda: _SettingsReader(values, [*problems], finder or AddressFinder(), read_once).settings(environ)
+
+    def read(assumed: str = "") -> Settings:
+        return _SettingsReader(values, [*problems], finder or AddressFinder(), read_once).settings(environ, assumed)
+
+    return read
 
 
 class ValueReader:
@@ -375,9 +394,9 @@ class _SettingsReader(ValueReader):
         self.finder, self.read_secret = finder, read_secret
         self.missing_address: Problem | None = None
 
-    def settings(self, environ: Mapping[str, str]) -> Settings:
+    def settings(self, environ: Mapping[str, str], assumed: str) -> Settings:
         peers, join = self.peers(), self.join()
-        self_address = self.self_address(peers, join) if peers or join else ""
+        self_address = (self.self_address(peers, join) or assumed) if peers or join else ""
         name = self.name(peers, join, self_address)
         http = self.http(self_address)
         secret = self.secret(environ, (*peers, *join, self_address, http))

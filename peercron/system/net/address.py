@@ -5,12 +5,13 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from peercron.system.redaction.credentials import shown_address
 
 PORT_MAX = 65_535
+LOOPBACK = "127.0.0.1"
 NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _HOST_PATTERN = re.compile(r"[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*\.?")
 _UNSPECIFIED = ("0.0.0.0", "::")  # noqa: S104 - these addresses are only rejected or replaced
@@ -120,20 +121,58 @@ def is_unspecified(host: str) -> bool:
 
 def is_local(host: str) -> bool:
     """Return whether `host` resolves to an address of this machine. May block in the resolver."""
+    return any(not _binds_any(family) or _sends_from(family, address) for family, address in _bindable(host))
+
+
+def is_bindable(host: str) -> bool:
+    """Return whether this machine can listen at `host`. With ip_nonlocal_bind, it need not have that address now."""
+    return any(_bindable(host))
+
+
+def _bindable(host: str) -> Iterator[tuple[int, Any]]:
+    """Yield the family and the socket address of each address of `host` to which a socket can be bound."""
     import socket
 
     try:
         found = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)
     except OSError:
-        return False
-    for family, kind, _, _, sockaddr in found:
+        return
+    for family, kind, _, _, address in found:
         try:
             with socket.socket(family, kind) as trial:
-                trial.bind(sockaddr)
+                trial.bind(address)
         except OSError:
             continue
-        return True
-    return False
+        yield family, address
+
+
+def _binds_any(family: int) -> bool:
+    """Return whether the kernel lets a socket take the address of another host, as keepalived needs it."""
+    import socket
+
+    try:
+        with open(f"/proc/sys/net/ipv{6 if family == socket.AF_INET6 else 4}/ip_nonlocal_bind", "rb") as setting:
+            return setting.read().strip() != b"0"
+    except OSError:
+        return False
+
+
+def _sends_from(family: int, address: Any) -> bool:
+    """Return whether the kernel has a route from an address to itself, which only its own addresses have.
+
+    IPv4 refuses a foreign source, and would choose the primary address for a secondary one. IPv6 accepts any source,
+    but chooses the target itself if it has that.
+    """
+    import socket
+
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            if family == socket.AF_INET:
+                probe.bind(address)
+            probe.connect((address[0], 1, *address[2:]))  # for UDP, this only selects a route and sends nothing
+            return is_unspecified(address[0]) or bool(probe.getsockname()[0] == address[0])
+    except OSError:
+        return False
 
 
 def source_address(family: int, target: Any) -> str:
