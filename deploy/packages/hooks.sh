@@ -24,9 +24,10 @@ is_in_units() {
   grep -rqsF "$1/" /etc/systemd/system --include='peercron*.service' --include='peercron*.socket'
 }
 
+# The readlink of uutils stops at the first link that it cannot read, so each link gets a call of its own.
 is_used() {
   is_in_units "$1" || grep -rqsF "$1/" /etc/systemd/system/peercron*.d ||
-    printf '%s\n' /proc/[0-9]*/exe | xargs readlink | grep -qF "$1/"
+    printf '%s\n' /proc/[0-9]*/exe | xargs -n 1 readlink | grep -F "$1/" >/dev/null
 }
 
 # Deletes the old builds that nothing uses. Fails if one is left.
@@ -63,8 +64,10 @@ activate() {
     cp -al "$home/package" "$home/new"
     mv -T "$home/new" "$build"
   fi
-  ln -sfn "$build" "$home/next"
-  mv -T "$home/next" "$home/current"
+  rm -f "$home/next"
+  ln -s "$build" "$home/next"
+  # The mv of uutils may refuse to replace a link to a folder.
+  mv -T "$home/next" "$home/current" 2>/dev/null || { rm -f "$home/current" && mv -T "$home/next" "$home/current"; }
   if is_in_units "$home"; then
     "$build/bin/peercron" service upgrade
   fi

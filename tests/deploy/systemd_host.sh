@@ -21,7 +21,8 @@ mount_host() {
   mount -t sysfs -o ro sysfs "$root/sys"
   mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
   mount -t tmpfs -o mode=755 tmpfs "$root/dev"
-  for device in null zero full random urandom; do cp -a "/dev/$device" "$root/dev/"; done
+  # The cp of uutils would copy the endless content of a device.
+  for device in null:3 zero:5 full:7 random:8 urandom:9; do mknod -m 0666 "$root/dev/${device%:*}" c 1 "${device#*:}"; done
   ln -s /proc/self/fd "$root/dev/fd"
   mkdir -m 1777 "$root/dev/shm"
   mount -t tmpfs -o mode=755,noexec,nosuid tmpfs "$root/run"

@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from tests.deploy import uutils
 from tests.deploy.service_hosts import service_host, system_of
 
 pytestmark = [pytest.mark.root, pytest.mark.exhaustive, pytest.mark.timeout(900)]
@@ -94,3 +95,33 @@ def test_a_worker_follows_its_advice(host):
     follow(host, host.attempt(f"{INSTALL} --worker --data-dir /srv/w").stdout, "to move the data")
     host.run("peercron worker remove w --yes")
     assert "the worker runs: worker w" in follow(host, last_words(host, "peercron-worker"), "to join anew", token)
+
+
+def test_a_member_that_has_lost_its_data_follows_its_advice_and_is_then_left_alone(host):
+    host.run(OTHER)
+    host.run(OTHER.replace("other", "third").replace("7410", "7420").replace(" b ", " c ").replace("/b ", "/c "))
+    host.wait_for("peercron status | grep '3/3 voters'")
+    host.run("peercron token create admin --scope admin --out /root/token")
+    host.run("systemctl stop peercron && rm -r /var/lib/peercron")
+    host.attempt("systemctl start peercron")
+    printed = last_words(host, "peercron")
+    on_b = "export PEERCRON_ADDR=https://cronhost:8410 PEERCRON_TOKEN_FILE=/root/token"
+    for place, command in re.findall(r"under the service, ([^:]*): (sudo .*)", printed):
+        host.run(f"{on_b if 'another member' in place else ':'}; {command.replace('sudo ', '')}")
+    host.wait_for("peercron status | grep 'healthy.*3/3 voters'")
+    assert "member remove" not in host.attempt("peercron doctor").stdout
+
+
+@uutils.needs_uutils
+def test_the_installation_and_its_advice_work_with_uutils(systems_folder, tmp_path):
+    path = f"{uutils.FOLDER}:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    with service_host(system_of(None, systems_folder), tmp_path / "host", PATH=path) as host:
+        host.run("useradd --system --groups users --home-dir /nonexistent peercron")
+        host.run("echo > /srv/seed.toml && chown root:users /srv/seed.toml && chmod 640 /srv/seed.toml")
+        host.run(f"{INSTALL} --peers cronhost --seed /srv/seed.toml --backup-dir /srv/backup")
+        assert host.run("stat -c %U /srv/backup /var/lib/peercron-home") == "peercron\npeercron\n"
+        host.run(OTHER)
+        host.wait_for("peercron status | grep '2/2 voters'")
+        host.run("peercron member remove cronhost --yes")
+        follow(host, last_words(host, "peercron"), "to join anew")
+        host.wait_for("peercron status | grep '2/2 voters'")

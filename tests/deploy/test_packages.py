@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 import shutil
 import subprocess
 import sys
@@ -14,6 +15,7 @@ from packaging.version import Version
 import peercron.version
 from deploy.packages.build import HERE, package_version
 from deploy.packages.man_page import escaped, man_page
+from tests.deploy import uutils
 
 pytestmark = pytest.mark.processes
 
@@ -48,8 +50,10 @@ class Package:
         return sorted(path.name for path in self.home.glob("[0-9]*"))
 
 
-@pytest.fixture
-def package(tmp_path: Path) -> Package:
+@pytest.fixture(params=["own", pytest.param("uutils", marks=uutils.needs_uutils)])
+def package(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Package:
+    if request.param == "uutils":
+        monkeypatch.setenv("PATH", f"{uutils.FOLDER}:{os.environ['PATH']}")
     package = Package(tmp_path)
     assert package.upgrade("1.0-1") == ""
     return package
@@ -64,6 +68,15 @@ def test_an_old_build_keeps_its_files_until_its_last_process_has_ended(package: 
     package.hook("prune")
     assert package.builds() == ["1.1-1"]
     assert (package.home / "current").resolve().name == "1.1-1"
+
+
+def test_a_process_without_a_program_does_not_hide_those_of_an_old_build(package: Package) -> None:
+    with subprocess.Popen(["true"]) as zombie:  # like a thread of the kernel, it has no readable link `exe`
+        os.waitid(os.P_PID, zombie.pid, os.WEXITED | os.WNOWAIT)
+        with subprocess.Popen([package.home / "1.0-1/bin/python3"], stdin=subprocess.PIPE):
+            (package.home / "current").unlink()
+            package.upgrade("1.1-1")
+            assert package.builds() == ["1.0-1", "1.1-1"]
 
 
 def test_the_new_build_upgrades_the_service_and_a_build_in_a_unit_stays(package: Package) -> None:

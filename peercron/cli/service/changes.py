@@ -35,7 +35,7 @@ def require_access(host: Host, given: Given, user: str) -> None:
         is_folder = spec.form == "DIR"
         if is_folder and user != "root" and re.match(r"/(usr|boot|etc|home|root)(/|$)", path):
             problems.append(Problem(spec.flag, f"the sandbox makes {path} read-only; choose a folder in /var or /srv"))
-        elif os.path.exists(path) and host.attempt("test", "-w" if is_folder else "-r", path, user=user).returncode:
+        elif os.path.exists(path) and not host.may_use(path, "-w" if is_folder else "-r", user=user):
             remedy = "give it to that user" if is_folder else "put it into /etc/peercron, readable for that user"
             create = "" if has_user(host, user) else f", after: useradd --system --shell /usr/sbin/nologin {user}"
             problems.append(Problem(spec.flag, f"the user {user} cannot use {path}; {remedy}{create}"))
@@ -46,7 +46,7 @@ def require_access(host: Host, given: Given, user: str) -> None:
 def create_folders(host: Host, given: Given, user: str) -> None:
     for key, path in given.values.items():
         if path and OPTIONS[key].form == "DIR" and not os.path.exists(path):
-            host.run("install", "-d", "-m", "0700" if key == "data_dir" else "0755", "-o", user, path)
+            host.create_folder(path, mode="0700" if key == "data_dir" else "0755", owner=user)
 
 
 def differs(host: Host, file: File) -> bool:

@@ -90,9 +90,9 @@ def _require_access(host: Host, folder: str, user: str) -> None:
     if user != "root" and _READ_ONLY.match(real):
         _refuse(f"the sandbox makes {real} read-only; choose a folder in /var or /srv")
     parent = next((str(each) for each in Path(real).parents if exists(each)), "/")
-    if host.attempt("test", "-x", parent, user=user).returncode:
+    if not host.may_use(parent, "-x", user=user):
         _refuse(f"the user {user} cannot enter {parent}; choose another folder, or let that user enter it")
-    files = [each for each in Path(real).glob("*.json") if host.attempt("test", "-w", str(each), user=user).returncode]
+    files = [each for each in Path(real).glob("*.json") if not host.may_use(str(each), "-w", user=user)]
     if files:
         _refuse(f"the user {user} cannot use {files[0]}; run: sudo chown -R {user}: {shlex.quote(real)}")
 

@@ -20,7 +20,7 @@ HOME: Final = "/var/lib/peercron-home"
 PAM_FILE: Final = "/etc/pam.d/peercron"
 _PAM_RULES: Final = b"""\
 # The variables and limits of jobs that run as a user of `peercron service install --job-users`.
-# If /etc/pam.d/cron exists, that file counts instead.
+# If /etc/pam.d/cron or /etc/pam.d/crond exists, that file counts instead.
 auth     required  pam_permit.so
 account  required  pam_unix.so broken_shadow
 session  required  pam_env.so user_readenv=0
@@ -64,7 +64,7 @@ def create_home(host: Host) -> None:
     if home not in _NO_HOMES and os.path.exists(host.path(home)):
         return
     if not os.path.lexists(host.path(HOME)):
-        host.run("install", "-d", "-m", "0700", "-o", USER, "-g", group, HOME)
+        host.create_folder(HOME, mode="0700", owner=f"{USER}:{group}")
     if home == HOME or host.attempt("usermod", "--home", HOME, USER).returncode == 0:
         return
     # usermod refuses while the user has processes, and the runs must go on.

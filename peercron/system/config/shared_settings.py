@@ -84,6 +84,11 @@ COMPARED: Final[Mapping[str, Shared]] = {
     "keep_history": Shared(lambda each: _duration(each.keep_history_ms), _HISTORY, _RUNNERS, may_differ=True),
     "keep_audit": Shared(lambda each: _duration(each.keep_audit_ms), _HISTORY, _RUNNERS, may_differ=True),
     "history_max": Shared(lambda each: format_size(each.history_bytes_max), _HISTORY, _RUNNERS, may_differ=True),
+    "backup_dir": Shared(
+        lambda each: str(each.backup_dir.absolute()) if each.backup_dir else "",
+        "the members keep their backups in different places",
+        may_differ=True,
+    ),
     "keep_output": Shared(
         lambda each: _duration(each.keep_output_ms), "outputs are kept for different times", _RUNNERS, may_differ=True
     ),
@@ -116,7 +121,7 @@ COPIED: Final = ("cluster", "tls", "tls_ca", "tls_name", "smtp_password_file", "
 OWN: Final = (
     "peers", "self", "name", "http", "data_dir", "join", "role", "expect", "bootstrap", "rejoin", "leave_on_terminate",
     "stop_wait", "dc", "tags", "guardian_socket", "seed", "secret_file", "first_token", "insecure", "tls_cert",
-    "tls_key", "log_format", "log_level", "runs_max", "lost_after_max", "output_max", "backup_dir",
+    "tls_key", "log_format", "log_level", "runs_max", "lost_after_max", "output_max",
 )  # fmt: skip
 
 

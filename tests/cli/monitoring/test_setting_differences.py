@@ -49,6 +49,16 @@ def test_the_majority_is_the_model_and_a_difference_that_may_be_intended_is_a_no
     ]
 
 
+def test_a_member_without_the_backup_dir_of_the_others_is_named():
+    assert found(a=values(backup_dir="/srv/backup"), d=values()) == [
+        (
+            "note",
+            "--backup-dir differs (a: /srv/backup; d: not set)",
+            "unless that is intended, start d with --backup-dir /srv/backup",
+        )
+    ]
+
+
 def test_other_spellings_a_witness_and_an_older_release_make_no_difference():
     a, b = (
         values(smtp="smtp://mail", remove_dead_after="24h", **BEAT),

@@ -49,6 +49,8 @@ class RecordingHost(hosts.Host):
     def is_local(self, name: str) -> bool:
         return name in ("a", "127.0.0.1", "::1")
 
+    is_bindable = is_local
+
     def is_listening(self, address: str) -> bool:
         return address in self.listening
 
@@ -74,7 +76,7 @@ class RecordingHost(hosts.Host):
 
     def changes(self) -> list[str]:
         """Return the calls of the last command that change something."""
-        reading = ("systemctl --version", "systemctl show", "getent", "test", "journalctl", self.python)
+        reading = ("systemctl --version", "systemctl show", "getent", "sh -c test", "journalctl", self.python)
         return [call for call in self.calls if not call.startswith(reading)]
 
     def files(self) -> dict[str, tuple[int, bytes]]:

@@ -206,7 +206,7 @@ def test_bad_input_is_refused_before_anything_changes(host, arguments, stdin, ex
 def test_each_unsuitable_host_is_refused_with_the_remedy(host, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "jobs.toml").touch()
-    host.failing.add("test")
+    host.failing.add("sh -c test")
     assert f"cannot use {tmp_path}/jobs.toml; put it into" in host.refusal("--peers", "a", "--seed", "jobs.toml")
     host.failing.add(host.python)
     assert "like /opt/peercron" in host.refusal("--peers", "a")
@@ -315,6 +315,7 @@ def test_an_address_that_the_host_lacks_is_not_called_fine(host, flag):
 
 def test_a_new_member_gets_the_shared_settings_and_a_founder_those_without_secrets(host):
     shared = ["--smtp", "mail:25", "--beat", "https://watcher.invalid/hush", "--keep-history", "1w"]
+    shared += ["--backup-dir", "/srv/backup"]
     printed = host.install("--peers", "a,b", "--dc", "fra", *shared)
     assert ("--smtp mail:25" in printed, "Add the same --beat" in printed, "hush" in printed) == (True, True, False)
     words = host.attempt_service("join-command", "d").stdout.split()

@@ -74,5 +74,5 @@ def test_a_worker_needs_its_data_or_a_new_token(host):
 def test_a_folder_that_the_service_cannot_use_is_refused(host, tmp_path):
     (tmp_path / "link").symlink_to("/usr")
     assert "read-only" in host.refusal("--peers", "a", "--data-dir", tmp_path / "link" / "peercron-data")
-    host.failing.add("test -x")
+    host.failing.add('sh -c test "$0" "$1" -x')
     assert "cannot enter /srv" in host.refusal("--peers", "a", "--data-dir", NEW)

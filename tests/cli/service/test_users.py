@@ -9,7 +9,7 @@ import pytest
 from peercron.cli.service.users import HOME, PAM_FILE
 from peercron.system.host.job_users import FILE, parse_names
 
-CREATE = f"install -d -m 0700 -o peercron -g 998 {HOME}"
+CREATE = [f"install -d -m 0700 {HOME}", f"chown peercron:998 {HOME}"]
 MOVE = f"usermod --home {HOME} peercron"
 
 
@@ -56,10 +56,10 @@ def test_root_runs_no_code_that_the_user_of_the_service_can_change(host, monkeyp
 @pytest.mark.parametrize(
     ("home", "is_busy", "calls"),
     [
-        (HOME, False, [CREATE]),
-        ("/home/peercron", False, [CREATE, MOVE]),
-        ("/home/peercron", True, [CREATE, MOVE, f"ln -sT {HOME} /home/peercron"]),
-        ("/nonexistent", True, [CREATE, MOVE]),
+        (HOME, False, [*CREATE]),
+        ("/home/peercron", False, [*CREATE, MOVE]),
+        ("/home/peercron", True, [*CREATE, MOVE, f"ln -sT {HOME} /home/peercron"]),
+        ("/nonexistent", True, [*CREATE, MOVE]),
         ("/etc/peercron", True, []),
     ],
 )
