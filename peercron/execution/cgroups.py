@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Iterator
 from typing import Final
 
 _MOUNT: Final = "/sys/fs/cgroup"
@@ -34,6 +35,18 @@ def prepare_parent() -> str:
     except OSError:
         return ""
     return folder
+
+
+@contextlib.contextmanager
+def own_group_kept() -> Iterator[None]:
+    """Bring this process back into its group if the block has moved it. Raises OSError if that fails."""
+    try:
+        before = _own_group()
+    except OSError:
+        before = ""
+    yield
+    if before and _own_group() != before:
+        _write(f"{_MOUNT}{before}/cgroup.procs", str(os.getpid()))
 
 
 def _remove_old_groups(parent: str) -> None:

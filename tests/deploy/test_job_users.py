@@ -262,3 +262,28 @@ def test_a_named_user_reaches_a_node_whose_own_certificates_are_private(system, 
         shell = "! grep 'PRIVATE KEY' $PEERCRON_CACERT && echo listed $(peercron job list -o name)"
         assert "listed once\n" in run_once(host, shell, "--user ann")
         assert host.run("find /tmp -maxdepth 1 -name 'peercron-*' -user ann") == ""
+
+
+#: RHEL's rules, as far as Debian has their modules. The last line does what its pam_systemd does.
+CROND = """\
+auth     required  pam_permit.so
+account  required  pam_access.so
+session  required  pam_exec.so type=open_session /usr/local/bin/enter-session
+"""
+ENTER_SESSION = """#!/bin/sh
+mkdir -p /sys/fs/cgroup/session.scope && echo $PPID > /sys/fs/cgroup/session.scope/cgroup.procs
+"""
+
+
+def test_the_rules_of_pam_for_crond_bar_a_user_and_take_no_job_out_of_its_unit(system, tmp_path):
+    with service_host(system, tmp_path / "host") as host:
+        host.run("useradd -m ann && useradd -m bob && echo -:bob:cron >> /etc/security/access.conf")
+        host.run("rm -f /etc/pam.d/cron && cat > /etc/pam.d/crond", CROND)
+        host.run("install /dev/stdin /usr/local/bin/enter-session", ENTER_SESSION)
+        host.run(f"{INSTALL} --peers cronhost --job-users ann,bob")
+        for user in ("ann", "bob"):
+            host.run(f"peercron job add {user} --user {user} --shell 'cat /proc/self/cgroup'")
+        barred = host.attempt("peercron job run bob --follow")
+        assert (barred.returncode != 0, "/etc/pam.d/crond" in barred.stdout) == (True, True), barred.stdout
+        assert "peercron-job-user@" in host.run("peercron job run ann --follow")
+        host.run("test -d /sys/fs/cgroup/session.scope")

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Final
 
+from peercron.execution import cgroups
 from peercron.execution.constants import LINE_BYTES_MAX, REASON_CHARS_MAX
 from peercron.execution.death_signal import DeathSignal
 from peercron.execution.guardian.protocol import decode, encode, parse_launch
@@ -29,6 +30,8 @@ CONNECTION: Final = 3
 _SO_PEERGROUPS: Final = 59
 #: The most that Python reads of a socket option.
 _OPTION_BYTES_MAX: Final = 1024
+#: The name is cron on Debian, and crond on RHEL. SUSE keeps the rules of its packages in /usr/lib.
+_RULES_OF_CRON: Final = ("/etc/pam.d/cron", "/etc/pam.d/crond", "/usr/lib/pam.d/cron", "/usr/lib/pam.d/crond")
 
 
 def main() -> None:
@@ -82,12 +85,13 @@ def allowed_user(name: str, path: str = FILE) -> pwd.struct_passwd:
 
 @contextmanager
 def _session_of(user: pwd.struct_passwd) -> Iterator[dict[str, str]]:
-    service = "cron" if os.path.exists("/etc/pam.d/cron") else "peercron"
+    rules = next(filter(os.path.exists, _RULES_OF_CRON), "/etc/pam.d/peercron")
     with ExitStack() as stack:
         try:
-            variables = stack.enter_context(pam_session(service, user.pw_name))
+            with cgroups.own_group_kept():  # pam_systemd moves its caller to where the unit's end would kill nothing
+                variables = stack.enter_context(pam_session(os.path.basename(rules), user.pw_name))
         except (PamError, OSError) as error:
-            advice = f"check the account with `chage -l {user.pw_name}`, and /etc/pam.d/{service}"
+            advice = f"check the account with `chage -l {user.pw_name}`, and {rules}"
             raise LaunchError(f"cannot become user {user.pw_name}: PAM says: {error}; {advice}") from None
         yield variables
 
