@@ -9,12 +9,13 @@ import subprocess
 import urllib.request
 import zipfile
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from peercron.core.feature_level import LEVEL
 from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION
-from tests.e2e.processes import PEERCRON, Cluster
+from tests.e2e.processes import PEERCRON, Cluster, wait_for
 from tests.style.docs_pages import code_blocks
 from tests.upgrade.releases import WITH_WHEEL
 
@@ -64,3 +65,19 @@ def test_the_first_job_of_the_readme_runs_on_two_of_three_founders_and_the_third
         assert late.request("GET", "/v1/jobs")[0] == 401
         assert "was away" not in get(first, "/v1/report")
         assert json.loads(get(first, "/v1/status"))["level"] == LEVEL - is_old
+
+
+def test_the_manual_names_the_alert_that_a_missing_founder_causes(tmp_path) -> None:
+    page = (Path(__file__).parents[2] / "docs/members.md").read_text()
+    section = page.partition("## Start without a founder")[2].partition("\n## ")[0]
+    with closing(Cluster(tmp_path)) as cluster:
+        first, second, _ = cluster.nodes
+        first.spawn()
+        second.spawn()
+        first.wait_ready()
+
+        def alerts():
+            return [each["problem"] for each in first.request("GET", "/v1/alerts")[1]["alerts"]]
+
+        wait_for(lambda: "no_spare" in alerts(), "the alert", 90)
+    assert "`no_spare`" in section

@@ -12,6 +12,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.node_filter import comparisons_of
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Definition, Job
+from peercron.core.model.members import VOTING
 from peercron.core.model.policies import NOBODY, SIDE_BY_SIDE, Mode, Overlap
 from peercron.core.model.task_kinds import ApplicationTask, Background, CommandTask
 from peercron.core.model.triggers import (
@@ -153,6 +154,7 @@ def notes(state: ClusterState, definition: Definition, now_ms: int, *, new: bool
     yield from _notes_on_lock_per(definition)
     yield from _notes_on_rolling(definition)
     yield from _notes_on_barrier(state, definition)
+    yield from _notes_on_standby(state, definition)
     yield from _notes_on_gaps(state, definition, now_ms)
     yield from _notes_on_flows(state, definition)
     if isinstance(task, CommandTask):
@@ -214,6 +216,20 @@ def _notes_on_barrier(state: ClusterState, definition: Definition) -> Iterator[s
         yield (
             f"sync: pool {pool} starts only {most} of {parts} parts together, so the barrier times out; "
             "give the pool a larger size or rate, or the job a smaller `count`"
+        )
+
+
+def _notes_on_standby(state: ClusterState, definition: Definition) -> Iterator[str]:
+    """Yield a note if the cluster loses its majority with a node of the job."""
+    if definition.mode is not Mode.STANDBY or definition.workers or len(definition.nodes) < 2:
+        return
+    voting = [seat for seat in state.seats.values() if seat.role in VOTING]
+    needed = [seat.name for seat in voting if seat.name in definition.nodes]
+    if needed and len(voting) <= 2:
+        remedy = "add a witness" if len(voting) == 2 else "add a voter and a witness"
+        yield (
+            f"mode: no standby takes over when {' or '.join(needed)} fails, because the cluster then has no majority; "
+            f"{remedy}: peercron member add HOST:PORT --role witness"
         )
 
 
