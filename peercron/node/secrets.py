@@ -11,7 +11,7 @@ from peercron.core.limits import ATTEMPT_SECRETS_BYTES_MAX
 from peercron.core.model.secrets import secrets_of_task
 from peercron.core.queries.secrets import all_ciphertexts, ciphertext_of
 from peercron.core.reconciler.attempt_specs import AttemptSpec, SecretValues
-from peercron.formats.wire.secret_keys import SecretKey, decrypt, key_of
+from peercron.formats.wire.secret_keys import SecretKey, decrypt, has_scrypt, key_of
 from peercron.system.host.references import Unresolved
 
 
@@ -47,7 +47,9 @@ def _values(state: ClusterState, namespace: str, names: Sequence[str], secrets: 
 
 
 async def derive_keys(secrets: Sequence[bytes]) -> list[SecretKey]:
-    """Return the key of each secret of the cluster, without blocking the event loop."""
+    """Return the key of each secret of the cluster, without blocking the event loop. Without scrypt there is none."""
+    if not has_scrypt():
+        return []
     return await asyncio.to_thread(lambda: [key_of(secret) for secret in secrets])
 
 

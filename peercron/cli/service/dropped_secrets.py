@@ -39,8 +39,13 @@ def check_dropped_secrets(host: Host, plan: Plan) -> list[str]:
         return [
             "cannot ask this node whether stored secrets need the secret that is dropped; see `peercron doctor` later"
         ]
-    from peercron.formats.wire.secret_keys import key_of  # imported here, because other commands start without msgspec
+    from peercron.formats.wire.secret_keys import (  # here, because other commands start without msgspec
+        has_scrypt,
+        key_of,
+    )
 
+    if rows and not has_scrypt():
+        return ["cannot tell whether stored secrets need the secret that is dropped, because this host lacks scrypt"]
     for key, secret in dropped.items():
         if names := [f"{row['namespace']}/{row['name']}" for row in rows if row["key_id"] == key_of(secret).id.hex()]:
             reason = f"{counted(len(names), 'stored secret')} would be lost with the present one: {first_names(names)}"

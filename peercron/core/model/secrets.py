@@ -18,6 +18,9 @@ NONCE_BYTES: Final = 12
 TAG_BYTES: Final = 16
 #: Each secret counts as this much larger, so that one limit bounds their number too.
 ROW_BYTES: Final = 1024
+#: The reason and the advice on a host that cannot derive the keys.
+NO_SCRYPT: Final = "stored secrets need scrypt, which the OpenSSL of this node lacks or forbids, as in FIPS mode"
+WITHOUT_SCRYPT: Final = "let the jobs read their secrets from files or variables of the host, or use hosts with scrypt"
 
 
 @as_struct

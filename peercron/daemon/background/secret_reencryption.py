@@ -9,7 +9,7 @@ from typing import Final
 from peercron.core.commands.secrets import ReencryptSecret
 from peercron.core.queries.secrets import all_ciphertexts
 from peercron.errors import ProposalError, Refused
-from peercron.formats.wire.secret_keys import can_encrypt
+from peercron.formats.wire.secret_keys import can_encrypt, has_scrypt
 from peercron.node.cooperative_iteration import in_parts
 from peercron.node.port import NodePort
 from peercron.node.secrets import derive_keys
@@ -33,6 +33,8 @@ async def reencrypt_secrets(node: NodePort) -> None:
     """Move all rows from the second secret to the first, if this node leads. After a failure, the next call goes on."""
     secrets = node.settings.secrets
     if node.leader() != node.name or not node.state.secrets or len(secrets) < 2 or not can_encrypt(secrets):
+        return
+    if not has_scrypt():  # the problem `unreadable_secrets` says so
         return
     first, second = await derive_keys(secrets)
     for part in in_parts([row for row in all_ciphertexts(node.state) if row[2].key_id == second.id], BATCH):

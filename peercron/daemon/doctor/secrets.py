@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peercron.core.queries.secrets import all_ciphertexts
 from peercron.core.service_steps import advised, change_setting
-from peercron.formats.wire.secret_keys import CLUSTER_SECRET_BYTES_MIN, can_encrypt
+from peercron.formats.wire.secret_keys import CLUSTER_SECRET_BYTES_MIN, can_encrypt, has_scrypt
 from peercron.node.port import NodePort
 from peercron.node.secrets import derive_keys
 from peercron.units import counted
@@ -13,7 +13,7 @@ from peercron.views.doctor.finding import Finding, warning
 
 async def secret_findings(node: NodePort) -> list[Finding]:
     secrets = node.settings.secrets
-    if len(secrets) < 2 or not node.state.secrets:
+    if len(secrets) < 2 or not node.state.secrets or not has_scrypt():
         return []
     _, second = await derive_keys(secrets)
     if not (count := sum(each.key_id == second.id for _, _, each in all_ciphertexts(node.state))):

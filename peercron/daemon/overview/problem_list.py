@@ -10,6 +10,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.errors import Refused
 from peercron.formats.api.repairs import ClusterVerdict
+from peercron.formats.wire.secret_keys import has_scrypt
 from peercron.node.cluster_status import HEALTHY
 from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
 from peercron.node.history.failed_slots import open_troubles
@@ -72,7 +73,7 @@ async def problems_of(node: NodePort, slow: Sequence[str], since_ms: int, now_ms
         with_running_members(each, running) async for each in found if each is not None and each.kind not in over
     ]
     if unreadable := await unreadable_secrets(node.state, node.settings.secrets):
-        problems.append(problem_of_secrets(node.settings.cluster, unreadable, now_ms))
+        problems.append(problem_of_secrets(node.settings.cluster, unreadable, now_ms, has_scrypt=has_scrypt()))
     if stop := node.planning_stop():
         problems.append(problem_of_planning(node.settings.cluster, stop, now_ms))
     if ahead_ms:

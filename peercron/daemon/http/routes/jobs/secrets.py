@@ -23,7 +23,7 @@ from peercron.daemon.http.rights import visible_namespaces
 from peercron.errors import Refused
 from peercron.formats.api import secrets as api
 from peercron.formats.api.endpoint import NoQuery
-from peercron.formats.wire.secret_keys import CLUSTER_SECRET_BYTES_MIN, SecretKey, can_encrypt
+from peercron.formats.wire.secret_keys import CLUSTER_SECRET_BYTES_MIN, NoScrypt, SecretKey, can_encrypt, has_scrypt
 from peercron.node.commit import propose, wait_applied
 from peercron.node.cooperative_iteration import list_cooperatively
 from peercron.node.secrets import derive_keys
@@ -60,6 +60,8 @@ async def put_secret(request: web.Request, body: api.SecretBody) -> api.SavedSec
     node, namespace, name = node_of(request), request.match_info["namespace"], request.match_info["name"]
     if not (is_valid_name(namespace) and is_valid_name(name)):
         raise Refused("invalid", words(coded("invalid_secret_name")))
+    if not has_scrypt():
+        raise Refused("unsupported", f"cannot store a secret on {node.name}: {NoScrypt()}")
     if not can_encrypt(node.settings.secrets):
         why = f"its key comes from the secret of the cluster, which must have at least {CLUSTER_SECRET_BYTES_MIN} bytes"
         first = advised("start all members with the same --secret-file", change_setting("--secret-file").of("member"))

@@ -10,8 +10,9 @@ from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.daemon.background.secret_reencryption import BATCH, reencrypt_secrets
 from peercron.formats.api.credentials import run_credential
-from peercron.formats.wire.secret_keys import decrypt
+from peercron.formats.wire.secret_keys import decrypt, key_of
 from peercron.node.secrets import with_secret_values
+from peercron.system.host.references import Unresolved
 
 OLD, NEW = b"o" * 32, b"n" * 32
 DSN = {"secret": "dsn"}
@@ -197,3 +198,43 @@ async def test_a_plan_notes_a_secret_that_the_namespace_of_the_job_lacks(site):
 )
 async def test_a_plan_notes_a_job_that_sends_its_token_to_a_public_host(site, http, is_noted):
     assert ("looks public" in await plan_of(site, http=http)) is is_noted
+
+
+@pytest.fixture(params=["forbidden", "missing"])
+def lose_scrypt(request, monkeypatch):
+    """Return a function that takes scrypt away, as FIPS mode does, or a Python that was built without it."""
+
+    def forbidden(*_, **__):
+        raise ValueError("[digital envelope routines] unsupported")
+
+    def lose():
+        key_of.cache_clear()
+        if request.param == "missing":
+            monkeypatch.delattr(hashlib, "scrypt")
+        else:
+            monkeypatch.setattr(hashlib, "scrypt", forbidden)
+
+    return lose
+
+
+async def test_without_scrypt_no_secret_is_stored_and_the_error_says_why(site, lose_scrypt):
+    lose_scrypt()
+    answer = await store(site)
+    assert (answer.json["code"], site.node.state.secrets) == ("unsupported", {})
+    assert all(word in answer.text for word in ("scrypt", "FIPS", "files"))
+
+
+async def test_without_scrypt_a_member_names_the_secrets_that_it_cannot_read(site, lose_scrypt):
+    await store(site, "default/dsn")
+    await site.put_job(env={"DSN": DSN})
+    await site.run_job()
+    use_secrets(site.node, NEW, OLD)
+    lose_scrypt()
+    assert [row["readable"] for row in (await site.get("/v1/secrets")).json["secrets"]] == [False]
+    assert "scrypt" in (await checks(site))["secrets_unreadable"]
+    await reencrypt_secrets(site.node)
+    with pytest.raises(Unresolved, match=r"secret default/dsn cannot be read: .*scrypt"):
+        decrypt([OLD], ciphertext_of(site.node.state, "default", "dsn"), namespace="default", name="dsn")
+    saved = (await site.get("/v1/snapshot")).body
+    await site.node.finish_attempt(next(iter(site.node.state.runs)))
+    assert "scrypt" in " ".join((await site.ask("PUT", "/v1/snapshot?force=1", saved)).json["notes"])
