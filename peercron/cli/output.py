@@ -166,13 +166,18 @@ def print_record(options: Options, row: Row, lines: Sequence[tuple[str, str]], n
         case "name":
             click.echo(_name(row, name))
         case _:
-            width = max((len(label) for label, text in lines if text), default=0)
-            for label, text in lines:
-                if text:
-                    first, *others = printable(text, keep="\n\t").split("\n")
-                    for line in (f"{label:<{width}}  {first}", *(" " * (width + 2) + each for each in others)):
-                        shown = line.expandtabs() if terminal_width(options) else line
-                        click.echo(fitted(shown, options, indent=width + 2))
+            print_labelled(options, lines)
+
+
+def print_labelled(options: Options, lines: Sequence[tuple[str, str]], *, err: bool = False) -> None:
+    """Print labels and texts in two columns, as `print_record` does for people."""
+    width = max((len(label) for label, text in lines if text), default=0)
+    for label, text in lines:
+        if text:
+            first, *others = printable(text, keep="\n\t").split("\n")
+            for line in (f"{label:<{width}}  {first}", *(" " * (width + 2) + each for each in others)):
+                shown = line.expandtabs() if terminal_width(options) else line
+                click.echo(fitted(shown, options, indent=width + 2, err=err), err=err)
 
 
 def wrapped(text: str, indent: int) -> str:

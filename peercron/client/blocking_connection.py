@@ -223,14 +223,21 @@ class Connection:
             link.close()
 
     def upload(
-        self, path: str, body: Upload, *, params: Mapping[str, object] | None, answer_s: float, again: bool
+        self,
+        path: str,
+        body: Upload,
+        *,
+        params: Mapping[str, object] | None,
+        answer_s: float,
+        again: bool,
+        method: str = "PUT",
     ) -> Answer:
-        """PUT a large body to the first node that accepts it. No node is asked twice.
+        """Send a large body to the first node that accepts it. No node is asked twice.
 
         After a node has received the body, it has `answer_s` to answer. `again`: whether the upload may be carried out
         twice without harm. Raises the same errors as `request`.
         """
-        request = Request("PUT", path, body, params)
+        request = Request(method, path, body, params)
         return self._ask_each_node(
             request, lambda address: self._send(address, request, self.timeout_s, answer_s), again=again
         )

@@ -354,6 +354,14 @@ class ClusterState:
     secrets_weight: int = since(6, default=0)
     #: Job uid -> the last files that have started it by `on.file`, oldest first (absent: none).
     seen_files: dict[str, tuple[SeenFile, ...]] = since(7, default_factory=dict)
+    #: The end of the time that the last restore or recovery has lost; see `queries.slots.lost_time`. 0: none.
+    lost_through_ms: int = since(7, default=0)
+    #: `work_key` -> run id, for the successes of that time which the cluster would otherwise repeat.
+    lost_successes: dict[str, str] = since(7, default_factory=dict)
+    #: Id of a flow that has been live since before that time -> index of the restore or the recovery.
+    lost_flows: dict[str, int] = since(7, default_factory=dict)
+    #: The `lost_successes` for the restore under way.
+    staged_successes: dict[str, str] = since(7, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

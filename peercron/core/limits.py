@@ -92,6 +92,8 @@ QUEUED_SLOTS_MAX = 100
 BACKFILLS_KEPT = 200
 #: Successes that one repair can bring along from the history, because the ledger lacks them.
 OLD_SUCCESSES_MAX = 2_000
+#: Successes that a restore or a recovery can bring along from the time that it loses.
+LOST_SUCCESSES_MAX = 2 * JOBS_MAX
 #: Mode queue: maximum number of live runs that the slots of one job create. At this limit, further slots are skipped.
 #: The rest of LIVE_RUNS_PER_JOB_MAX stays free for items that clients put into the job's queue.
 POSTED_RUNS_MAX = LIVE_RUNS_PER_JOB_MAX - QUEUED_SLOTS_MAX

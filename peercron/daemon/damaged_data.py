@@ -24,15 +24,18 @@ from peercron.consensus.journal import Journal
 from peercron.consensus.log_entry import BATCH, NO_OP, Entry
 from peercron.consensus.snapshot_store import SnapshotStore, split_header, with_header
 from peercron.core import rules
+from peercron.core.apply.lost_time import go_on_after_lost_time
 from peercron.core.apply.tokens import revoke_token
 from peercron.core.cluster_state import ClusterState
 from peercron.core.commands import Proposal
 from peercron.core.commands.members import DrainMember
 from peercron.core.commands.merged_histories import RaiseGeneration
+from peercron.core.commands.runs import AttemptFinished
 from peercron.core.commands.snapshot_restore import AdoptSnapshot
 from peercron.core.commands.tokens import RevokeToken
 from peercron.core.limits import GENERATION_SHIFT
 from peercron.core.model.members import Configuration, Role, Seat
+from peercron.core.model.runs import AttemptState
 from peercron.core.service_steps import Action, ServiceStep, advised
 from peercron.daemon.recovery import apply_entry, next_cluster
 from peercron.errors import DataDirError, SnapshotDamaged, SnapshotTooNew, TooOld
@@ -54,6 +57,7 @@ from peercron.node.history.forks import Author
 from peercron.node.history.history_file import note_old_author
 from peercron.node.history.schema import connect_for_reading
 from peercron.node.injected_dependencies import HISTORY
+from peercron.node.lost_successes import Found, Search
 from peercron.node.membership.rejoin import CLUSTER_SEEN
 from peercron.node.membership.successor import PREDECESSOR, Predecessor, predecessor_text
 from peercron.node.open_data_dir import founders
@@ -273,6 +277,8 @@ class DamagedMember:
             # Other members may have history from the lost entries. Skip past them, so that they become a gap.
             state.index = max(state.index, (state.generation - 1) << GENERATION_SHIFT)
             state.now_ms = max(state.now_ms, at_ms)
+        if offer.backup is not None or offer.lost_entries or not offer.is_loss_known or not self.remains.was_alone:
+            self._begin_lost_time(state, max(now_ms, state.now_ms, self.last_change_ms or 0))
         index, term = max(log.last_index, 1) + 1, log.term + 1
         with replacement(self._data_dir.path, now_ms) as new, closing(FolderDisk(new / "log")) as disk:
             writer = SnapshotStore(disk).writer(index, term)
@@ -287,6 +293,31 @@ class DamagedMember:
             journal.flush()
             self._write_identity(new, replace(identity, cluster=next_cluster(identity, recoveries)))
         return new.parent
+
+    def _begin_lost_time(self, state: ClusterState, through_ms: int) -> None:
+        """Tell the state of the successes that the history or a readable entry of the log has after it."""
+        search, history = Search(state, through_ms), self._data_dir.path / HISTORY
+        for job in state.jobs.values():
+            search.want(job)
+        commands = [each.command for each in _proposals(self.remains.log.entries_after(0))]
+        if exists(history):
+            with suppress(sqlite3.Error), closing(connect_for_reading(history)) as connection:
+                names = connection.execute("SELECT uid, key FROM jobs").fetchall()  # a job may have been renamed
+                names += [(uid, state.jobs[uid].key) for uid in search.slots]
+                for name in dict.fromkeys([name for name in names if name[0] in search.slots]):
+                    for uid, found in search.read(connection, [name]):
+                        search.add(uid, found)
+        for command in reversed(commands):  # the history may lack the last half second, or be damaged too
+            if isinstance(command, AttemptFinished) and command.outcome is AttemptState.SUCCEEDED:
+                uid, _, name = command.run_id.partition("/")
+                if (run := state.runs.get(command.run_id)) is not None and not run.parent:
+                    search.add(uid, Found(run.id, run.slot_ms, run.flow))
+                elif name.isdecimal():
+                    search.add(uid, Found(command.run_id, int(name)))
+        # These fields need feature level 7. The node reaches it with its first session, before it has any peer.
+        state.lost_successes, state.lost_through_ms = search.successes, through_ms
+        if state.level in rules.REPAIRS:
+            go_on_after_lost_time(state, through_ms)
 
     def give_up_data(self, now_ms: int) -> Path:
         """Make the node join as a new member at its next start. Return the folder with the damaged files."""

@@ -9,7 +9,7 @@ import sqlite3
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import product
+from itertools import product, takewhile
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
@@ -22,13 +22,15 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import Success
 from peercron.core.model.runs import UNREPORTED_STATES, RunState
 from peercron.core.queries.runs.lookups import find_entry, find_run
-from peercron.core.queries.slots.admission import retry_of
+from peercron.core.queries.slots.admission import is_scheduled, retry_of
+from peercron.core.queries.slots.lost_time import awaits_lost_outcome
 from peercron.core.queries.slots.outcomes import jobs_of_slot, ledger_lacks_through_ms
 from peercron.errors import Refused
 from peercron.node.commit import TIMEOUT_S
-from peercron.node.cooperative_iteration import filter_cooperatively, iterate_cooperatively
+from peercron.node.cooperative_iteration import filter_cooperatively, in_parts, iterate_cooperatively
 from peercron.node.history.queries import slots_of_job
 from peercron.node.history.slot_outcomes import nearest_successes
+from peercron.node.merged_runs import ends_of_live_runs
 from peercron.node.port import NodePort
 
 #: The slot of a join can differ from that of a job before it. This covers schedules with one slot in a year.
@@ -88,6 +90,18 @@ async def close_repaired_problems(node: NodePort, checked: set[str]) -> None:
             since_ms = 0 if entry.outcome in UNREPORTED_STATES else entry.decided_ms
             await record_successes(node, await _success_among(node, rows, origin, since_ms))
         checked.add(problem.run_id)
+
+
+async def end_succeeded_runs(node: NodePort) -> None:
+    """Record the successes that another cluster has seen of runs that are live here. Raises as `record_successes`."""
+    if not (through_ms := node.state.lost_through_ms):
+        return
+    older = tuple(takewhile(lambda run: run.created_ms < through_ms, node.state.runs.values()))
+    runs = await filter_cooperatively(partial(awaits_lost_outcome, node.state), older)
+    for part in in_parts(runs):
+        origins = {run.id: run.origin if run.is_repair else "" if is_scheduled(run) else run.id for run in part}
+        rows = _successful(await ends_of_live_runs(node, part))
+        await record_successes(node, [Success(row.run_id, row.slot_ms, origins[row.run_id]) for row in rows])
 
 
 async def record_successes(node: NodePort, successes: Sequence[Success]) -> None:

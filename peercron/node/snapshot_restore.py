@@ -10,22 +10,37 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import AsyncIterable, Iterator
+from contextlib import suppress
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from peercron.core import rules
 from peercron.core.apply.audit import change_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done
 from peercron.core.commands import Command
-from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.merged_histories import RecordSuccesses
+from peercron.core.commands.snapshot_restore import (
+    AbandonRestore,
+    AdoptSnapshot,
+    BeginRestore,
+    EndRuns,
+    StageSnapshot,
+    StageSuccesses,
+)
+from peercron.core.feature_level import joined, members_behind
+from peercron.core.limits import OLD_SUCCESSES_MAX
+from peercron.core.model.repairs import Success, work_key
 from peercron.core.queries.attempts.disconnected_attempts import attempts_before_restore, inherited_tokens
+from peercron.core.reasons import words
 from peercron.core.struct_rows import as_struct
 from peercron.errors import Busy, NoLeader, OutcomeUnknown, ProposalError, Refused, SnapshotDamaged
-from peercron.formats.wire.snapshot import SnapshotChecker
+from peercron.formats.wire.snapshot import SnapshotChecker, SnapshotReader, TablesReader
 from peercron.formats.wire.snapshot_file import DIGEST_BYTES, Header, SnapshotFileReader
-from peercron.formats.wire.snapshot_parts_reader import snapshot_check
+from peercron.formats.wire.snapshot_parts_reader import PartsReader, snapshot_check
 from peercron.node.commit import TIMEOUT_S, log_change
+from peercron.node.cooperative_iteration import in_parts
+from peercron.node.lost_successes import TABLES, OtherRows, Search, find_successes
 from peercron.node.port import NodePort
 from peercron.units import counted
 from peercron.views.disconnected_attempts import confirm_down_advice, member_disconnection
@@ -66,6 +81,12 @@ class SnapshotUpload:
         return self.digest.hex()
 
 
+class Restore(NamedTuple):
+    #: The result of AdoptSnapshot.
+    done: Done
+    search: Search
+
+
 async def receive_snapshot(pieces: AsyncIterable[bytes]) -> SnapshotUpload:
     """Read a snapshot file to its end, and verify it.
 
@@ -98,10 +119,74 @@ async def receive_snapshot(pieces: AsyncIterable[bytes]) -> SnapshotUpload:
     return SnapshotUpload(header, tuple(parts), digest.digest(), state.level, tokens, attempts, frozenset(checker.jobs))
 
 
-async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: bool, by: str = "") -> Done:
-    """Copy the file into the log and replace the state with it. Returns the result of AdoptSnapshot.
+async def read_upload(upload: SnapshotUpload, reader: SnapshotReader) -> ClusterState:
+    """Return the state in the file, as far as this reader keeps it."""
+    content = PartsReader(reader)
+    for part in upload.parts:
+        content.feed(part)
+        await asyncio.sleep(0)
+    return content.finish()
 
-    `by` says who asked for the restore, for the audit log.
+
+async def await_fresh_state(node: NodePort) -> None:
+    """Wait until the state has all acknowledged writes, as long as a restore waits for a leader. Raises NoLeader."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(RETRY_S):
+            while True:
+                with suppress(NoLeader):
+                    return await node.read_barrier(TIMEOUT_S)
+                await asyncio.sleep(RETRY_PAUSE_S)
+    raise NoLeader(f"the cluster has had no leader for {RETRY_S:g} s")
+
+
+def check_pause(state: ClusterState) -> None:
+    """Raise Refused if the cluster cannot pause its schedules in the command that restores."""
+    if state.level not in rules.LOST_TIME:
+        detail = f"cannot restore with paused schedules: {older_members(state)}; upgrade all members first"
+        raise Refused("unsupported", detail)
+
+
+def older_members(state: ClusterState) -> str:
+    """Return a clause that names the members which keep the cluster from `rules.LOST_TIME`."""
+    behind = members_behind(state, rules.first_level(rules.LOST_TIME))
+    return words(joined(behind)) if behind else "a member runs an older release"
+
+
+def successes_of_level_6(search: Search, level: int) -> RecordSuccesses | None:
+    """Return the command that keeps a cluster without `rules.LOST_TIME` from repeating scheduled slots, or None."""
+    if level in rules.LOST_TIME or level not in rules.RECOVERY_RECORDS:  # that level has brought RecordSuccesses
+        return None
+    successes = (
+        Success(run_id, slot_ms)
+        for uid, slots in search.slots.items()
+        for slot_ms in sorted(slots or (), reverse=True)
+        if (run_id := search.successes.get(work_key(uid, slot_ms), "")).startswith(f"{uid}/")
+    )
+    command = RecordSuccesses(tuple(islice(successes, OLD_SUCCESSES_MAX)))
+    return command if command.successes else None
+
+
+async def restore_snapshot(
+    node: NodePort,
+    upload: SnapshotUpload,
+    *,
+    force: bool,
+    by: str = "",
+    paused: bool = False,
+    others: OtherRows | None = None,
+) -> Restore:
+    """Copy the file into the log and replace the state with it.
+
+    The successes that the file lacks are looked up once no run can succeed any more, and before the state is replaced.
+    So no planner sees the snapshot without them.
+
+    Args:
+        node: any member.
+        upload: the file.
+        force: replace the data of a cluster that has any.
+        by: who asked for the restore, for the audit log.
+        paused: leave all schedules paused.
+        others: reads the histories of the other members.
 
     Raises:
         Refused: the cluster is not empty and `force` is off, live runs did not end, or another restore came first.
@@ -110,20 +195,24 @@ async def restore_snapshot(node: NodePort, upload: SnapshotUpload, *, force: boo
     """
     restore_id, parts = upload.restore_id, upload.parts
     size = sum(map(len, parts))
+    if paused:
+        check_pause(node.state)
     await _propose_with_retries(node, BeginRestore(restore_id, len(parts), size, force, upload.level))
     log.info("restore_begun", extra={"restore": restore_id[:12], "parts": len(parts), "bytes": size})
     try:
         for number, part in enumerate(parts):  # one at a time, so that a member reads only one part in a turn
             await _propose_with_retries(node, StageSnapshot(restore_id, number, part))
         await node.outlast_member_leases()  # the cluster of the snapshot may have ended just now
+        older = await read_upload(upload, TablesReader(TABLES, node.state))
         if force:
             await _end_runs(node, upload)
-        done = await _adopt(node, AdoptSnapshot(restore_id, len(parts), upload.digest, force), by)
+        search = await find_successes(node, older, node.state.now_ms, others)
+        done = await _adopt(node, AdoptSnapshot(restore_id, len(parts), upload.digest, force, paused), search, by)
     except Refused:
         await _abandon(node, restore_id)
         raise
     log.info("restore_done", extra={"restore": restore_id[:12], "generation": done.value})
-    return done
+    return Restore(done, search)
 
 
 async def _end_runs(node: NodePort, upload: SnapshotUpload) -> None:
@@ -167,12 +256,22 @@ def _notes_on_unreachable(state: ClusterState) -> Iterator[str]:
             yield f"{what}; {confirm_down_advice(state, node_id)}"
 
 
-async def _adopt(node: NodePort, command: AdoptSnapshot, by: str) -> Done:
-    try:
-        done = await _propose_with_retries(node, command, by)
-    except NoLeader:
+async def _adopt(node: NodePort, command: AdoptSnapshot, search: Search, by: str) -> Done:
+    """Replace the state. Below `rules.LOST_TIME` the successes follow in the same turn, so in one log entry."""
+    following = successes_of_level_6(search, node.state.level)
+    if node.state.level in rules.LOST_TIME:
+        for part in in_parts(search.successes.items(), OLD_SUCCESSES_MAX):
+            await _propose_with_retries(node, StageSuccesses(command.restore_id, tuple(part)))
+    proposals = [_propose_with_retries(node, command, by)]
+    proposals += [_propose_with_retries(node, following)] if following is not None else []
+    done, *results = await asyncio.gather(*proposals, return_exceptions=True)
+    if isinstance(done, NoLeader):
         # A leader may have committed one of the tries and failed before it could answer.
         raise OutcomeUnknown from None
+    if isinstance(done, BaseException):
+        raise done
+    for error in [each for each in results if isinstance(each, BaseException)]:
+        log.warning("successes_not_recorded", extra={"reason": str(error)})
     log_change(*change_of(node.state, command), by)
     return done
 

@@ -100,7 +100,7 @@ def _names(text: str) -> frozenset[str]:
 SHARED: Final = _names(
     """index now_ms level generation raised_generations recoveries took_over_ms stage awaited_grace_ms rewind
     paused paused_through_ms pause_end_ms pause_set_ms members seats former_names roster_revision room_queues
-    last_token item_bytes queue_indexes pool_indexes"""
+    last_token lost_through_ms item_bytes queue_indexes pool_indexes"""
 )
 #: Tables, and the function that finds the reader's keys. For jobs and runs, it does not examine foreign rows.
 LISTED: Final[dict[str, Keys]] = {
@@ -132,7 +132,7 @@ BY_KEY: Final = _names(
     application_jobs claimed_runs contests payloads shard_counts shard_tokens flow_steps repair_flows merged_successes
     restored_attempts pool_lines pool_rates pool_starts pool_grants pool_ranks resource_owners deliveries done_keys
     call_results leases lock_requests lock_owners drained lacking removed removed_workers worker_queues
-    awaited_workers notices seen_files"""
+    awaited_workers notices seen_files lost_successes lost_flows"""
 )
 #: Values that are computed for the reader. Caches of the whole state must be built from the whole state.
 DERIVED: Final[dict[str, Callable[[ClusterState], object]]] = {
@@ -148,7 +148,7 @@ DERIVED: Final[dict[str, Callable[[ClusterState], object]]] = {
 }
 #: Reading one of these raises AttributeError, as does a field that is not classified yet.
 HIDDEN: Final = _names(
-    """run_count recent_runs invitations results floors key_count staged adopted client_leases changes
+    """run_count recent_runs invitations results floors key_count staged staged_successes adopted client_leases changes
     change_count changes_bytes changes_floor answers answer_keys answer_count answers_floor watch_revision
     last_place secrets_weight tokens payload_uploads payload_weight staged_files pings start_pings failure_pings
     deleted_application_jobs application_changes application_changes_floor call_results_weight revisions_weight

@@ -61,6 +61,7 @@ from peercron.core.commands.runs import (
     Checkpoint,
     Contend,
     PairEnds,
+    PinRun,
     PlaceRun,
     ReportDefaults,
     RetryFlow,
@@ -76,6 +77,7 @@ from peercron.core.commands.snapshot_restore import (
     BeginRestore,
     EndRuns,
     StageSnapshot,
+    StageSuccesses,
     StopAwaitingWorkers,
 )
 from peercron.core.commands.tokens import CreateToken, RevokeToken
@@ -484,12 +486,15 @@ def _contend(dice: Random, state: ClusterState) -> Command:
 def _finished(dice: Random, state: ClusterState) -> Command:
     run_id, token = _token(dice, state)
     end = AttemptFinished(run_id, token, dice.choice(ENDS), state.now_ms, dice.choice((None, 0, 1)), "why", "out")
+    end = replace(end, has_filled_disk=state.level >= 7 and state.index % 7 == 0)
     return replace(end, retry_after_ms=(0, 0, 0, 0, 700, -1, -2, -9)[state.index % 8]) if state.level >= 6 else end
 
 
 def _checkpoint(dice: Random, state: ClusterState) -> Command:
     run_id, token = _token(dice, state)
     data = dice.randbytes(3)
+    if state.level >= 7 and data[0] % 6 == 1:
+        return PinRun(run_id, token)
     if state.level >= 6 and data[0] % 3 == 0:
         return ReportDefaults(run_id, token, (("db", data.hex()),))
     return Checkpoint(run_id, token, data)
@@ -670,6 +675,7 @@ def _restore(dice: Random, state: ClusterState) -> Command:
             dice.choice(stops),
             *[StopAwaitingWorkers(state.generation)] * (state.level >= 5),
             *_of_merged_history(state) * (state.level >= 6),
+            *[StageSuccesses(restore_id, (("a 1 ", "a/1"),))] * (state.level >= 7),
         )
     )
 

@@ -34,6 +34,7 @@ from tests.core.random_application_jobs import some_command_with_applications
 from tests.core.random_commands import some_command, some_command_with_files
 from tests.core.random_joins import some_command_with_joins
 from tests.core.random_long_runs import some_command_with_long_runs
+from tests.core.random_lost_time import some_lost_time
 from tests.core.random_pools import some_pool_command
 from tests.core.random_revisions import some_command_with_revisions
 from tests.core.random_schedules import some_command_with_schedules
@@ -92,6 +93,7 @@ GENERATORS_OF_6 = GENERATORS_OF_5 | {
     "teams.txt": ((random_level_6.some_command_with_teams,), range(2)),
 }
 GENERATORS_OF_7 = GENERATORS_OF_6 | {
+    "lost_time.txt": ((*[some_command_with_joins] * 6, some_lost_time), range(3)),
     "watched_files.txt": ((some_command, *[some_command_with_watched_files] * 5), range(3)),
 }
 #: Feature level -> its generators.

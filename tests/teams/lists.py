@@ -63,6 +63,7 @@ VALUES = {
     **{name: ["1"] for name in ("limit", "offset", "last", "from", "newest", "spans", "slots", "hours", "workers")},
 }
 CLUSTER = """
+    previewRestore
     saveSnapshot restoreSnapshot listBackups getBackup readMetrics diagnose getDigest listSlices copyHistory
     copyAuditLog listClients listMembers addMember removeMember confirmMemberDown drainMember undrainMember
     handOverMember listTokens createToken revokeToken reloadModules routeAlerts setChannel deleteChannel testChannel

@@ -25,7 +25,8 @@ from peercron.units import counted, format_instant
 
 #: What a recovery from the log or from a backup does to the lost changes.
 CONSEQUENCES: Final = (
-    "Slots that ran since then count as missed, so they may run again, as the misfire policy of each job says. "
+    "Slots since then follow the misfire policy of each job, unless the history has their success. "
+    "Those with at_most_once do not start; `peercron report` lists them. "
     "Access tokens created since then are gone; check `peercron token list`. "
     "All new fencing tokens are larger than the lost ones."
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
@@ -10,12 +11,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from peercron.cli.administration import backups
+from peercron.cli.administration.restore_preview import print_before_restore, print_dry_run
 from peercron.cli.errors import Conflict
 from peercron.cli.options import Options, common, confirm, options_of, yes_option
 from peercron.cli.output import print_line, print_record
 from peercron.cli.progress import format_size, with_progress
 from peercron.core.limits import RESTORE_BYTES_MAX
-from peercron.errors import PeercronError, Refused
+from peercron.errors import OutcomeUnknown, PeercronError, Refused
 from peercron.formats.wire.snapshot_file import Header, SnapshotFileReader
 from peercron.system.host.atomic_files import atomic_file
 from peercron.system.host.file_status import exists
@@ -23,7 +25,8 @@ from peercron.system.text.control_characters import printable
 from peercron.units import counted, format_instant
 
 if TYPE_CHECKING:
-    from peercron.formats.api.snapshots import Restored
+    from peercron.client.blocking_connection import Upload
+    from peercron.formats.api.snapshots import Restored, RestorePreview
 
 PATH = "/v1/snapshot"
 PIECE_BYTES = 256 * 1024
@@ -95,36 +98,72 @@ def inspect(file: Path) -> None:
 
 @snapshot.command(
     epilog="The cluster keeps its own members. A new cluster gets the access tokens of the snapshot, and one that is "
-    "in use keeps its own. Runs that were active when the snapshot was taken get a new attempt if their guarantee "
-    "allows it."
+    "in use keeps its own. No slot runs again whose success a member knows. Other runs that were active when the "
+    "snapshot was taken, and slots since then, run unless they have the guarantee at_most_once."
 )
 @_file
 @click.option("--force", is_flag=True, help="Restore into a cluster that has data, and replace all of it.")
+@click.option("--paused", is_flag=True, help="Leave all schedules paused, until `peercron resume`.")
+@click.option("--dry-run", is_flag=True, help="Only show which slots would run, and which stored secrets would change.")
 @yes_option
 @common()
-def restore(file: Path, force: bool, yes: bool) -> None:
-    """Restore the snapshot in FILE.
+def restore(file: Path, force: bool, paused: bool, dry_run: bool, yes: bool) -> None:
+    """Restore the snapshot in FILE. First show which slots will run, and which stored secrets change.
 
     FILE may also be the name of a backup in `peercron snapshot list`, on whichever member it is. If the cluster already
     has data, the restore is refused unless --force is given.
     """
     options = options_of()
     with backups.local_copy(options, file) as copy:
-        _restore(options, copy, force=force, yes=yes)
+        header = _verify(copy)
+        preview = _preview(options, copy, paused=paused, is_needed=paused or dry_run)
+        if preview is not None and dry_run:
+            print_dry_run(options, preview, paused=paused)
+            return
+        if preview is not None:
+            print_before_restore(options, preview, paused=paused, will_ask=force and not yes and sys.stdin.isatty())
+        if force:
+            confirm(_question(options, header, has_preview=preview is not None), yes=yes)
+        _restore(options, copy, header, preview, force=force, paused=paused)
 
 
-def _restore(options: Options, file: Path, *, force: bool, yes: bool) -> None:
-    header = _verify(file)
-    if force:
-        confirm(_question(options, header), yes=yes)
+def _body(file: Path, verb: str) -> Upload:
     from peercron.client.blocking_connection import Upload
 
     size = file.stat().st_size
-    body = Upload(lambda: with_progress(_pieces(file), "sending", size), size)
+    return Upload(lambda: with_progress(_pieces(file), verb, size), size)
+
+
+def _preview(options: Options, file: Path, *, paused: bool, is_needed: bool) -> RestorePreview | None:
+    """Ask for the effects of the restore. Returns None if the node cannot tell them, unless they are needed."""
+    params = {"paused": 1} if paused else {}
+    try:
+        answer = options.connection().upload(
+            f"{PATH}:preview", _body(file, "checking"), params=params, answer_s=RESTORE_S, again=True, method="POST"
+        )
+    except (Refused, OutcomeUnknown) as error:
+        if error.code == "not_found":
+            why = "the node runs an older release"
+            if is_needed:
+                raise PeercronError(f"cannot use --dry-run or --paused: {why}; upgrade it first") from None
+            print_line(f"peercron: {why}, so slots that have succeeded since the snapshot may run again", err=True)
+        elif is_needed or (isinstance(error, Refused) and error.code != "internal"):
+            raise
+        else:  # the restore itself may still work, and may be urgent
+            print_line(f"peercron: cannot show which slots will run: {error.message}", err=True)
+        return None
+    preview: RestorePreview = answer.json
+    return preview
+
+
+def _restore(
+    options: Options, file: Path, header: Header, preview: RestorePreview | None, *, force: bool, paused: bool
+) -> None:
+    params = {name: 1 for name, is_set in (("force", force), ("paused", paused)) if is_set}
     try:
         # Without --force a repeated restore does no harm, because a cluster that has data refuses it.
         answer = options.connection().upload(
-            PATH, body, params={"force": 1} if force else {}, answer_s=RESTORE_S, again=not force
+            PATH, _body(file, "sending"), params=params, answer_s=RESTORE_S, again=not force
         )
     except Refused as error:
         if error.code != "conflict" or force:
@@ -135,15 +174,18 @@ def _restore(options: Options, file: Path, *, force: bool, yes: bool) -> None:
     if "tokens" in row:
         valid = "\n".join(f"{token['name']} ({', '.join(token['scopes'])})" for token in row["tokens"])
         lines.append(("tokens", valid or "none, so requests need none"))
-    lines += [("note", note) for note in row.get("notes", ())]
-    print_record(options, row, lines, name="generation")
+    if paused:
+        lines.append(("paused", "all schedules; `peercron resume` resumes them"))
+    lines += [("note", note) for note in row.get("notes", ()) if preview is None or note not in preview["notes"]]
+    print_record(options, {**row, "preview": preview} if preview else row, lines, name="generation")
 
 
-def _question(options: Options, header: Header) -> str:
+def _question(options: Options, header: Header, *, has_preview: bool) -> str:
+    again = "the slots under `runs`" if has_preview else "slots that have run since then"
     return (
         f"the snapshot was taken at {options.zone.phrase(format_instant(header.created_ms))}\n"
         f"it has {printable(_summary(header))}\n"
-        "all later changes are lost, and slots that have run since then may run again\n"
+        f"all later changes are lost, and {again} may run again\n"
         "replace everything in the cluster?"
     )
 

@@ -13,7 +13,7 @@ from peercron.core.apply.runs import advance, end, settle_shard, take_turn, use_
 from peercron.core.apply.shards import with_attempts_of
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Checkpoint
+from peercron.core.commands.runs import NEVER_STARTED, AttemptFinished, AttemptReady, AttemptStarted, Checkpoint, PinRun
 from peercron.core.limits import (
     ATTEMPTS_MAX,
     CHECKPOINT_BYTES_MAX,
@@ -40,6 +40,7 @@ from peercron.core.queries.queues.calls import keep_result_ms
 from peercron.core.queries.runs.counted_shards import find_for_report
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.runs.packed_runs import is_of, pack_run
+from peercron.core.queries.slots.lost_time import MAY_HAVE_STARTED
 from peercron.core.reasons import coded, free_text, shortened, stored
 from peercron.core.row_copies import replace
 
@@ -115,6 +116,8 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     if run is None or attempt is None:
         note_late_result(state, command)
         return stale_attempt(state, command.run_id, command.token)
+    if command.has_filled_disk:
+        run = _pin(state, run, attempt)
     released = command.started_ms != NEVER_STARTED and _is_released(state, run, attempt)
     if command.started_ms == NEVER_STARTED:
         attempt = replace(attempt, started_ms=None)
@@ -159,6 +162,24 @@ def attempt_finished(state: ClusterState, command: AttemptFinished) -> Verdict:
     return Done(state.index, command.token)
 
 
+@applies(PinRun)
+def pin_run(state: ClusterState, command: PinRun) -> Verdict:
+    """Let no other node take the run. The attempt may be lost already, but no later one may exist."""
+    run = state.runs.get(command.run_id)
+    if run is None or not run.attempts or run.attempts[-1].token != command.token or run.attempts[-1].scheduler:
+        return stale_attempt(state, command.run_id, command.token)
+    state.touch_run(_pin(state, run, run.attempts[-1]))
+    state.touch(run.job_uid)
+    return Done(state.index, command.token)
+
+
+def _pin(state: ClusterState, run: Run, attempt: Attempt) -> Run:
+    if run.definition is not None and does_work_of_slot(run, run.definition):  # another shard would take over
+        state.runs[run.parent] = replace(state.runs[run.parent], stays_on=attempt.member)
+    pinned = state.runs[run.id] = replace(run, stays_on=attempt.member)
+    return pinned
+
+
 def _ends_step(state: ClusterState, shard: Run) -> bool:
     """Return whether `advance` will end the shard's run, whose followers must then get their ranks first."""
     run = state.runs.get(shard.parent)
@@ -200,10 +221,16 @@ def lose_attempt(state: ClusterState, run: Run, reason: str) -> None:
     """End the live attempt of the run as lost. The run is retried if its policies allow it."""
     attempt = run.live_attempt
     assert attempt is not None, "only a live attempt can be lost"
-    lost = replace(attempt, state=AttemptState.LOST, finished_ms=state.now_ms, reason=stored(state.level, reason))
     released = _is_released(state, run, attempt)
-    _retry(state, _end_attempt(state, run, lost), released=released)
+    _retry(state, end_as_lost(state, run, reason), released=released)
     advance(state, run.job_uid)
+
+
+def end_as_lost(state: ClusterState, run: Run, reason: str) -> Run:
+    """End the live attempt of the run as lost. The caller must end the returned run or queue it again."""
+    kept = stored(state.level, reason)
+    lost = replace(run.attempts[-1], state=AttemptState.LOST, finished_ms=state.now_ms, reason=kept)
+    return _end_attempt(state, run, lost)
 
 
 def lost_after_in_range(lost_after_ms: int) -> int:
@@ -296,6 +323,8 @@ def _retry(state: ClusterState, run: Run, *, released: bool) -> None:
         end(state, run, RunState.LOST, lost.reason)  # the other shards go on without this one
     elif definition.guarantee is Guarantee.AT_MOST_ONCE and started:
         end(state, run, RunState.LOST, coded("lost_at_most_once", lost.reason))
+    elif definition.guarantee is Guarantee.AT_MOST_ONCE and lost.assigned_ms < state.lost_through_ms:
+        end(state, run, RunState.LOST, MAY_HAVE_STARTED)
     elif len(run.attempts) >= ATTEMPTS_MAX:
         end(state, run, RunState.LOST, coded("last_attempt", lost.reason, ATTEMPTS_MAX))
     elif waits_after_loss(state, run):

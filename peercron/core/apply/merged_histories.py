@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from peercron.core.apply.alerts.problems import close_problems
 from peercron.core.apply.declaration import applies
+from peercron.core.apply.lost_time import end_as_done
+from peercron.core.apply.old_cluster_nodes import forget_former_holders
+from peercron.core.apply.runs import advance
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
@@ -12,6 +15,9 @@ from peercron.core.limits import GENERATION_MAX, GENERATION_SHIFT, OLD_SUCCESSES
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.repairs import work_key
 from peercron.core.queries.alerts.streaks import problem_of
+from peercron.core.queries.nodes.member_names_and_sessions import find_node
+from peercron.core.queries.runs.lookups import attempts_of
+from peercron.core.queries.slots.lost_time import awaits_lost_outcome
 from peercron.core.reasons import coded
 
 
@@ -29,7 +35,7 @@ def raise_generation(state: ClusterState, command: RaiseGeneration) -> Verdict:
 
 @applies(RecordSuccesses)
 def record_successes(state: ClusterState, command: RecordSuccesses) -> Verdict:
-    """Store the successes, and close the problems of their slots."""
+    """Store the successes, and close the problems of their slots. End the runs among them that are still live here."""
     if len(command.successes) > OLD_SUCCESSES_MAX:
         return refuse(state.index, Refusal.LIMIT, "number_range", "successes", 0, OLD_SUCCESSES_MAX)
     known = state.merged_successes
@@ -42,6 +48,11 @@ def record_successes(state: ClusterState, command: RecordSuccesses) -> Verdict:
         problems = [problem_of(state, kind, job.key) for kind in (ProblemKind.FAILED, ProblemKind.MISSED)]
         over = [problem for problem in problems if problem is not None and problem.slot_ms == success.slot_ms]
         close_problems(state, over, coded("over_succeeded", success.run_id), is_well=False)
+        if (run := state.runs.get(success.run_id)) is not None and awaits_lost_outcome(state, run):
+            holders = [each.member for each in attempts_of(state, run)]
+            end_as_done(state, run, run.id)
+            advance(state, job.uid)
+            forget_former_holders(state, [each for each in dict.fromkeys(holders) if find_node(state, each)])
     for key in list(known)[:-OLD_SUCCESSES_MAX]:
         del known[key]
     return Done(state.index)

@@ -9,13 +9,14 @@ from peercron.core.apply.alerts.problems import forget_node
 from peercron.core.apply.awaited_workers import await_workers
 from peercron.core.apply.feature_level import raise_level
 from peercron.core.apply.health_results import drop_results_about
+from peercron.core.apply.lost_time import go_on_after_lost_time
 from peercron.core.apply.modes import slice_mode
 from peercron.core.apply.node_capacity_queues import renew_room_queues
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.apply.workers.rows import return_name
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FORMER_NAMES_KEPT, GENERATION_MAX, GENERATION_SHIFT, RECOVERIES_KEPT, REMOVED_KEPT
-from peercron.core.model.members import Configuration, Recovery, Seat
+from peercron.core.model.members import VOTING, Configuration, Recovery, Seat
 from peercron.core.queries.attempts.disconnected_attempts import all_disconnected
 from peercron.core.queries.attempts.unknown_attempts import NOT_YET
 from peercron.core.reconciler.lost_after import lost_after_range
@@ -31,6 +32,7 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
     index, from_ms = configuration.committed or (state.index, state.now_ms)
     state.index += 1
     state.now_ms = max(state.now_ms, configuration.at_ms)
+    may_lack_writes = configuration.recoveries != state.recoveries and not _has_every_write(state, configuration)
     if configuration.recoveries != state.recoveries:
         state.recoveries = configuration.recoveries
         _forget_directories(state)
@@ -62,6 +64,14 @@ def configure(state: ClusterState, configuration: Configuration) -> None:
     _update_addresses(state)
     renew_room_queues(state)
     raise_level(state)
+    if may_lack_writes and state.level in rules.LOST_TIME:
+        go_on_after_lost_time(state, state.now_ms)
+
+
+def _has_every_write(state: ClusterState, recovered: Configuration) -> bool:
+    """Return whether the survivor of a recovery was part of every majority: as one of at most two that vote."""
+    voting = {seat.id for seat in state.seats.values() if seat.role in VOTING}
+    return len(voting) <= 2 and any(seat.id in voting for seat in recovered.seats)
 
 
 def begin_generation(state: ClusterState, generation: int) -> None:

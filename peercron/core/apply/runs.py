@@ -37,7 +37,14 @@ from peercron.core.apply.attempt_grants import (
     wait,
 )
 from peercron.core.apply.declaration import applies
-from peercron.core.apply.flows.lifecycle import add_run, begin_flow, mark_as_repair, order_flows, withdraw_flow
+from peercron.core.apply.flows.lifecycle import (
+    add_run,
+    begin_flow,
+    forget_flow,
+    mark_as_repair,
+    order_flows,
+    withdraw_flow,
+)
 from peercron.core.apply.flows.results import reason_of_success
 from peercron.core.apply.job_locks import leave_lock_queue
 from peercron.core.apply.modes.queue import put_item_for_run
@@ -97,6 +104,12 @@ from peercron.core.queries.slots.admission import (
     turn_has_come,
     unblocked_runs,
     waits_for_flow,
+)
+from peercron.core.queries.slots.lost_time import (
+    MAY_HAVE_STARTED,
+    is_of_lost_time,
+    starts_at_most_once,
+    success_of_new_run,
 )
 from peercron.core.queries.slots.misfire_and_overlap import Admission, admission
 from peercron.core.reasons import coded, stored, words
@@ -264,6 +277,12 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
         run = _with_admission(state, run, request.repair, is_rerun=request.is_rerun)
     if run.is_repair and job.definition.for_each is not None:
         run = _as_repair_of_parts(state, job.definition.for_each, run, request)
+    if state.lost_through_ms and request.repair is None and is_of_lost_time(state, job, run):
+        if success := run.done_by or success_of_new_run(state, run, is_rerun=request.is_rerun):
+            run = replace(run, is_repair=True, is_forced=False, done_by=success)
+        elif starts_at_most_once(job, run):
+            _leave_unstarted(state, run, request)
+            return
     if waits_for_flow(state, run):
         run = replace(run, reason=stored(state.level, WAITS_FOR_FLOWS))
     if is_application_job(job):  # for example, a flow is retried from its first step
@@ -277,6 +296,13 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
         _begin_with_item(state, job, run)
     else:
         begin(state, job, run, granting=granting)
+
+
+def _leave_unstarted(state: ClusterState, run: Run, request: RunRequest) -> None:
+    """Record the slot of a new run as missed, because the lost time may have had its only start."""
+    if request.is_first_step and run.flow:
+        forget_flow(state, state.flows[run.flow])
+    ledger.record_slot(state, run.job_uid, run.id, run.slot_ms, RunState.MISSED, MAY_HAVE_STARTED, flow=request.flow)
 
 
 def _with_admission(state: ClusterState, run: Run, repair: Repair | None, *, is_rerun: bool) -> Run:
@@ -780,6 +806,7 @@ def end(state: ClusterState, run: Run, outcome: RunState, reason: str, result: s
         checkpoint=b"",
         delivery=0,
         failed_on=(),
+        stays_on="",
     )
     del state.runs[run.id]
     is_retried = settle_item_of_run(state, run, outcome, reason, result)

@@ -25,6 +25,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.apply.earlier_repairs import adopt_repairs
 from peercron.core.apply.flows.downstream_jobs import notify_followers
 from peercron.core.apply.locks import drop_waiters_of_member
+from peercron.core.apply.lost_time import begin_lost_time
 from peercron.core.apply.old_cluster_nodes import (
     disconnect_attempts,
     forget_former_holders,
@@ -38,10 +39,19 @@ from peercron.core.apply.restored_tokens import namespaces_after_restore, owners
 from peercron.core.apply.runs import advance, cancel
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
-from peercron.core.commands.snapshot_restore import AbandonRestore, AdoptSnapshot, BeginRestore, EndRuns, StageSnapshot
+from peercron.core.commands.snapshot_restore import (
+    AbandonRestore,
+    AdoptSnapshot,
+    BeginRestore,
+    EndRuns,
+    StageSnapshot,
+    StageSuccesses,
+)
 from peercron.core.feature_level import joined, members_behind
 from peercron.core.limits import (
+    LOST_SUCCESSES_MAX,
     NAME_LENGTH_MAX,
+    OLD_SUCCESSES_MAX,
     RESTORE_BYTES_MAX,
     RESTORE_PART_BYTES_MAX,
     RESTORE_PARTS_MAX,
@@ -70,6 +80,7 @@ KEPT: Final = GROWING | frozenset({
     "changes", "change_count", "changes_bytes", "changes_floor",  # The change history of the keys; a restore clears it.
     "wellness", "lacking",  # The health history of the members, and the job classes that they lack.
     "stage", "staged", "adopted", "restored_attempts", "took_over_ms",  # The restore itself.
+    "staged_successes", "lost_successes", "lost_through_ms",  # The time that the restore loses.
     "staged_files",  # Job files that their senders may still be uploading.
     "health", "edges", "seen_files",  # The results of health checks and probes; a restore clears them.
     "watch_revision",  # The last change of the health checks and probes.
@@ -141,6 +152,22 @@ def end_runs(state: ClusterState, command: EndRuns) -> Verdict:
     return Done(state.index, attempts_before_restore(state))
 
 
+@applies(StageSuccesses)
+def stage_successes(state: ClusterState, command: StageSuccesses) -> Verdict:
+    """Store successes for the restore. Returns how many it has now."""
+    stage = state.stage
+    if stage is None or stage.restore_id != command.restore_id:
+        return _not_under_way(state, command.restore_id)
+    if len(command.successes) > OLD_SUCCESSES_MAX:
+        return refuse(state.index, Refusal.LIMIT, "number_range", "successes", 0, OLD_SUCCESSES_MAX)
+    new = {key: run_id for key, run_id in command.successes if key not in state.staged_successes}
+    if len(state.staged_successes) + len(new) > LOST_SUCCESSES_MAX:
+        return refuse(state.index, Refusal.LIMIT, "number_range", "successes", 0, LOST_SUCCESSES_MAX)
+    state.staged_successes.update(new)
+    state.stage = replace(stage, touched_ms=state.now_ms)
+    return Done(state.index, len(state.staged_successes))
+
+
 @applies(AdoptSnapshot)
 def adopt_snapshot(state: ClusterState, command: AdoptSnapshot) -> Verdict:
     """Replace the cluster's data with the snapshot. Returns the new generation."""
@@ -159,8 +186,12 @@ def adopt_snapshot(state: ClusterState, command: AdoptSnapshot) -> Verdict:
     refused = _refusal_of_level(state, state.staged_state.level)
     if refused is not None:
         return refused
+    if command.paused:
+        pause_snapshot(state.staged_state)
     adopt(state, state.staged_state)
     state.record_event("cluster", "restored", "", generation=state.generation)
+    if command.paused:
+        state.record_event("cluster", "paused", "")
     state.adopted = command.restore_id
     return Done(state.index, state.generation)
 
@@ -177,10 +208,16 @@ def abandon_restore(state: ClusterState, command: AbandonRestore) -> Verdict:
     return Done(state.index)
 
 
+def pause_snapshot(restored: ClusterState) -> None:
+    """Pause all schedules of a snapshot before `adopt`, so that no slot comes between the restore and the pause."""
+    restored.paused, restored.pause_end_ms, restored.pause_set_ms = True, 0, 0
+
+
 def adopt(state: ClusterState, restored: ClusterState) -> None:
     """Replace the tables of the running cluster with those of a snapshot. Do not use `restored` afterwards.
 
     Each job continues at its cursor in the snapshot, so its misfire policy decides about the slots since the snapshot.
+    `queries.slots.lost_time` has the exceptions.
     All changes are made in `restored` first, so `state` stays unchanged if one of them raises an exception.
     """
     tokens, namespaces = tokens_after_restore(state, restored), namespaces_after_restore(state, restored)
@@ -210,6 +247,9 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
         rank_waiting_runs(restored)
     if is_older:
         adopt_repairs(restored)
+    restored.lost_successes, restored.staged_successes = state.staged_successes, {}
+    if restored.level in rules.LOST_TIME:
+        begin_lost_time(restored, restored.now_ms)
     if may_still_run:
         await_workers(restored)
         _release_old_cluster(restored, disconnect_attempts(restored, *old_nodes))
@@ -267,7 +307,7 @@ def _release_old_cluster(restored: ClusterState, over: Iterable[str] | None) -> 
 def _clear(state: ClusterState) -> None:
     if state.stage is not None and state.stage.ending:
         state.roster_revision = state.index  # so that the planner examines the runs that waited for the restore
-    state.stage, state.staged = None, {}
+    state.stage, state.staged, state.staged_successes = None, {}, {}
 
 
 def _flaw(state: ClusterState, command: BeginRestore) -> Refused | None:

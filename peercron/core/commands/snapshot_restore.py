@@ -43,6 +43,15 @@ class EndRuns(Command):
     most: int = since(4, default=0)
 
 
+@command("stage_successes", since=7)
+class StageSuccesses(Command):
+    """Upload successes that the snapshot lacks, so that the restore does not repeat them. It may be repeated."""
+
+    restore_id: str
+    #: Rows for `ClusterState.lost_successes`, at most OLD_SUCCESSES_MAX.
+    successes: tuple[tuple[str, str], ...]
+
+
 @command("adopt", since=1)
 class AdoptSnapshot(Command):
     """Replace the cluster's data with the uploaded snapshot. Refused while a part is missing or an attempt is live."""
@@ -52,6 +61,8 @@ class AdoptSnapshot(Command):
     #: BLAKE2b hash (32 bytes) of all parts in order.
     digest: bytes
     force: bool = False
+    #: True: all schedules are paused afterwards, without an end.
+    paused: bool = since(7, default=False)
 
 
 @command("stop_awaiting_workers", since=5)

@@ -65,6 +65,10 @@ TEXTS: Final[dict[str, str]] = {
     "no_node_with_room": "no eligible node that is online has room for another attempt of the job (concurrency.per_node = {0})",
     "waits_for_node": "waits for node {0}, on which the job's trigger fired",
     "waits_for_node_because": "waits for node {0}, on which the job's trigger fired ({1})",
+    "waits_for_filled_disk": (
+        "waits for node {0} ({1}): its disk became full while the run wrote to it, so no other node gets the run; "
+        "make room there, or use `peercron run cancel` and then `peercron run retry`"
+    ),
     # Why a node gets no attempt of a job.
     "session_closed": "the node is offline",
     "session_stopping": "the node is stopping",
@@ -82,6 +86,7 @@ TEXTS: Final[dict[str, str]] = {
     "task_missing": "no node accepted the run ({0})",
     # Why a node was chosen.
     "only_node": "the only node that could take the run",
+    "stays_with_filled_disk": "the run stays on this node, whose disk became full while the run wrote to it",
     "only_node_left": "the only node that is preferred for this retry",
     "least_loaded": "the least loaded of {0} nodes, with {1:attempt|attempts} running",
     "least_loaded_by_hash": "the least loaded of {0} nodes, with {1:attempt|attempts} running; chosen by hash among {2} equals",
@@ -131,6 +136,7 @@ TEXTS: Final[dict[str, str]] = {
     "shard_succeeded_before": "the shard succeeded in an earlier run, and was not repeated",
     "contest_won": "{0} has done the work (losers = skip)",
     "contest_started": "{0} has already started the run (guarantee = at_most_once)",
+    "contest_filled_disk": "the disk of {0} became full while the run wrote to it, so no other node takes over",
     "contest_empty": "no node contended for the run",
     # Slots that got no run in mode slice.
     "restoring": "a snapshot is being restored",
@@ -444,6 +450,7 @@ TEXTS: Final[dict[str, str]] = {
     "checkpoint_too_large": "checkpoint: must have at most {1} bytes, not {0}",
     "stale_attempt": "token {0} does not belong to a live attempt of run {1}",
     "late_result": "the node reported the outcome {0} after the attempt had been declared lost",
+    "may_have_started": "not started, because it may have started in the time that a restore or a recovery has lost (guarantee at_most_once)",
     "lost_at_most_once": "{0}; not retried, because the run had started (guarantee at_most_once)",
     "last_attempt": "{0}; this was attempt {1}, the last one",
     "retry_pause": "{0}; attempt {1} follows after {2:duration}",

@@ -24,7 +24,7 @@ from peercron.node.commit import TIMEOUT_S
 from peercron.node.history.audit_table import count_entries, noted
 from peercron.node.history.forks import Fork, forks, missing_forks, old_author
 from peercron.node.history.history_file import HistoryFile
-from peercron.node.merged_successes import close_repaired_problems
+from peercron.node.merged_successes import close_repaired_problems, end_succeeded_runs
 from peercron.node.port import NodePort
 
 log = logging.getLogger(__name__)
@@ -51,6 +51,7 @@ class HistoryMerger:
             if held := await self._node.history.ask(forks):
                 await self._show_entries()
                 await self._raise_generation(held)
+                await end_succeeded_runs(self._node)
         except Refused as refused:
             return refused.code == "not_found"  # this node keeps no history
         except ProposalError:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
 from typing import Final, TypeVar
 
 import aiohttp
@@ -15,15 +17,17 @@ from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.core.service_steps import advised, change_setting
 from peercron.daemon.background.outgoing_session import url_of
 from peercron.formats.api.credentials import root_credential
-from peercron.formats.api.history import COPY, COPY_AUDIT
+from peercron.formats.api.history import COPY, COPY_AUDIT, ROWS_PER_COPY_MAX
 from peercron.node.history.audit_table import AuditGap, Deleted
 from peercron.node.history.forks import Fork
 from peercron.node.history.history_file import DroppedRuns
-from peercron.node.history.ranges import Range
+from peercron.node.history.ranges import Range, without
 from peercron.node.port import NodePort
 from peercron.system.net.tls.certificates import NodeCertificates
 
 PAGE_S_MAX: Final = 30.0
+#: `rows_of` gives up after this time, because the cluster starts no run while a restore waits for it.
+SEARCH_S_MAX: Final = 60.0
 ALWAYS_MS: Final = 1 << 60
 
 
@@ -91,6 +95,31 @@ class OtherHistories:
         params = {"from": str(period[0]), "limit": str(limit), "after": after}
         params["to"] = str(period[1]) if period[1] < ALWAYS_MS else ""
         return await self._get(member, COPY.path, params, CopyPage)
+
+    async def rows_of(self, periods: list[Range]) -> AsyncIterator[Sequence[HistoryRow]]:
+        """Yield pages of the runs that ended in these periods. Afterwards the list has what no member could tell."""
+        until_s, applied_ms = asyncio.get_running_loop().time() + SEARCH_S_MAX, self._node.state.now_ms
+        for member in [member for member in self.members() if member.open]:
+            with suppress(NotCopied, TimeoutError):
+                for period in tuple(periods):
+                    async for page in self._pages(member, period, until_s):
+                        yield page.rows
+                        if not page.next:
+                            # A member that has applied as much as this one lacks no later run, because there is none.
+                            is_behind = page.applied_ms < applied_ms
+                            lacking = [gap[:2] for gap in page.gaps] + [(page.applied_ms + 1, ALWAYS_MS)] * is_behind
+                            periods[:] = without(periods, without([period], lacking))
+
+    async def _pages(self, member: Member, period: Range, until_s: float) -> AsyncIterator[CopyPage]:
+        after = ""
+        while True:
+            async with asyncio.timeout_at(until_s):
+                page = await self.runs(member, period, ROWS_PER_COPY_MAX, after)
+            if page is None:
+                return
+            yield page
+            if not (after := page.next):
+                return
 
     async def audit(self, member: Member, indexes: Range, after: str = "", *, entries: bool) -> AuditCopyPage | None:
         params = {"first": str(indexes[0]), "last": str(indexes[1]), "entries": str(int(entries)), "after": after}

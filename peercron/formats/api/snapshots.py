@@ -22,8 +22,8 @@ class Restored(TypedDict):
     index: index of the command that replaced the state
     generation: grows with each restore; indexes of different generations cannot be compared
     tokens: the access tokens that are valid now; empty: requests need none; missing before release 0.6.0
-    notes: the tokens that were dropped, renamed or left out, and the runs that wait for hosts of the old cluster, in
-        sentences for people; missing if there are none
+    notes: the tokens that were dropped, renamed or left out, the runs that wait for hosts of the old cluster, and why
+        a success may be repeated, in sentences for people; missing if there are none
     """
 
     restored: Origin
@@ -41,9 +41,60 @@ class RestoreQuery(Query):
     """How to restore a snapshot.
 
     force: restore even if the cluster has data, such as jobs or keys; this data is replaced
+    paused: leave all schedules paused
     """
 
     force: bool = False
+    paused: bool = False
+
+
+class PreviewQuery(Query):
+    """How the snapshot would be restored.
+
+    paused: with all schedules paused
+    """
+
+    paused: bool = False
+
+
+class LostSlot(TypedDict):
+    """A slot that came due after the snapshot, or whose run was live in it.
+
+    job: "namespace/name"
+    """
+
+    job: str
+    scheduled_for: Instant
+    run: str
+
+
+class LostSlots(TypedDict):
+    """Slots, in the order of their jobs.
+
+    slots: the first 1,000
+    """
+
+    count: Count
+    slots: list[LostSlot]
+
+
+class RestorePreview(TypedDict):
+    """The effects that a restore would have now.
+
+    starting: the slots that get a run, or a further attempt; the later steps of their flows follow
+    not_started: the slots that get none, because they have the guarantee at_most_once and may have started
+    succeeded: the slots that get none, because they have succeeded after the snapshot
+    secrets_going_back: the stored secrets, as "namespace/name", that were set or deleted after the snapshot
+    secrets_vanishing: the stored secrets that the snapshot lacks
+    notes: why a slot that has succeeded may be among `starting`, in sentences for people
+    """
+
+    starting: LostSlots
+    not_started: LostSlots
+    succeeded: LostSlots
+    secrets_going_back: list[str]
+    secrets_vanishing: list[str]
+    notes: list[str]
 
 
 class BackupView(TypedDict):
@@ -107,6 +158,9 @@ SAVE: Final = Endpoint[NoQuery, NotJson](
 )
 RESTORE: Final = Endpoint[RestoreQuery, Restored](
     "restoreSnapshot", "PUT", "/v1/snapshot", Scope.ADMIN, Access.CLUSTER, body=_FILE, extra_errors=(408,)
+)
+PREVIEW_RESTORE: Final = Endpoint[PreviewQuery, RestorePreview](
+    "previewRestore", "POST", "/v1/snapshot:preview", Scope.ADMIN, Access.CLUSTER, body=_FILE, extra_errors=(408,)
 )
 LIST_BACKUPS: Final = Endpoint[NoQuery, BackupList]("listBackups", "GET", "/v1/backups", Scope.READ, Access.CLUSTER)
 GET_BACKUP: Final = Endpoint[BackupQuery, NotJson](

@@ -178,6 +178,19 @@ class SnapshotChecker(SnapshotReader):
         self._state = ClusterState(level=read.level, tokens=read.tokens, live_attempts=read.live_attempts)
 
 
+class TablesReader(SnapshotReader):
+    """Reads only the named fields of a snapshot. All others keep their defaults."""
+
+    def __init__(self, names: frozenset[str], current: ClusterState | None = None) -> None:
+        super().__init__(current)
+        self._names = names
+        self._awaited &= names
+
+    def _take(self, name: str, *rest: Any) -> None:
+        if name in self._names:
+            super()._take(name, *rest)
+
+
 def _check_format(first: tuple[Any, ...] | None) -> None:
     if first in [("peercron", version) for version in range(1, FORMAT + 1)]:
         return

@@ -282,3 +282,24 @@ def test_the_backup_of_another_cluster_is_marked_and_not_recommended(
 def test_a_backup_that_no_member_has_is_not_found(shell: Shell) -> None:
     result = shell("snapshot", "restore", "20270115T080000Z-n1-0123abcd.snapshot")
     assert (result.exit_code, "no member lists such a backup" in result.stderr) == (3, True)
+
+
+def test_a_dry_run_shows_the_slots_and_changes_nothing(shell: Shell, tmp_path: Path) -> None:
+    shell.ok("job", "add", "a", "--schedule", "@hourly", "--shell", "true")
+    shell.ok("job", "add", "once", "--schedule", "@hourly", "--shell", "true", "--guarantee", "at_most_once")
+    shell.ok("snapshot", "save", path := str(tmp_path / "x"))
+    shell.node.state.now_ms += 3_601_000
+    before, dry_run = digest(shell.node.state), ("snapshot", "restore", path, "--dry-run")
+    runs, not_started, _ = (line.split() for line in shell.ok(*dry_run).splitlines())
+    assert (runs[:2], not_started[:3]) == (["runs", "a"], ["not", "started", "once"])
+    assert shell.ok(*dry_run, "-o", "name").split() == runs[-1:]
+    assert shell.json(*dry_run, "--paused")["starting"] == {"count": 0, "slots": []}
+    assert digest(shell.node.state) == before
+    assert shell.ok("snapshot", "restore", path, "--force", "-o", "name") == "2\n"
+
+
+def test_a_preview_that_fails_does_not_prevent_a_restore(shell: Shell, file: Path, monkeypatch) -> None:
+    monkeypatch.setattr(snapshot_routes, "secret_changes", None)
+    assert shell("snapshot", "restore", str(file), "--dry-run").exit_code != 0
+    result = shell("snapshot", "restore", str(file))
+    assert (result.exit_code, "cannot show which slots" in result.stderr, shell.node.state.generation) == (0, True, 2)

@@ -41,6 +41,7 @@ from peercron.core.model.shared_state import KeyOrder
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.planner.planner import Planner
 from peercron.core.queries.attempts.disconnected_attempts import all_disconnected, attempts_before_restore
+from peercron.core.queries.slots.lost_time import starts_at_most_once
 from peercron.core.reasons import coded
 from peercron.views.json_rows import run_view
 from tests.core.builders import (
@@ -128,6 +129,7 @@ def test_every_table_is_either_restored_or_kept() -> None:
         "secrets",
         "secrets_weight",
         "merged_successes",
+        "lost_flows",
         "returnable_jobs",
         "returnable_uids",
         "returnable_weight",
@@ -221,7 +223,10 @@ def test_the_restored_data_equal_the_saved_data(seed: int, steps: int) -> None:
     dice = Random(seed)
     old = some_state(dice, steps)
     shared = old.contests or any(run.shards for run in old.runs.values())
-    has_live_work = bool(old.live_attempts or old.lock_waiters or shared)
+    once = [
+        run for run in old.runs.values() if run.job_uid in old.jobs and starts_at_most_once(old.jobs[run.job_uid], run)
+    ]
+    has_live_work = bool(old.live_attempts or old.lock_waiters or shared or once)
     new = cluster("p", "q")
     here = tables(new)
     restored(old, new)
@@ -231,9 +236,10 @@ def test_the_restored_data_equal_the_saved_data(seed: int, steps: int) -> None:
     assert all(new.runs.get(run_id) in (run, None) for run_id, run in ended.items())
     if not has_live_work:
         assert new.problems == {name: row for name, row in old.problems.items() if row.kind in OF_JOBS}
-        for name in set(taken()) - TABLES_OF_OLD_MEMBERS - {"problems"}:
+        for name in set(taken()) - TABLES_OF_OLD_MEMBERS - {"problems", "lost_flows"}:
             assert repr(getattr(new, name)) == repr(getattr(old, name)), name
         assert not any(getattr(new, name) for name in TABLES_OF_OLD_MEMBERS)
+        assert new.lost_flows.keys() == old.flows.keys()
     # After a restore the change history is empty, and watchers must start again.
     changes = {name for name in KEPT if name.startswith("change")}
     # These tables have the rows of both clusters.
@@ -243,6 +249,7 @@ def test_the_restored_data_equal_the_saved_data(seed: int, steps: int) -> None:
     assert not any(worker.open for worker in new.workers.values())
     assert attempts_before_restore(new) == 0
     of_restore = {"stage", "staged", "adopted", "roster_revision", "restored_attempts", "took_over_ms"}
+    of_restore |= {"lost_through_ms"}
     assert new.namespaces == old.namespaces
     for name in KEPT - GROWING - changes - joined - of_restore - {"namespaces"}:
         assert getattr(new, name) == here[name], name

@@ -103,6 +103,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/members/{name}:hand-over | GET /v1/backups/{name} | POST /v1/outputs:check | POST /v1/outputs:keep
         | POST /v1/members/{name}:confirm-down | DELETE /v1/workers/{name} | POST /v1/workers:remove-offline
         | POST /v1/workers/{name}:drain | POST /v1/workers/{name}:undrain | POST /v1/workers/{name}:confirm-down
+        | POST /v1/snapshot:preview
         | POST /v1/leader:transfer | PUT /v1/snapshot | POST /v1/cluster:pause | PUT /v1/outputs/{name}
         | POST /v1/cluster:rewind | POST /v1/cluster:resume | POST /v1/tokens | DELETE /v1/tokens/{name}
         | GET /v1/relay | POST /v1/relay | PUT /v1/namespaces/{namespace} | DELETE /v1/namespaces/{namespace}

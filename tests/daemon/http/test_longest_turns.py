@@ -381,6 +381,7 @@ async def administer(walk: Walk) -> None:
     for held in list(walk.state.live_attempts.values()):  # a restore waits for the running attempts
         for run_id in list(held):
             await walk.site.node.finish_attempt(run_id)
+    await walk.ask("POST /v1/snapshot:preview", saved, "application/octet-stream")
     await walk.ask("PUT /v1/snapshot?force=1", saved, "application/octet-stream")
 
 

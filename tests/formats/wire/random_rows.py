@@ -92,6 +92,7 @@ from peercron.core.commands.runs import (
     ExpireAttempt,
     ExtendAttempt,
     PairEnds,
+    PinRun,
     PlaceRun,
     ReportDefaults,
     RetryFlow,
@@ -107,6 +108,7 @@ from peercron.core.commands.snapshot_restore import (
     BeginRestore,
     EndRuns,
     StageSnapshot,
+    StageSuccesses,
     StopAwaitingWorkers,
 )
 from peercron.core.commands.tokens import CreateToken, RevokeToken
@@ -293,6 +295,8 @@ COMMANDS: tuple[commands.Command, ...] = (
     StageSnapshot("ab12", 1, b"\x78\x01"),
     EndRuns("ab12"),
     AdoptSnapshot("ab12", 2, bytes(range(32)), True),
+    AdoptSnapshot("ab12", 2, bytes(range(32)), True, paused=True),
+    StageSuccesses("ab12", (("1f 1800000000000 ", "1f/1800000000000"),)),
     AbandonRestore("other", 1_700_000_000_000),
     PutJob(jobs.Definition("port", triggers.ManualTrigger(), task_kinds.TcpTask("db", 5432, b"PING", b"PONG"))),
     SetCalendar("holidays", ("2026-12-25", "sat")),
@@ -469,4 +473,6 @@ COMMANDS: tuple[commands.Command, ...] = (
     CreateToken("shop-ci", bytes(range(32)), (), confined=((Scope.JOBS, "shop"),)),
     ApplyJobs((), "git", resources=(Namespace("shop", ("web",)),), prune_namespaces=("shop",)),
     ReportHealth("h:7400", 7, (HealthReport("12", "on:", "h:7400", True, "/in exists", FileIdentity((5, 6), 7)),)),
+    AttemptFinished("12/2000", 77, AttemptState.FAILED, 2_500, 1, has_filled_disk=True),
+    PinRun("12/2000", 77),
 )

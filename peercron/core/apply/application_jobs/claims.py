@@ -24,6 +24,7 @@ from peercron.core.commands.runs import AttemptFinished
 from peercron.core.limits import CLAIM_AHEAD_MS_MAX, INSTANT_MS_MAX, REASON_LENGTH_MAX, SCHEDULERS_MAX
 from peercron.core.model.application_jobs import ENDED, ClaimOutcome
 from peercron.core.model.jobs import Job
+from peercron.core.model.repairs import work_key
 from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.names import is_valid_name
 from peercron.core.portable_text import is_printable
@@ -64,6 +65,10 @@ def claim_run(state: ClusterState, command: ClaimRun) -> Verdict:
     state.cursors[job.uid] = replace(state.cursors[job.uid], after_ms=command.slot_ms)
     set_next(state, job, command.next_ms, command.scheduler)
     if has_run_early(state.cursors[job.uid], command.slot_ms):
+        return Done(state.index, ClaimOutcome.TAKEN.value)
+    if success := state.lost_successes.get(work_key(job.uid, command.slot_ms)):
+        why = coded("done_by", success)
+        ledger.record_slot(state, job.uid, run_id, command.slot_ms, RunState.SKIPPED, why, notifies=False)
         return Done(state.index, ClaimOutcome.TAKEN.value)
     outcome, reason = _decision(state, job, command)
     if outcome is ClaimOutcome.GRANTED:

@@ -214,6 +214,7 @@ def reopen_step(state: ClusterState, flow_id: str, job: Job) -> None:
 
 
 def _drop_live(state: ClusterState, flow: Flow) -> None:
+    state.lost_flows.pop(flow.id, None)
     left = tuple([flow_id for flow_id in state.live_flows[flow.job_uid] if flow_id != flow.id])
     if left:
         state.live_flows[flow.job_uid] = left

@@ -69,6 +69,7 @@ TIMESTAMPS: Final[dict[type, tuple[str, ...]]] = {
         "silences",
         "streaks",
         "took_over_ms",
+        "lost_through_ms",
         "last_recoveries",
         "returnable_jobs",
         "pool_starts",

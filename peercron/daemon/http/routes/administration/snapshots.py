@@ -6,30 +6,47 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager, suppress
+from heapq import nsmallest
 from typing import Final
 
 import aiohttp
 from aiohttp import web
 
-from peercron.core.limits import RESTORE_BYTES_MAX
+from peercron.core import rules
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import LOST_SUCCESSES_MAX, RESTORE_BYTES_MAX
+from peercron.daemon.background.history_pages import OtherHistories
 from peercron.daemon.http.auth import caller_of
 from peercron.daemon.http.commit import record_change
 from peercron.daemon.http.endpoints import serves, serves_response
 from peercron.daemon.http.errors import BadRequest
-from peercron.daemon.http.interfaces import CLOCK, node_of
+from peercron.daemon.http.interfaces import BACKGROUND, CERTIFICATES, CLOCK, node_of
 from peercron.daemon.http.request_parameters import fresh_state
 from peercron.daemon.http.routes.administration.tokens import token_view
 from peercron.errors import Busy
 from peercron.formats.api import snapshots as api
 from peercron.formats.api.endpoint import NoQuery
+from peercron.formats.wire.secret_keys import has_scrypt
+from peercron.formats.wire.snapshot import SnapshotReader
 from peercron.formats.wire.snapshot_file import Header
 from peercron.node.commit import log_change
+from peercron.node.lost_successes import OtherRows, Search, find_successes
+from peercron.node.restore_preview import Slot, preview_restore
 from peercron.node.secrets import unreadable_secrets
 from peercron.node.snapshot_content import file_pieces, header_of
-from peercron.node.snapshot_restore import receive_snapshot, restore_snapshot
+from peercron.node.snapshot_restore import (
+    await_fresh_state,
+    check_pause,
+    older_members,
+    read_upload,
+    receive_snapshot,
+    restore_snapshot,
+)
 from peercron.units import counted
 from peercron.views.disconnected_attempts import WORKERS_AWAITED, member_notes
+from peercron.views.json_rows import instant
 from peercron.views.problems.unreadable_secrets import note_on_secrets
+from peercron.views.restored_secrets import secret_changes
 from peercron.views.restored_tokens import token_notes
 
 #: How many snapshots a node may save, and how many it may restore, at the same time. Both need much memory: a save
@@ -41,6 +58,8 @@ READ_TIMEOUT_S: Final = 60.0
 WRITE_TIMEOUT_S: Final = 60.0
 #: How long a download waits for its entry in the audit log.
 AUDIT_S: Final = 1.0
+#: A preview lists this many slots of each kind.
+SLOTS_LISTED_MAX: Final = 1_000
 
 #: Counts the saves and the restores that are in progress. It has the same keys as AT_ONCE.
 IN_PROGRESS: web.AppKey[Counter[str]] = web.AppKey("in_progress", Counter)
@@ -110,11 +129,16 @@ async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored
     If the cluster already has data, such as jobs or keys, the request is refused unless it has ?force=1. A forced
     restore first ends all live runs. The cluster always keeps its members. A new cluster gets the snapshot's access
     tokens, and one that is in use keeps its own.
+
+    No slot runs again whose success a member knows. A slot with the guarantee at_most_once is not started.
     """
     with limited(request, "restore"):
         upload = await receive_snapshot(_uploaded_pieces(request))
         before = dict(node_of(request).state.tokens)
-        done = await restore_snapshot(node_of(request), upload, force=query.force, by=caller_of(request))
+        by, others = caller_of(request), _other_rows(request)
+        done, search = await restore_snapshot(
+            node_of(request), upload, force=query.force, by=by, paused=query.paused, others=others
+        )
     header, state = upload.header, node_of(request).state
     restored: api.Restored = {
         "restored": {"cluster": header.cluster, "index": header.index, "generation": header.generation},
@@ -127,12 +151,64 @@ async def restore(request: web.Request, query: api.RestoreQuery) -> api.Restored
     }
     tokens = [token_view(request, token) for token in sorted(state.tokens.values(), key=lambda token: token.name)]
     restored["tokens"] = [token for token in tokens if not token["expired"]]
-    notes = [*token_notes(before, upload.tokens, state.tokens), *member_notes(state)]
+    notes = [*token_notes(before, upload.tokens, state.tokens), *member_notes(state), *_repeat_notes(state, search)]
     if unreadable := await unreadable_secrets(state, node_of(request).settings.secrets):
-        notes.append(note_on_secrets(unreadable))
+        notes.append(note_on_secrets(unreadable, has_scrypt=has_scrypt()))
     if notes := notes + [WORKERS_AWAITED] * bool(state.awaited_grace_ms):
         restored["notes"] = notes
     return restored
+
+
+@serves(api.PREVIEW_RESTORE)
+async def preview(request: web.Request, query: api.PreviewQuery) -> api.RestorePreview:
+    """Show which slots a restore of the file in the body would run, and which stored secrets it would change.
+
+    This changes nothing.
+    """
+    node = node_of(request)
+    with limited(request, "restore"):
+        upload = await receive_snapshot(_uploaded_pieces(request))
+        await await_fresh_state(node)
+        if query.paused:
+            check_pause(node.state)
+        older = await read_upload(upload, SnapshotReader(node.state))
+        secrets = secret_changes(node.state, older)
+        now_ms = max(request.app[CLOCK].wall_ms(), node.state.now_ms)
+        search = await find_successes(node, older, now_ms, _other_rows(request))
+        slots = await preview_restore(search, max(node.state.level, upload.level), paused=query.paused)
+    return {
+        "starting": _slots_view(slots.starting),
+        "not_started": _slots_view(slots.not_started),
+        "succeeded": _slots_view(slots.succeeded),
+        "secrets_going_back": secrets.going_back,
+        "secrets_vanishing": secrets.vanishing,
+        "notes": list(_repeat_notes(node.state, search)),
+    }
+
+
+def _slots_view(slots: list[Slot]) -> api.LostSlots:
+    listed = nsmallest(SLOTS_LISTED_MAX, slots)
+    rows: list[api.LostSlot] = [{"job": key, "scheduled_for": instant(at_ms), "run": id_} for key, at_ms, id_ in listed]
+    return {"count": len(slots), "slots": rows}
+
+
+def _other_rows(request: web.Request) -> OtherRows:
+    app = request.app
+    return OtherHistories(node_of(request), app[CLOCK], app[BACKGROUND].session, app[CERTIFICATES]).rows_of
+
+
+def _repeat_notes(state: ClusterState, search: Search) -> Iterator[str]:
+    """Yield the reasons why the restore may repeat a success."""
+    if search.unknown:
+        period = f"from {instant(search.unknown[0][0])} to {instant(search.unknown[-1][1])}"
+        yield f"no member has answered with all runs {period}, so slots that have succeeded then may run again"
+    if search.is_cut:
+        yield f"a restore remembers {LOST_SUCCESSES_MAX} successes, so the slots of further ones may run again"
+    if search.slots and state.level not in rules.LOST_TIME:
+        yield (
+            f"{older_members(state)}, so slots with at_most_once are started, and runs that were active in the "
+            "snapshot may run again although they have succeeded"
+        )
 
 
 async def _uploaded_pieces(request: web.Request) -> AsyncIterator[bytes]:

@@ -1,0 +1,60 @@
+"""The lines with which `peercron snapshot restore` shows what it will do."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from peercron.cli.options import Options
+from peercron.cli.output import print_data_line, print_labelled, print_line, print_record
+from peercron.units import counted
+
+if TYPE_CHECKING:
+    from peercron.cli.terminal.time_zones import Zone
+    from peercron.formats.api.snapshots import LostSlots, RestorePreview
+
+#: A list names this many slots. The JSON has more.
+SLOTS_SHOWN_MAX: Final = 50
+
+
+def print_dry_run(options: Options, preview: RestorePreview, *, paused: bool) -> None:
+    """Print the preview as the result of the command. With -o name, that is the ids of the runs that would start."""
+    if options.output == "name":
+        for slot in preview["starting"]["slots"]:
+            print_data_line(slot["run"])
+    else:
+        print_record(options, preview, _lines(options.zone, preview, paused=paused))
+
+
+def print_before_restore(options: Options, preview: RestorePreview, *, paused: bool, will_ask: bool) -> None:
+    """Print the preview where the question will be. Without a question, a program gets nothing but its format."""
+    if will_ask or options.output == "table":
+        print_labelled(options, _lines(options.zone, preview, paused=paused), err=will_ask)
+        print_line("", err=will_ask)
+
+
+def _lines(zone: Zone, preview: RestorePreview, *, paused: bool) -> list[tuple[str, str]]:
+    """Return labels and texts. A text is empty if there is nothing to say."""
+    succeeded, not_started = preview["succeeded"]["count"], _listed(zone, preview["not_started"])
+    why = "at_most_once: they may have started; `peercron run retry RUN` starts one"
+    return [
+        ("runs", _listed(zone, preview["starting"]) or "no slot since the snapshot"),
+        ("not started", not_started and f"{not_started}\n{why}"),
+        ("not repeated", f"{counted(succeeded, 'slot')} with a known success" if succeeded else ""),
+        ("skipped", "all other slots since the snapshot, because of the pause" if paused else ""),
+        ("secrets go back", "\n".join(map(_short, preview["secrets_going_back"]))),
+        ("secrets vanish", "\n".join(map(_short, preview["secrets_vanishing"]))),
+        *(("note", note) for note in preview["notes"]),
+    ]
+
+
+def _listed(zone: Zone, found: LostSlots) -> str:
+    slots = found["slots"][:SLOTS_SHOWN_MAX]
+    width = max((len(_short(each["job"])) for each in slots), default=0)
+    lines = [f"{_short(each['job']):<{width}}  {zone.phrase(each['scheduled_for'])}  {each['run']}" for each in slots]
+    if more := found["count"] - len(slots):
+        lines.append(f"and {more} more; `--dry-run -o json` lists more")
+    return "\n".join(lines)
+
+
+def _short(key: str) -> str:
+    return key.removeprefix("default/")

@@ -1,0 +1,195 @@
+"""Finds the successes that an older state lacks and would repeat; see `core.queries.slots.lost_time`.
+
+Only the slots that can still get a run are looked up. So the result depends on the number of jobs, and not on the
+length of the lost time.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import Final, NamedTuple
+
+from peercron.core.apply.old_cluster_nodes import is_same_cluster
+from peercron.core.cluster_state import ClusterState
+from peercron.core.limits import GAP_SLOTS_MAX, LIVE_RUNS_PER_JOB_MAX, LOST_SUCCESSES_MAX
+from peercron.core.model.history_rows import HistoryRow
+from peercron.core.model.jobs import Job
+from peercron.core.model.policies import MisfirePolicy
+from peercron.core.model.repairs import work_key
+from peercron.core.model.runs import RunState
+from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.jobs.application_jobs import is_application_job
+from peercron.core.queries.runs.lookups import find_run, packed_since
+from peercron.core.queries.runs.packed_runs import has_outcome, id_of_packed, slot_ms_of
+from peercron.core.queries.slots.misfire_and_overlap import window_ms
+from peercron.core.schedule.calendars import schedule_of
+from peercron.core.schedule.edits import with_trigger
+from peercron.core.schedule.moved_slots import skipped_slots
+from peercron.core.schedule.slots import ScheduleError, latest_slots
+from peercron.errors import Refused
+from peercron.node.cooperative_iteration import in_parts, iterate_cooperatively
+from peercron.node.history.history_file import OWN_FLOW
+from peercron.node.history.ranges import Range, common
+from peercron.node.port import NodePort
+
+#: The tables of a state that the search reads.
+TABLES: Final = frozenset(
+    {"level", "now_ms", "jobs", "job_uids", "cursors", "calendars", "runs", "live_runs", "flows", "live_flows"}
+    | {"members", "recoveries"}
+)
+#: More slots than this cannot be due or live.
+SUCCESSES_PER_JOB_MAX: Final = GAP_SLOTS_MAX + LIVE_RUNS_PER_JOB_MAX
+#: Yields the rows that the other members have for these periods, and removes from the list what they cover.
+OtherRows = Callable[[list[Range]], AsyncIterator[Sequence[HistoryRow]]]
+
+_SUCCESSES: Final = (
+    "SELECT uid, slot_ms, name, flow FROM jobs CROSS JOIN runs ON job = jobs.id WHERE key = ? AND outcome = 0 AND "
+)
+
+
+class Found(NamedTuple):
+    """A successful run."""
+
+    run_id: str
+    slot_ms: int
+    flow: str = ""
+
+
+class Search:
+    """Collects rows for `ClusterState.lost_successes`. Call `want` for each job first.
+
+    A success counts for the job with its name, even if that job was deleted and created again in the lost time.
+
+    Args:
+        older: the state that comes back. It needs only the TABLES.
+        now_ms: the end of the lost time.
+    """
+
+    def __init__(self, older: ClusterState, now_ms: int) -> None:
+        self.older, self.now_ms = older, now_ms
+        #: Job uid -> the slots that can get a run. None: any, because a join or an application chooses them.
+        self.slots: dict[str, frozenset[int] | None] = {}
+        self.successes: dict[str, str] = {}
+        #: The periods whose runs no history could tell.
+        self.unknown: list[Range] = []
+        #: True: there are more successes than LOST_SUCCESSES_MAX.
+        self.is_cut = False
+        self._due: dict[str, frozenset[int]] = {}
+        #: Job uid -> number of its slots in `successes`.
+        self._counts = Counter[str]()
+
+    def want(self, job: Job) -> None:
+        """Find the slots of a job that can get a run: the due ones of its flow's first job, and those that are live."""
+        older = self.older
+        first = older.jobs.get(older.job_uids.get(first_job(older, job.key), ""), job)
+        if first.definition.after or is_application_job(first):
+            self.slots[job.uid] = None
+            return
+        if first.uid not in self._due:
+            self._due[first.uid] = frozenset(_due_slots(older, first, self.now_ms))
+        live = [older.runs[run_id].slot_ms for run_id in older.live_runs.get(job.uid, ())]
+        live += [older.flows[flow_id].slot_ms for flow_id in older.live_flows.get(first.uid, ())]
+        if slots := self._due[first.uid].union(live):
+            self.slots[job.uid] = slots
+
+    def add(self, uid: str, found: Found) -> None:
+        """Take a success of the job with this uid in the older state, if it could be repeated."""
+        slots, older = self.slots.get(uid, ()), self.older
+        if slots is not None and found.slot_ms not in slots:
+            return
+        origins = [found.run_id] * (found.run_id in older.runs) + [found.flow] * (found.flow in older.flows)
+        if work_key(uid, found.slot_ms) not in self.successes and self._counts[uid] < SUCCESSES_PER_JOB_MAX:
+            self._counts[uid] += 1
+            origins.append("")
+        for origin in origins:
+            if len(self.successes) < LOST_SUCCESSES_MAX:
+                self.successes.setdefault(work_key(uid, found.slot_ms, origin), found.run_id)
+            else:
+                self.is_cut = True
+
+    def read(self, connection: sqlite3.Connection, names: Iterable[tuple[str, str]]) -> list[tuple[str, Found]]:
+        """Return (uid, success) from a history file. `names`: (uid, key under which the file has the job's rows)."""
+        found = []
+        for uid, key in names:
+            if (slots := self.slots[uid]) is None:
+                query = _SUCCESSES + "ended_ms >= ? ORDER BY slot_ms DESC LIMIT ?"
+                rows = connection.execute(query, (key, self.older.now_ms, GAP_SLOTS_MAX))
+            else:
+                query = _SUCCESSES + "slot_ms IN (SELECT value FROM json_each(?))"  # noqa: S608
+                rows = connection.execute(query, (key, json.dumps([*slots])))
+            for its_uid, slot_ms, name, flow in rows:
+                run_id = f"{its_uid}/{name or slot_ms}"
+                if its_uid == uid or key == self.older.jobs[uid].key:
+                    found.append((uid, Found(run_id, slot_ms, run_id if flow == OWN_FLOW else flow)))
+        return found
+
+
+async def find_successes(node: NodePort, older: ClusterState, now_ms: int, others: OtherRows | None) -> Search:
+    """Search the ledger and the history of this node. `others` supplies the periods that this history lacks."""
+    search, names = Search(older, now_ms), list[tuple[str, str]]()
+    is_own = is_same_cluster(node.state, older)
+    async for job in iterate_cooperatively(tuple(older.jobs.values())):
+        search.want(job)
+        if job.uid in search.slots:
+            keys = dict.fromkeys([job.key, _present_key(node.state, job, is_own=is_own)])
+            names += [(job.uid, key) for key in keys]
+            own_uid = job.uid if is_own or len(keys) > 1 else ""
+            for present_uid in dict.fromkeys([own_uid, node.state.job_uids.get(job.key, "")]):
+                for found in _in_ledger(node.state, present_uid, older.now_ms, search.slots[job.uid]):
+                    search.add(job.uid, found)
+    if not names:
+        return search
+    lost: Range = older.now_ms, now_ms
+    search.unknown = [lost]
+    with suppress(Refused):  # the other members may have a history that can be read
+        is_written = await node.history.flush()
+        for part in in_parts(names):
+            async for uid, found in iterate_cooperatively(await node.history.ask(partial(search.read, names=part))):
+                search.add(uid, found)
+        if is_written:
+            search.unknown = common([lost], [gap[:2] for gap in node.history.gaps])
+    if search.unknown and others is not None:
+        uids = {key: uid for uid, key in names}
+        async for rows in others(search.unknown):
+            async for row in iterate_cooperatively(rows):
+                uid = uids.get(row.job_key, "")
+                is_of_job = uid and (uid == row.job_uid or older.jobs[uid].key == row.job_key)
+                if is_of_job and row.outcome == RunState.SUCCEEDED:
+                    search.add(uid, Found(row.run_id, row.slot_ms, row.flow))
+    return search
+
+
+def _present_key(state: ClusterState, job: Job, *, is_own: bool) -> str:
+    """Return the key that a job of an older state has now, or had at its deletion. Other clusters use the same uids."""
+    if (present := state.jobs.get(job.uid)) is not None:
+        return present.key if present.created_ms == job.created_ms else job.key
+    return state.deleted_jobs.get(job.uid, job.key) if is_own else job.key
+
+
+def _in_ledger(state: ClusterState, uid: str, since_ms: int, slots: frozenset[int] | None) -> Iterator[Found]:
+    for packed in reversed(packed_since(state, uid, since_ms)):
+        if has_outcome(packed, RunState.SUCCEEDED) and (slots is None or slot_ms_of(packed) in slots):
+            run = find_run(state, run_id := id_of_packed(uid, packed))
+            yield Found(run_id, slot_ms_of(packed), run.flow if run is not None else "")
+
+
+def _due_slots(state: ClusterState, job: Job, now_ms: int) -> Iterator[int]:
+    """Yield the slots up to an instant that the job's misfire policy may run, at that instant or later."""
+    cursor, definition, misfire = state.cursors[job.uid], job.definition, job.definition.misfire
+    most = {MisfirePolicy.ALL: misfire.max, MisfirePolicy.EARLIEST: GAP_SLOTS_MAX}.get(misfire.policy, 1)
+    listed = GAP_SLOTS_MAX if definition.include or definition.exclude or cursor.last_origin_ms else most
+    periods = [(with_trigger(job, each.trigger), each.after_ms, each.through_ms) for each in cursor.backlogs]
+    for then, after_ms, through_ms in (*periods, (job, cursor.after_ms, now_ms)):
+        with suppress(ScheduleError):  # the planner gets no slots either
+            schedule = schedule_of(then, state.calendars)
+            slots = latest_slots(schedule, after_ms, through_ms, job.uid, min(listed, GAP_SLOTS_MAX))
+            out = dict(skipped_slots(then, cursor, state.calendars, slots))
+            newest = list(islice((slot_ms for slot_ms in reversed(slots) if slot_ms not in out), most))
+            longest_ms = window_ms(misfire, slots[-1] - slots[0]) if slots else 0  # no period is longer
+            yield from (slot_ms for slot_ms in newest if len(slots) < 2 or now_ms - slot_ms <= longest_ms)
