@@ -1,7 +1,7 @@
 """Makes the measurements of docs/benchmarks.md one after the other, and writes that page and the README's figures.
 
     python -m benchmarks --check         # says what is left to measure, and what this machine lacks for it
-    python -m benchmarks                 # about 45 minutes on a quiet machine, as root; goes on after an interruption
+    python -m benchmarks                 # about an hour on a quiet machine, as root; goes on after an interruption
     python -m benchmarks --again cron    # repeats one measurement
 
 docs/benchmark-programs.md has the rules.

@@ -25,6 +25,10 @@ TROUBLES: Final = {
     "slow-syncs": "syncs of up to 5 s",
     "cut": "no network for 10 s",
     "cpu-limit": "a crowded tenth of a core for 20 s",
+    "no-bytes": "a full disk for 15 s",
+    "no-inodes": "no free inode for 15 s",
+    "no-bytes-long": "a full disk for 5 min",
+    "no-inodes-long": "no free inode for 5 min",
     "busy-loops": "60 busy loops for a minute",
 }
 LOADS: Final = {

@@ -1,6 +1,6 @@
 """Runs the same jobs under cron and under peercron with default settings, and gives both the same troubles.
 
-    python -m benchmarks.faults.beside_cron                          # about 8 minutes
+    python -m benchmarks.faults.beside_cron                          # about 24 minutes
     python -m benchmarks.faults.beside_cron --python OLD/bin/python  # the release in that environment
 
 All set-ups run side by side. Their jobs are due each minute, and each minute has one trouble. The exit status is 0 if
@@ -23,12 +23,15 @@ the cases from 0.5 s before it to 1 s after it.
     slow-syncs      a preloaded library delays `fsync` and `fdatasync`: by 0.3 to 1 s for 8 s, and by 1 to 5 s for 8 s
     cut             a bridge drops the host's packets for 10 s
     cpu-limit       the host shares a cgroup of 0.1 cores with six busy loops for 20 s
+    no-bytes        another program takes all free space of the host's ext4 for 15 s; no-inodes: all free inodes
+    no-bytes-long   the same for five minutes; also no-inodes-long. On one node, a job of each scheduler then ends it
     busy loops      they compete with each process of all hosts, in the whole last minute
 
-A host is a network namespace. cron also has a mount namespace, which hides the machine's own crontabs. The slots of the
-set-ups are 3 s apart, so that they do not all start at once. The library shifts cron's clock for that.
+A host is a network namespace with a small disk. cron also has a mount namespace, which hides the machine's crontabs.
+Its spool and /tmp are not on that disk, so a full one costs cron nothing. The slots of the set-ups are 3 s apart, so
+that they do not all start at once. The library shifts cron's clock for that.
 
-It needs root, Debian's cron, iproute2, a C compiler, and cgroups with the controller `cpu`.
+It needs root, Debian's cron, iproute2, a C compiler, loop devices, and cgroups with the controller `cpu`.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -50,7 +53,7 @@ from typing import Final
 from benchmarks.faults.beside_cron.hosts import Machine, busy_loops, cgroup
 from benchmarks.faults.beside_cron.records import Comparison
 from benchmarks.faults.beside_cron.sites import SET_UPS, Site
-from benchmarks.faults.beside_cron.troubles import TROUBLES
+from benchmarks.faults.beside_cron.troubles import LONG_MINUTES, LONG_TROUBLES, TROUBLES
 from benchmarks.support.cluster import THIS_CHECKOUT, BenchmarkFailed, temporary_folder
 from benchmarks.support.report import hand_over, markdown_table
 from tests.e2e import netns
@@ -87,16 +90,19 @@ def _disturb(site: Site, slot_s: int, trouble: str, rng: Random) -> Minute:
 
 def _run_minutes(sites: list[Site], machine: Machine, options: argparse.Namespace) -> list[Minute]:
     rngs = [Random(f"{options.seed} {site.name}") for site in sites]
-    orders = [rng.sample(options.troubles, len(options.troubles)) for rng in rngs]
+    short = [name for name in options.troubles if name not in LONG_TROUBLES]
+    long = [name for name in options.troubles if name in LONG_TROUBLES]
+    orders = [[*rng.sample(short, len(short)), *rng.sample(long, len(long))] for rng in rngs]
     minutes: list[Minute] = []
     with ThreadPoolExecutor(len(sites)) as threads:
         list(threads.map(Site.start, sites))
         slot_s = int(time.time() + AHEAD_S) // 60 * 60
         for troubles in zip(*orders, strict=True):
-            slot_s += 60
-            for minute in threads.map(_disturb, sites, [slot_s + site.second for site in sites], troubles, rngs):
+            count, slots_s = LONG_MINUTES if troubles[0] in long else 1, [slot_s + 60 + site.second for site in sites]
+            for minute in threads.map(_disturb, sites, slots_s, troubles, rngs):
                 print(_title(minute), file=sys.stderr)
-                minutes.append(minute)
+                minutes += [replace(minute, slot_s=minute.slot_s + 60 * later) for later in range(count)]
+            slot_s += 60 * count
     if options.busy_loops:
         slot_s += 60
         _sleep_until(slot_s - Random(options.seed).uniform(0, 5))
@@ -185,7 +191,7 @@ def main() -> None:
     parser.add_argument("--busy-loops", type=int, default=60, metavar="N", help="in a last minute; 0: none (60)")
     parser.add_argument("--keep", action="store_true", help="keep records and logs, as after a failure")
     options = parser.parse_args()
-    if missing := [name for name in (options.cron, "cc", "ip", "unshare") if not shutil.which(name)]:
+    if missing := [name for name in (options.cron, "cc", "ip", "unshare", "mkfs.ext4") if not shutil.which(name)]:
         parser.error(f"needs {', '.join(missing)}")
     if reason := netns.unavailable_reason():
         parser.error(reason)

@@ -15,6 +15,7 @@ from typing import Final
 from benchmarks.support.busy_cores import busy_cores
 from benchmarks.support.cluster import BenchmarkFailed
 from tests.e2e import netns
+from tests.e2e.small_disks import SmallDisk
 
 CGROUPS: Final = Path("/sys/fs/cgroup")
 PERIOD_US: Final = 100_000
@@ -71,12 +72,14 @@ class Host:
     link: netns.Host
     folder: Path
     machine: Machine
+    #: Has the working directory, the home and the temporary files. The log and the records are not on it.
+    disk: SmallDisk
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
 
     def spawn(self, *command: str | Path) -> None:
         """Start a process, whose output goes to the file `log` of this host."""
-        self.folder.mkdir(exist_ok=True)
-        environ = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "LD_PRELOAD": str(self.machine.library)}
+        home = str(self.disk.path)
+        environ = {"PATH": os.environ["PATH"], "HOME": home, "TMPDIR": home, "LD_PRELOAD": str(self.machine.library)}
         environ["SLOW_SYNC_FILE"] = str(self.folder / "sync-ms")
         if self.machine.checkout:
             environ["PYTHONPATH"] = str(self.machine.checkout)
@@ -84,7 +87,7 @@ class Host:
         whole = [*enter, *netns.namespace_command(self.link.namespace), *command]
         with (self.folder / "log").open("ab") as log:
             self.processes.append(
-                subprocess.Popen(whole, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder, env=environ)
+                subprocess.Popen(whole, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=home, env=environ)
             )
 
     def check(self) -> None:

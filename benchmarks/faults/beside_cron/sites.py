@@ -9,7 +9,7 @@ import shlex
 import signal
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from http.client import HTTPConnection
 from pathlib import Path
@@ -19,6 +19,7 @@ from benchmarks.faults.beside_cron import records
 from benchmarks.faults.beside_cron.hosts import Host, Machine
 from benchmarks.support.cluster import BenchmarkFailed
 from tests.e2e import netns
+from tests.e2e.small_disks import small_disk
 
 START_S: Final = 180.0
 #: The slots of the sites are this far apart. All starts at one instant would be a trouble of their own.
@@ -68,7 +69,12 @@ class Site:
         (folder / "secret").write_text(secrets.token_urlsafe(32))
         names = [*(f"n{n + 1}" for n in range(self._set_up.nodes)), "worker", "cron"]
         self.network = netns.Network(len(names))
-        self.hosts = [Host(n, link, folder / n, machine) for n, link in zip(names, self.network.hosts, strict=True)]
+        self.hosts: list[Host] = []
+        self._disks = ExitStack()
+        for host, link in zip(names, self.network.hosts, strict=True):
+            (folder / host).mkdir()
+            disk = self._disks.enter_context(small_disk(folder / host / "disk", "ext4"))
+            self.hosts.append(Host(host, link, folder / host, machine, disk))
         *self._nodes, self._worker, self.cron = self.hosts
 
     def start(self) -> None:
@@ -85,7 +91,8 @@ class Site:
             commands = self._commands("peercron").items()
             jobs = [{"name": name, "schedule": self._schedule, "shell": line, **keys} for name, line in commands]
             self._wait_for(lambda: self._ask(first, "POST", "/v1/apply", {"version": 1, "jobs": jobs}), "the jobs")
-        self._wait_for(lambda: len(self._ask(first, "GET", "/v1/jobs")["jobs"]) == len(self._lengths_s), "all jobs")
+        count = len(self._commands("peercron"))
+        self._wait_for(lambda: len(self._ask(first, "GET", "/v1/jobs")["jobs"]) == count, "all jobs")
         self._start_cron()
 
     def close(self) -> None:
@@ -95,6 +102,20 @@ class Site:
                 process.kill()
                 process.wait()
         self.network.close()
+        self._disks.close()
+
+    @property
+    def has_cleaning_job(self) -> bool:
+        return (self._set_up.nodes, self._set_up.jobs_on) == (1, "nodes")
+
+    def await_cleaning(self) -> float:
+        """Let the next cleaning job of each scheduler free its full disk. Returns how long that took."""
+        due, since_s = self._folder / "cleaning-due", time.monotonic()
+        due.touch()
+        disks = self._nodes[0].disk, self.cron.disk
+        self._wait_for(lambda: not any(disk.filler.exists() for disk in disks), "the cleaning jobs")
+        due.unlink()
+        return time.monotonic() - since_s
 
     def victim(self, rng: random.Random) -> Host:
         """Choose the host for the next trouble."""
@@ -117,7 +138,12 @@ class Site:
 
     def _commands(self, scheduler: str) -> dict[str, str]:
         script = shlex.join(["/bin/sh", str(self._folder / "job.sh"), str(self._folder / f"{scheduler}.record")])
-        return {f"job{n}": f"{script} job{n} {seconds}" for n, seconds in enumerate(self._lengths_s)}
+        lines = {f"job{n}": f"{script} job{n} {seconds}" for n, seconds in enumerate(self._lengths_s)}
+        if self.has_cleaning_job:
+            filler = (self.cron if scheduler == "cron" else self._nodes[0]).disk.filler
+            due = shlex.quote(str(self._folder / "cleaning-due"))
+            lines["clean"] = f"[ ! -e {due} ] || rm -rf {shlex.quote(str(filler))}"
+        return lines
 
     def _start_node(self, host: Host) -> None:
         peers = ",".join(f"{each.link.address}:7400" for each in self._nodes)

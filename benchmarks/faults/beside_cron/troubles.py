@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import Final
 
@@ -17,6 +18,9 @@ SLOW_S: Final = 8.0
 LIMIT_S: Final = 20.0
 #: A process gets as much time as in half a core beside 34 others, and several hosts fit into one machine.
 LIMIT_CORES, LIMIT_LOOPS = 0.1, 6
+FULL_S, LONG_FULL_S, FILL_EVERY_S = 15.0, 300.0, 3.0
+#: The slots of a long trouble: the one at which it begins, five more, and that of the cleaning job.
+LONG_MINUTES: Final = 7
 
 
 def _pause(site: Site, host: Host, seconds: float) -> str:
@@ -58,6 +62,27 @@ def cpu_limit(site: Site, host: Host, _: Random) -> str:
     return f"{LIMIT_S:g} s"
 
 
-TROUBLES: Final[dict[str, Callable[[Site, Host, Random], str]]] = {
-    each.__name__.replace("_", "-"): each for each in (short_pauses, long_pause, slow_syncs, cut, cpu_limit)
+def full_disk(lack: str, seconds: float, site: Site, host: Host, _: Random) -> str:
+    """Take all free "bytes" or "inodes" again and again. After a long time, a single host must clean its own disk."""
+    disks, end_s = (host.disk, site.cron.disk), time.monotonic() + seconds
+    while (left_s := end_s - time.monotonic()) > 0:
+        for disk in disks:
+            disk.fill(lack)
+        time.sleep(min(left_s, FILL_EVERY_S))
+    if seconds == LONG_FULL_S and site.has_cleaning_job:
+        return f"{seconds:g} s, and {site.await_cleaning():.0f} s until both cleaning jobs had run"
+    for disk in disks:
+        disk.free()
+    return f"{seconds:g} s"
+
+
+Trouble = Callable[[Site, Host, Random], str]
+#: These last for LONG_MINUTES slots, and come after the others.
+LONG_TROUBLES: Final[dict[str, Trouble]] = {
+    f"no-{lack}-long": partial(full_disk, lack, LONG_FULL_S) for lack in ("bytes", "inodes")
+}
+TROUBLES: Final[dict[str, Trouble]] = {
+    **{each.__name__.replace("_", "-"): each for each in (short_pauses, long_pause, slow_syncs, cut, cpu_limit)},
+    **{f"no-{lack}": partial(full_disk, lack, FULL_S) for lack in ("bytes", "inodes")},
+    **LONG_TROUBLES,
 }
