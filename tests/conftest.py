@@ -20,6 +20,8 @@ from tests.old_click import separate_the_streams
 from tests.open_resources import AFTER_TEST
 
 TESTS = Path(__file__).parent
+#: The folder of a node's log is at most this far below that of its test.
+LOG_DEPTH_MAX = 5
 
 separate_the_streams()
 
@@ -88,3 +90,16 @@ def _restore_logging() -> Iterator[None]:
 def _jobs_of_other_tests_are_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     """All tests share a process. Its nodes must not warn of the decorated functions of other tests."""
     monkeypatch.setattr("peercron.jobs.class_loader.uncovered_jobs", list)
+
+
+@pytest.fixture
+def tmp_path(tmp_path: Path) -> Iterator[Path]:
+    """Free the reserves of the logs that a test has left. pytest keeps these folders, and each node takes 32 MiB."""
+    yield tmp_path
+    for folder, below, names in os.walk(tmp_path):
+        if os.path.ismount(folder) or len(Path(folder).relative_to(tmp_path).parts) >= LOG_DEPTH_MAX:
+            below.clear()
+        for name in names if os.path.basename(folder) in ("log", "slices") else ():
+            with suppress(OSError):
+                if name.endswith(".log") and not (path := Path(folder, name)).is_symlink():
+                    os.truncate(path, path.stat().st_size)

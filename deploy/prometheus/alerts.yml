@@ -71,7 +71,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The data directory of {{ $labels.instance }} has less than 1 GB left. The node stops when the disk is full.
+          summary: The data directory of {{ $labels.instance }} has less than 1 GB left. On a full disk the node lives on a reserve, and then halts.
           action: Free disk space.
 
       - alert: PeercronCertificateExpires

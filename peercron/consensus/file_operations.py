@@ -31,6 +31,8 @@ TRANSIENT_ERRORS: Final = NO_DESCRIPTOR | {errno.ENOMEM, errno.EAGAIN}
 UNFINISHED: Final = ".new"
 #: The reserve of a file takes at most this share of its disk.
 RESERVED_SHARE_MAX: Final = 0.125
+#: A reserve grows by at least this many bytes, so that an idle node writes nothing.
+RESERVED_AT_ONCE: Final = 64 << 10
 _BLOCK_BYTES: Final = 4096
 
 T = TypeVar("T")
@@ -150,7 +152,7 @@ class FolderDisk:
         space, left = disk_space(fd), _behind_end(fd)
         wanted = min(size, int(space.total_bytes * RESERVED_SHARE_MAX))
         possible = max(at_least, min(wanted, left + space.spare_bytes))
-        if possible > left:
+        if at_least > left or possible - left >= RESERVED_AT_ONCE:
             try:
                 if possible - left > space.free_bytes:  # a failed try would take the rest for a moment
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

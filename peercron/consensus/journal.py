@@ -47,7 +47,7 @@ FORMAT: Final = 2
 TAIL_ENTRIES_MAX: Final = 2_000
 #: Once the copied entries (see TAIL_ENTRIES_MAX) add up to this many bytes, no more are copied.
 TAIL_BYTES_MAX: Final = 1 << 20
-#: The reserve of the newest segment: about 50,000 runs with a line of output, which is a day of an ordinary cluster.
+#: The reserve of the newest segment: about 100,000 runs with a line of output, so a day with a run each second.
 RESERVE_BYTES: Final = 32 << 20
 #: Name of a file that marks the journal as incomplete. Releases up to 0.6.0 leave it if they die while they cut a tail.
 INCOMPLETE_MARK: Final = "wal-in-doubt"

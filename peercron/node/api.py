@@ -253,6 +253,7 @@ class NodeApi:
             offsets_ms={node.status.name_of(peer) or peer: ms for peer, ms in clocks.offsets_ms.items()},
             deviation_ms=clocks.deviation_ms(),
             due_ms=node.planner.due_ms,
+            log_room=node.log_room.room,
         )
 
     def slices(self) -> Slices:

@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
 
+from peercron.alerts.run_command import run_command
+from peercron.client.node_directory import is_starting
 from peercron.consensus.file_operations import FolderDisk
 from peercron.consensus.journal import Journal
 from tests.e2e.acknowledged_writes import Writers
 from tests.e2e.processes import Cluster, wait_for
 from tests.e2e.small_disks import small_disk
+from tests.reserved_ports import free_ports
 
 pytestmark = pytest.mark.root
 
@@ -109,3 +114,49 @@ def test_a_reserve_does_not_fill_the_disk_of_other_programs(tmp_path):
         assert (round(journal.reserve.left_bytes / 2**20), shutil.disk_usage(disk.path).free >> 20) == (4, 16)
         with pytest.raises(OSError, match="no room"):
             folder.reserve("other", 17 << 20, at_least=17 << 20)
+
+
+def test_the_alert_about_a_full_disk_needs_no_temporary_file(tmp_path, monkeypatch):
+    with small_disk(tmp_path / "tmp", "tmpfs") as disk:
+        monkeypatch.setattr("tempfile.tempdir", str(disk.path))
+        disk.fill("bytes")
+        assert run_command("cat", "n1 has a full disk", "title", 100, 60) == (0, b"n1 has a full disk")
+
+
+APPLICATION = """
+import asyncio, sys, peercron
+
+done = asyncio.Event()
+
+@peercron.every("1s")
+async def tick():
+    done.set()
+
+async def main():
+    async with peercron.Node(sys.argv[2], [tick], in_process=True, data_dir=sys.argv[1], options=sys.argv[3:]):
+        await done.wait()
+        async with peercron.Client() as client:
+            print(await client.state.put("started", b"yes") is not None)
+
+if __name__ == "__main__":
+    asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("lack", ["bytes", "inodes"])
+def test_an_application_starts_its_node_on_a_full_disk(tmp_path, lack):
+    def run_application():
+        arguments = [disk.path / "data", f"127.0.0.1:{peer_port}", "--http", f"127.0.0.1:{http_port}"]
+        done = subprocess.run(
+            [sys.executable, program, *arguments], capture_output=True, text=True, timeout=60, check=False
+        )
+        assert (done.returncode, done.stdout) == (0, "True\n"), done.stderr
+        wait_for(lambda: not is_starting(disk.path / "data"), "the end of the node")
+
+    (peer_port, http_port), program = free_ports(2), tmp_path / "application.py"
+    program.write_text(APPLICATION)
+    with small_disk(tmp_path / "disk", "tmpfs") as disk:
+        run_application()
+        for _ in range(2):
+            disk.fill(lack)
+            run_application()

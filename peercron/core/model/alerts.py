@@ -84,6 +84,8 @@ OUTAGES: Final = frozenset({ProblemKind.NO_LEADER, ProblemKind.NOT_PLANNING, Pro
 OF_JOBS: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "job")
 #: Problems whose subject is a node. Each node reports its own problems, except NODE_LOST, REPEATS and DIVERGED.
 OF_NODES: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "node")
+#: Problems whose reason follows the disk while they are open.
+OF_DISKS: Final = (ProblemKind.DISK, ProblemKind.DISK_FULL)
 OF_QUEUES: Final = frozenset(kind for kind in ProblemKind if KINDS[kind].subject == "queue")
 #: Problems whose subject is a group of workers. Their `count` is the number of the workers that have them now.
 OF_GROUPS: Final = tuple(kind for kind in ProblemKind if KINDS[kind].subject == "group")

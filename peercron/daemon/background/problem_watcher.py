@@ -91,10 +91,7 @@ class ProblemWatcher:
                 if report is not None:
                     found[problem_id(report.kind, report.subject)] = report
         reports = await self._steady(found, watched)
-        for known in watched:
-            report = found.get(problem_id(known.kind, known.subject)) if known.kind is ProblemKind.DISK_FULL else None
-            if report is not None and shortened(report.reason, REASON_LENGTH_MAX) != known.reason:
-                reports.append(report)
+        reports += _new_reasons(node.state, node.name, found, reports)
         if leads:
             reports += await _to_tell(node.state, now_ms)
         for start in range(0, len(reports), PROBLEM_REPORTS_MAX):
@@ -143,6 +140,17 @@ def _worth_telling(told: FullDisk | None, now: FullDisk | None) -> FullDisk | No
     if told is None or now is None:
         return now
     return told if told.left_s / LEFT_FACTOR <= now.left_s <= told.left_s * LEFT_FACTOR else now
+
+
+def _new_reasons(state: ClusterState, name: str, found: Reports, changes: list[ProblemReport]) -> list[ProblemReport]:
+    """Return the reports that renew an outdated reason: the time that is left, or "full" for a disk that has room."""
+    full, low = (problem_id(kind, name) for kind in (ProblemKind.DISK_FULL, ProblemKind.DISK))
+    if (known := state.problems.get(full)) is None:
+        return []
+    if full in found:
+        return [found[full]] * (shortened(found[full].reason, REASON_LENGTH_MAX) != known.reason)
+    has_ended = any(report.kind is ProblemKind.DISK_FULL for report in changes)
+    return [found[low]] if has_ended and low in found and low in state.problems else []
 
 
 def _changes(state: ClusterState, found: Reports, watched: list[OpenAlert]) -> Iterator[ProblemReport | None]:

@@ -12,10 +12,11 @@ from peercron.system.host.systems import is_linux
 from peercron.system.telemetry.counters import LogRoom
 from peercron.views.doctor.finding import Finding, critical, warning
 
-#: Before its disk is full, a node warns below this free space, and below this many free inodes or a tenth of all.
+#: Before its disk is full, a node warns below this free space or a quarter of all, and below this many free inodes or a
+#: tenth of all.
 FREE_BYTES_MIN: Final = 1 << 30
 FREE_INODES_MIN: Final = 10_000
-#: The finding is critical below this free space.
+#: The finding is critical below this free space, or a tenth of all.
 FREE_BYTES_CRITICAL: Final = 100 << 20
 #: A longer time that is left is not named.
 LEFT_S_MAX: Final = 30 * 86_400
@@ -73,9 +74,9 @@ def disk_findings(where: str, data_dir: Path, room: LogRoom) -> Iterator[Finding
         )
     elif full := _full_disk(data_dir, disk, room):
         yield critical("disk_full", where, full.text, advice)
-    elif disk.free_bytes < FREE_BYTES_MIN:
+    elif disk.free_bytes < min(FREE_BYTES_MIN, disk.total_bytes // 4):
         what = f"{disk.free_bytes >> 20} of {disk.total_bytes >> 20} MiB are free in {data_dir}"
-        severity = critical if disk.free_bytes < FREE_BYTES_CRITICAL else warning
+        severity = critical if disk.free_bytes < min(FREE_BYTES_CRITICAL, disk.total_bytes // 10) else warning
         yield severity("disk_full", where, what, "make space on this disk before it is full")
     elif disk.lacks_inodes(FREE_INODES_MIN):
         what = f"{disk.free_inodes:,} of {disk.total_inodes:,} inodes are free in {data_dir}"

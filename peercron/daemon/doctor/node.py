@@ -1,8 +1,7 @@
-"""Findings of `peercron doctor` about this node alone: its clock, disk, event loop, settings and readiness."""
+"""Findings of `peercron doctor` about this node alone: its clock, event loop, settings and readiness."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
@@ -16,6 +15,7 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.task_kinds import CommandTask
 from peercron.core.service_steps import SEE_DATA_DIR, SEE_LOG, Action, ServiceStep, advised, change_setting
 from peercron.daemon.doctor.backups import backup_findings
+from peercron.daemon.doctor.disk import disk_findings
 from peercron.daemon.doctor.logged_warnings import RECENT_MS, logged_findings, still_open
 from peercron.node.history.damage import aside_path
 from peercron.node.injected_dependencies import HISTORY
@@ -24,7 +24,6 @@ from peercron.system.config.settings import OPEN_HTTP
 from peercron.system.host.file_status import exists
 from peercron.system.host.job_users import install_command, is_named
 from peercron.system.host.machine import own_account
-from peercron.system.host.systems import is_linux
 from peercron.system.net.address import is_loopback, split_address
 from peercron.system.telemetry.counters import Counters, Gauges
 from peercron.system.telemetry.recent_warnings import PROBLEMS, LoggedProblem
@@ -32,10 +31,6 @@ from peercron.units import counted, format_instant
 from peercron.views.doctor.finding import Finding, critical, note, warning
 from peercron.views.doctor.namespaces import of_workers_beside_member
 
-#: A node with less free disk space than this reports a warning.
-FREE_BYTES_MIN: Final = 1 << 30
-#: A node with less free disk space than this reports a critical finding.
-FREE_BYTES_CRITICAL: Final = 100 << 20
 #: The disk is slow if more than SLOW_SHARE of the writes to the Raft log take longer than SLOW_S. The event loop is
 #: slow if more than SLOW_SHARE of its timers are late by more than SLOW_S.
 SLOW_S: Final = 0.1
@@ -83,7 +78,7 @@ def node_findings(node: NodePort, now_ms: int) -> Iterator[Finding]:
         if not passed and check not in REPORTED_ELSEWHERE and not is_expected:
             yield critical("node_not_ready", where, f"not ready: {check}: {detail}", _SEE_LOG)
     yield from clock_findings(where, gauges)
-    yield from disk_findings(where, node.settings.data_dir)
+    yield from disk_findings(where, node.settings.data_dir, gauges.log_room)
     yield from history_findings(where, node.history, node.settings.data_dir, now_ms)
     yield from backup_findings(where, node.counters)
     yield from _speed(where, node.counters)
@@ -175,29 +170,6 @@ def clock_findings(where: str, gauges: Gauges) -> Iterator[Finding]:
         yield critical("clock_off", where, f"{what}, {effect}", advice)
     elif abs(off_ms) > CLOCK_BOUND_MS // 2:
         yield warning("clock_off", where, what, advice)
-
-
-def disk_findings(where: str, data_dir: Path) -> Iterator[Finding]:
-    """Yield a finding if the disk with the data directory is nearly full, or cannot be read."""
-    if not is_linux():  # the scheduler for development keeps its state in memory
-        return
-    try:
-        disk = os.statvfs(data_dir)
-    except OSError as error:
-        yield critical(
-            "disk_unseen",
-            where,
-            f"cannot read {data_dir}: {error.strerror}",
-            "check the disk and its mount; if the data is lost, replace the node",
-        )
-        return
-    free = disk.f_bavail * disk.f_frsize
-    what = f"{free >> 20} of {disk.f_blocks * disk.f_frsize >> 20} MiB are free in {data_dir}"
-    advice = "make space on this disk; the node stops when it is full"
-    if free < FREE_BYTES_CRITICAL:
-        yield critical("disk_full", where, what, advice)
-    elif free < FREE_BYTES_MIN:
-        yield warning("disk_full", where, what, advice)
 
 
 def _speed(where: str, counters: Counters) -> Iterator[Finding]:

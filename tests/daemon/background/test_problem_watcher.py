@@ -16,7 +16,6 @@ from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.members import Member
 from peercron.core.queries.nodes.late_founders import PLACEHOLDER_VERSION
 from peercron.daemon.background.problem_watcher import LOOK_EVERY_S, STEADY_S, ProblemWatcher
-from peercron.daemon.doctor import disk as disk_findings
 from peercron.system.telemetry.counters import Gauges, LogRoom
 from tests.core.builders import fired, info, job
 from tests.daemon.http.conftest import Site
@@ -40,18 +39,18 @@ def watcher(site: Site, tmp_path: Path) -> ProblemWatcher:
 async def test_a_full_disk_and_a_wrong_clock_are_problems_until_they_are_over(
     site: Site, watcher: ProblemWatcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(disk_findings, "FREE_BYTES_MIN", 1 << 60)
+    set_disk(monkeypatch, free_blocks=100_000)
     site.node.at = Gauges(leads=True, deviation_ms=9_999)
     assert await look(watcher, site, 0) == [], "a problem that has just begun is not reported yet"
     assert await look(watcher, site) == ["clock n1", "disk n1"]
-    monkeypatch.setattr(disk_findings, "FREE_BYTES_MIN", 0)
+    set_disk(monkeypatch)
     site.node.at = Gauges(leads=True)
     assert await look(watcher, site, 0) == ["clock n1", "disk n1"]
     assert await look(watcher, site) == []
 
 
-def set_disk(monkeypatch, *, free_blocks=1 << 20, free_inodes=50_000):
-    disk = os.statvfs_result([4096, 4096, 1 << 21, free_blocks, free_blocks, 500_000, free_inodes, free_inodes, 0, 255])
+def set_disk(monkeypatch, *, free_blocks=1 << 20, free_inodes=50_000, blocks=1 << 21):
+    disk = os.statvfs_result([4096, 4096, blocks, free_blocks, free_blocks, 500_000, free_inodes, free_inodes, 0, 255])
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
 
 
@@ -90,6 +89,20 @@ async def test_the_doctor_and_the_alerts_warn_of_inodes(site, watcher, monkeypat
     assert ("disk n1" in await look(watcher, site)) == bool(found)
     findings = (await site.get("/v1/doctor")).json["findings"]
     assert [row["severity"] for row in findings if row["check"] == "disk_full" and "inodes" in row["what"]] == found
+
+
+async def test_a_disk_that_has_a_little_room_again_is_no_longer_called_full(site, watcher, monkeypatch):
+    set_disk(monkeypatch, free_blocks=0)
+    await look(watcher, site)
+    set_disk(monkeypatch, free_blocks=100_000)
+    assert await look(watcher, site) == ["disk n1"]
+    assert site.node.state.problems["disk n1"].reason.startswith("390 of 8192 MiB are free")
+
+
+@pytest.mark.parametrize(("free_mib", "problems"), [(75, []), (74, ["disk n1"]), (15, ["disk_full n1", "disk n1"])])
+async def test_the_limits_of_a_small_disk_are_shares_of_its_size(site, watcher, monkeypatch, free_mib, problems):
+    set_disk(monkeypatch, free_blocks=free_mib << 8, blocks=300 << 8)
+    assert await look(watcher, site) == problems
 
 
 async def test_a_used_up_quota_is_a_full_disk(site, watcher, monkeypatch):
@@ -162,7 +175,7 @@ async def test_a_node_that_does_not_lead_reports_only_about_itself(
 ) -> None:
     await site.put_job("backup", expect={"success": "1h"})
     site.clock.advance(7_200)
-    monkeypatch.setattr(disk_findings, "FREE_BYTES_MIN", 1 << 60)
+    set_disk(monkeypatch, free_blocks=100_000)
     monkeypatch.setattr(site.node, "leader", lambda: "n2")
     assert await look(watcher, site) == ["disk n1"]
 

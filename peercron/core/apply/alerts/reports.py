@@ -9,7 +9,7 @@ from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Verdict
 from peercron.core.commands.alerts import ReportProblems
-from peercron.core.model.alerts import OF_JOBS, OF_NODES, REPORTED, OpenAlert, ProblemKind, ProblemReport
+from peercron.core.model.alerts import OF_DISKS, OF_JOBS, OF_NODES, REPORTED, OpenAlert, ProblemKind, ProblemReport
 from peercron.core.model.jobs import Job
 from peercron.core.queries.alerts.expectations import broken_expectations
 from peercron.core.queries.alerts.stalled_jobs import is_by_calendar, newest_held_up_slot, stall_of
@@ -24,12 +24,12 @@ from peercron.core.row_copies import replace
 def report_problems(state: ClusterState, command: ReportProblems) -> Verdict:
     """Open the problems that a node reports as open, and close those that it reports as ended.
 
-    For a problem that is open already, add the notices that are due. A full disk also gets its new reason.
+    For a problem that is open already, add the notices that are due. That of a disk also gets its new reason.
     """
     for report in command.reports:
         known = problem_of(state, report.kind, report.subject)
         if known is not None and report.is_open:
-            if report.kind is ProblemKind.DISK_FULL and report.reason:
+            if report.kind in OF_DISKS and report.reason and state.level in rules.FULL_DISK_PROBLEMS:
                 _open(state, report)
             else:
                 tell_what_is_due(state, known)
