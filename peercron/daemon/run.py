@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 import os
 import signal
@@ -133,7 +134,8 @@ async def run_node(settings: Settings, read: ReadSettings) -> int:
     0: the node stopped normally.
     1: the node has one of these problems:
     - The disk is full. A service manager should start the node again and again until there is space.
-    - Another error of the disk, or an internal error, has halted the node.
+    - Another error of the disk, or an internal error, has halted the node. Its attempts go on, as after a full disk.
+    - At the start, the disk is read-only or fails.
     - A newer release wrote the node's data, or the installed pysyncobj is not the tested one.
     - At the start, the log could not be read or written, or the guardian of the jobs did not start.
     - Another process has one of its ports, or its data directory.
@@ -229,7 +231,7 @@ async def _start_and_run(
         advice = advice_for(settings)
         return _exit(DataDirError(advised(f"{settings.data_dir} is damaged: {error}; {advice}", advice)), USAGE)
     except (ConfigError, DataDirError, Refused, PeerRejected) as error:
-        return _exit(error, USAGE)
+        return _exit(error, FAILED if _is_fault_of_disk(error) else USAGE)
     if running is None:
         return 0
     process.reporter.api = running.api
@@ -241,6 +243,11 @@ async def _start_and_run(
     except (OSError, DataDirError) as error:
         return _exit(error, FAILED)
     return 0 if process.host is not None or stopping.is_set() else settings  # an application starts its node again
+
+
+def _is_fault_of_disk(error: Exception) -> bool:
+    """Return whether the disk is read-only or fails. After status 2, systemd would end the waiting runs."""
+    return isinstance(error.__cause__, OSError) and error.__cause__.errno in (errno.EROFS, errno.EIO)
 
 
 async def _start(
@@ -318,7 +325,8 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
         tasks.start(duty)
     moved = await _unless(received.stopping, _ended(node, replica, read))
     failure = _failure(node, was_stopped=received.stopping.is_set())
-    node.hurry = received.hurrying
+    has_halted = node.failed.is_set() and not received.stopping.is_set()
+    node.hurry = received.stopping if has_halted else received.hurrying
     if moved is not None:
         log.info("address_changed", extra={"old": settings.self_address, "new": moved.self_address})
     if moved is None and not replica.recovers:
@@ -326,7 +334,7 @@ async def _run(running: RunningNode, process: _Process) -> Settings | int:
     reporter.api = None
     log.info("node_stopping", extra={"node": api.name})
     tasks.cancel()
-    await _stop(running, received, is_restart=received.restarting.is_set() or moved is not None)
+    await _stop(running, received, is_restart=received.restarting.is_set() or moved is not None or has_halted)
     until_stopped.cancel()
     await background.close()
     long_turns.stop()

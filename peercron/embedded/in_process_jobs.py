@@ -76,6 +76,8 @@ class _Attempt:
         self.is_over = self.is_forgotten = False
         #: Cancels the attempt unless a node confirms it.
         self.expiry: asyncio.TimerHandle | None = None
+        #: True: its node has halted, and `expiry` is what that node has allowed.
+        self._has_node_halted = False
         self._output = Output(message.output, message.launch.get("output_bytes_max", 0))
         self._lock, self._pid = threading.RLock(), os.getpid()
         self._record = -1
@@ -121,20 +123,37 @@ class _Attempt:
 
     def expect_renewal(self) -> None:
         """Start the time within which a node must confirm the attempt, unless that time runs already."""
-        if self.expiry is None and not self.is_over:
-            self.expiry = asyncio.get_running_loop().call_later(NODE_AWAY_S - UNREAD_S, self._expire_soon)
+        if self.expiry is None and not self._has_node_halted:
+            self._expire_after(NODE_AWAY_S)
+
+    def renew(self, *, expects_more: bool) -> None:
+        self.stop_expiry()
+        self._has_node_halted = False
+        if expects_more:
+            self.expect_renewal()
+
+    def outlive_node(self, seconds: float | None) -> None:
+        """Go on without a node for this long. None: for any time."""
+        self.stop_expiry()
+        self._has_node_halted = True
+        if seconds is not None:
+            self._expire_after(seconds)
+
+    def _expire_after(self, seconds: float) -> None:
+        if not self.is_over:
+            self.expiry = asyncio.get_running_loop().call_later(seconds - UNREAD_S, self._expire_soon, seconds)
 
     def stop_expiry(self) -> None:
         if self.expiry is not None:
             self.expiry.cancel()
             self.expiry = None
 
-    def _expire_soon(self) -> None:
-        self.expiry = asyncio.get_running_loop().call_later(UNREAD_S, self._expire)
+    def _expire_soon(self, seconds: float) -> None:
+        self.expiry = asyncio.get_running_loop().call_later(min(seconds, UNREAD_S), self._expire, seconds)
 
-    def _expire(self) -> None:
+    def _expire(self, seconds: float) -> None:
         if self.cancelled is None:
-            reason = f"its node has not confirmed the run for {NODE_AWAY_S:g} s, so another host may take it over"
+            reason = f"its node has not confirmed the run for {round(seconds, 1):g} s, so another host may take it over"
             self.warn_cancelled(reason)
             self.cancel("lost", reasons.NODE_DIED)
 
@@ -181,9 +200,9 @@ class ApplicationJobs:
             case messages.Cancel(key) if attempt := self._attempts.get(key):
                 attempt.cancel(message.outcome, message.reason)
             case messages.Renew(key) if attempt := self._attempts.get(key):
-                attempt.stop_expiry()
-                if message.renews:
-                    attempt.expect_renewal()
+                attempt.renew(expects_more=message.renews)
+            case messages.Halted(key) if attempt := self._attempts.get(key):
+                attempt.outlive_node(message.seconds)
             case messages.Report(key) if attempt := self._attempts.get(key):
                 if not message.renews:
                     attempt.stop_expiry()

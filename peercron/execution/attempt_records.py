@@ -9,6 +9,7 @@ also ends the processes. If the disk takes no record, the command runs without o
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 from contextlib import suppress
@@ -60,7 +61,7 @@ def write_record(path: str, record: AttemptRecord) -> None:
     try:
         data = json.dumps(record._asdict()).encode()
         if os.write(descriptor, data) != len(data):
-            raise OSError("the attempt record was only partly written")
+            raise OSError(errno.ENOSPC, "the attempt record was only partly written")
     finally:
         os.close(descriptor)
 

@@ -53,6 +53,13 @@ RESULTS_KEPT_MAX = RUNNING_MAX_MAX
 RESULT_WAIT_S = 3_600.0
 #: A lease without an end lasts only as long as its node. Then this is its time between TERM and KILL.
 LAST_LEASE_S = 0.5
+#: When the only member halts, each attempt gets at least this `lost_after`, because only such attempts are adopted.
+#: It is far less than the margin between the end of a lease and the expiry of its session.
+LEAST_LOST_AFTER_S = 0.001
+#: A halted node waits this long for its shepherds to say which attempts have filled the disk.
+MEASURE_WAIT_S = 0.5
+#: A halted node waits at most this long for its HTTP and TCP calls, which cannot outlive its process.
+HALTED_CALLS_WAIT_S = 60.0
 #: Maximum size of a message between node and guardian.
 LINE_BYTES_MAX = 4 * 1024 * 1024
 #: Maximum size of a message from the guardian to a running shepherd. If the description of an attempt is larger, the

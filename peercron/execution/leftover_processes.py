@@ -22,13 +22,11 @@ from peercron.core.service_steps import JOIN_ANEW, advised
 from peercron.errors import DataDirError
 from peercron.execution.attempt_records import MARK_VARIABLE, AttemptRecord, boot_id, find_by_identity, read_record
 from peercron.execution.constants import LEFTOVER_GRACE_S_MAX, LEFTOVER_KILL_S, SWEEP_S_MIN
-from peercron.execution.guardian.folders import guardian_folders
+from peercron.execution.guardian.folders import LOCK_NAME, guardian_folders
 from peercron.execution.host_processes import Process, descendants_in, process_table, send_signal_to_all
 from peercron.execution.lease import now
 from peercron.execution.termination import KillBackoff
 from peercron.system.host.locked_directory import open_lock
-
-LOCK_NAME = "guardian.lock"
 
 
 def refuse_copy(data_dir: Path) -> None:

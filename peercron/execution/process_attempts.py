@@ -6,10 +6,12 @@ after its death are sent to the next guardian.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
 from base64 import b64encode
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import lru_cache
 from typing import Any
@@ -21,8 +23,8 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.script_names import name_of_copy
 from peercron.core.model.task_kinds import Background, ClassTask, CommandTask
 from peercron.execution import reasons
-from peercron.execution.constants import CONTAINER_PROCESSES_MAX, LINE_BYTES_MAX, PROCESSES_MAX
-from peercron.execution.guardian.protocol import Launch, encode
+from peercron.execution.constants import CONTAINER_PROCESSES_MAX, LINE_BYTES_MAX, MEASURE_WAIT_S, PROCESSES_MAX
+from peercron.execution.guardian.protocol import Holds, Launch, encode
 from peercron.execution.guardian_client.restart import GuardianRestarter
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
 from peercron.execution.job_classes.process_pool import ClassProcessPool
@@ -59,6 +61,8 @@ class _RunningAttempt:
     lost_after_s: float = 0.0
     #: True: the guardian of an earlier start has the attempt.
     is_adopted: bool = False
+    #: The answer of its shepherd after a halt. None: there is none.
+    has_filled_disk: bool | None = None
 
     @property
     def is_with_guardian(self) -> bool:
@@ -90,6 +94,8 @@ class CommandAttempts:
         self._kept: set[tuple[str, int]] = set()
         self._lease = {"do": "lease", "stop_at": -math.inf, "kill_at": -math.inf}
         self._lease_sent = False
+        #: Set when an attempt has ended, or has got its `has_filled_disk`.
+        self._measured = asyncio.Event()
         self.guardian = GuardianRestarter(
             config,
             on_message=self._handle_message,
@@ -157,6 +163,26 @@ class CommandAttempts:
         if (run_id, token) in self._kept:
             self._kept.remove((run_id, token))
             self.guardian.send({"do": "forget", "key": file_stem(run_id, token)})
+
+    async def halt(self, *, is_disk_full: bool) -> list[tuple[str, int]]:
+        """Tell the guardians that the node has halted. Returns the attempts that may have filled the disk."""
+        self._send_with_lease({"do": "halt", "is_disk_full": is_disk_full})
+
+        def asked() -> list[_RunningAttempt]:
+            return [each for each in self._running.values() if is_disk_full and each.is_with_guardian]
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(MEASURE_WAIT_S):
+                while any(each.has_filled_disk is None for each in asked()):
+                    self._measured.clear()
+                    await self._measured.wait()
+        return [(each.spec.run_id, each.spec.token) for each in asked() if each.has_filled_disk is not False]
+
+    def keep(self, spec: AttemptSpec, result: AttemptResult, lost_after_s: float) -> None:
+        """Leave a result to the guardian, for the next node."""
+        key, known = file_stem(spec.run_id, spec.token), {name: getattr(spec, name) for name in KNOWN_AFTER_ADOPTION}
+        holds = Holds(key=key, attempt=known, lost_after_s=lost_after_s, keep=False)
+        self.guardian.send({"do": "keep", "holds": holds, "result": asdict(result) | {"key": key}})
 
     async def detach(self, grace_s: float, wait_until: Callable[[Callable[[], bool]], Awaitable[None]]) -> None:
         """End all but the extended attempts, and leave these to their guardians."""
@@ -233,6 +259,9 @@ class CommandAttempts:
                 AttemptState.LOST,
                 reasons.with_warning(reasons.GUARDIAN_DIED, message.get("warning", "")),
             )
+        elif message["is"] == "measured":
+            attempt.has_filled_disk = message["has_filled_disk"]
+            self._measured.set()
         elif message["is"] == "held":
             self._on_prepared(attempt.spec)
         elif message["is"] == "ended":  # other kinds are ignored: a newer guardian may send unknown ones
@@ -258,6 +287,7 @@ class CommandAttempts:
 
     def _finish(self, key: str, result: AttemptResult) -> None:
         self.class_processes.reused.on_attempt_end(key)
+        self._measured.set()
         if self._running.pop(key).lost_after_s:
             self._kept.add((result.run_id, result.token))
         self._on_finished(result)
@@ -333,5 +363,7 @@ def _result(spec: AttemptSpec, message: dict[str, Any]) -> AttemptResult:
         result=message.get("result", ""),
         cpu_ms=message.get("cpu_ms", 0),
         peak_bytes=message.get("peak_bytes", 0),
+        retry_after_ms=message.get("retry_after_ms", 0),
         is_tracked=message.get("is_tracked", False),
+        has_filled_disk=message.get("has_filled_disk", False),
     )

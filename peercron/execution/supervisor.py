@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -14,7 +15,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
 from peercron.execution.attached.application import Application
-from peercron.execution.constants import ENDED_REMEMBERED_MAX
+from peercron.execution.constants import ENDED_REMEMBERED_MAX, HALTED_CALLS_WAIT_S, LEAST_LOST_AFTER_S
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
 from peercron.execution.outputs.forwarder import OutputForwarder
@@ -93,6 +94,11 @@ class Supervisor:
         #: Results of adopted attempts that wait for the first lease. Before it, the node's state may be too old to
         #: report them. None: results wait no more.
         self._early_results: list[AttemptResult] | None = []
+        #: The results that are not forgotten, and that no earlier guardian keeps. A halt leaves them to the guardian.
+        self._results: dict[tuple[str, int], tuple[AttemptSpec, AttemptResult, float]] = {}
+        self._is_lease_endless = False
+        #: When the node has halted, in monotonic seconds. None: it has not.
+        self._halted_s: float | None = None
         self._closing = False
         self._forwarder = OutputForwarder(config.data_dir, config.job_log, clock) if config.job_log else None
         self._pruner = OutputPruner(self._outputs, config.output_bytes_max)
@@ -158,10 +164,11 @@ class Supervisor:
         spec = self._ready.pop((run_id, token), None)
         if spec is None:
             return
+        spec = self._running[run_id, token] = replace(spec, held=False)
         if isinstance(spec.task, CommandTask):
             self._commands.release(run_id, token)
         else:
-            self._start(replace(spec, held=False))
+            self._start(spec)
 
     def _start(self, spec: AttemptSpec) -> None:
         lost_after_s = self._extended.get((spec.run_id, spec.token), 0.0)
@@ -201,6 +208,7 @@ class Supervisor:
 
         The lease also applies to adopted attempts. So it must be that of a session which has adopted them in the log.
         """
+        self._is_lease_endless = stop_at_monotonic_s == math.inf
         self._report_early_results()
         self._commands.set_lease(stop_at_monotonic_s, kill_at_monotonic_s)
         self._calls.set_lease(stop_at_monotonic_s)
@@ -237,6 +245,7 @@ class Supervisor:
         self._forget_result(run_id, token)
 
     def _forget_result(self, run_id: str, token: int) -> None:
+        self._results.pop((run_id, token), None)
         self._commands.forget(run_id, token)
         if self._forwarder is not None:
             self._forwarder.forget(_output_name(run_id, token))
@@ -246,6 +255,9 @@ class Supervisor:
     def _is_attached(self, key: tuple[str, int]) -> bool:
         """Return whether the attempt is in a process of the application, where nobody can kill it."""
         return self.application is not None and key in self.application.attempts
+
+    def _is_attached_result(self, key: tuple[str, int]) -> bool:
+        return self.application is not None and self.application.attempts.keeps_result(*key)
 
     async def end_unextended(self, reason: str) -> None:
         """End the attempts that end with the lease, and wait until they are dead. Call this when the session was lost.
@@ -284,6 +296,31 @@ class Supervisor:
             if not self._is_attached(key)
         )
 
+    async def halt(self, *, is_disk_full: bool) -> list[tuple[str, int]]:
+        """Prepare the attempts for the end of a node that has halted. Call `detach` afterwards.
+
+        They then last as long as the lease and their `lost_after`, so those of the only member for any time.
+        Returns the attempts that may have filled the disk, if `is_disk_full`.
+        """
+        self._halted_s, self._outlives_node = self._clock.monotonic(), True
+        for key, spec in self._running.items():
+            if self._is_lease_endless and not spec.held:
+                self.extend(*key, LEAST_LOST_AFTER_S)
+        attached = self.application.attempts.halt(is_disk_full=is_disk_full) if self.application else []
+        found = [*attached, *await self._commands.halt(is_disk_full=is_disk_full)]
+        return [key for key in found if key in self._unforgotten]
+
+    def wait_for_calls_s(self) -> float:
+        """Return how much longer a halted node should stay for its HTTP and TCP calls. 0: it has none, or must go.
+
+        Meanwhile no next node can adopt the other attempts. So these keep half of their `lost_after` for that.
+        """
+        calls = {key for key, spec in self._running.items() if isinstance(spec.task, HttpTask | TcpTask)}
+        if self._halted_s is None or not calls - self._ready.keys():
+            return 0.0
+        halves_s = [each / 2 for key, each in self._extended.items() if key not in calls and not self._is_lease_endless]
+        return max(0.0, self._halted_s + min([HALTED_CALLS_WAIT_S, *halves_s]) - self._clock.monotonic())
+
     async def detach(self, grace_s: float) -> None:
         """Like `close`, but leave the extended commands and job classes to their guardians, for the next node.
 
@@ -297,6 +334,10 @@ class Supervisor:
         self._commands.class_processes.close()
         self._end_held(AttemptState.LOST, reasons.NODE_STOPPED, list(self._ready))
         await self._calls.close()
+        if self._halted_s is not None:
+            await asyncio.sleep(0)  # `_handle_result` has scheduled the last reports
+            for kept in self._results.values():
+                self._commands.keep(*kept)
         await self._commands.detach(grace_s, self._wait_until)
         await asyncio.sleep(0)  # `_handle_result` has scheduled the last reports
         await self._stop_forwarding()
@@ -448,9 +489,11 @@ class Supervisor:
         if self.application is not None:
             self.application.finished(spec, result)
         self._ready.pop(key, None)
-        self._extended.pop(key, None)
+        lost_after_s = self._extended.pop(key, LEAST_LOST_AFTER_S)
         if key not in self._unforgotten:
             self._forget_result(*key)
+        elif result.outcome is not AttemptState.LOST and key not in self._adopted and not self._is_attached_result(key):
+            self._results[key] = spec, result, lost_after_s or LEAST_LOST_AFTER_S
         self._ended[key] = None
         if len(self._ended) > ENDED_REMEMBERED_MAX:
             oldest = next(iter(self._ended))

@@ -17,6 +17,7 @@ from peercron.consensus.raft import verify_kernel
 from peercron.consensus.step_output import Output
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
+from peercron.core.commands.runs import PinRun
 from peercron.core.model.history_rows import Incident
 from peercron.core.model.members import MemberInfo, Role
 from peercron.core.model.tokens import KnownTokens
@@ -42,10 +43,11 @@ from peercron.node.injected_dependencies import NodeDependencies
 from peercron.node.late_founders import LateFounders
 from peercron.node.leader_requests import LeaderRequests
 from peercron.node.leadership import HANDOVER_S, Leadership
+from peercron.node.log_room import LogRoomWatch
 from peercron.node.member_sessions import NodeSessions
 from peercron.node.membership import disk_use
 from peercron.node.membership.inherited_drains import OwnDrain
-from peercron.node.membership.last_reports import LastReport, LastReports, send_report
+from peercron.node.membership.last_reports import HaltReport, LastReport, LastReports, send_halt_report, send_report
 from peercron.node.membership.membership import Membership
 from peercron.node.membership.own_membership import FINAL
 from peercron.node.membership.rejoin import record_end
@@ -65,6 +67,7 @@ from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
 from peercron.system.background_tasks import Tasks
 from peercron.system.config.settings import Settings
+from peercron.system.host.full_disk_errors import is_no_room
 from peercron.system.net.address import LOOPBACK, split_address
 
 log = logging.getLogger(__name__)
@@ -131,9 +134,8 @@ class Node:
         # The consensus, and the parts that submit commands to its log.
         timers = settings.timers
         self.driver = Driver(replica, self.clock, self, timers.heartbeat_ms / 1000, dependencies.journal_bytes_max)
-        #: Set when an error has halted the consensus and the node must be restarted. It is not set if the cause is a
-        #: log entry from a newer release. A restart would halt at the same entry, so the node keeps running and reports
-        #: the reason.
+        #: Set when an error has halted the consensus and the node must be restarted. After a log entry of a newer
+        #: release it is not set: a restart would halt there too, so the node keeps running and reports the reason.
         self.failed = asyncio.Event()
         #: Set this to end the wait of `stop` for the running attempts.
         self.hurry = asyncio.Event()
@@ -155,6 +157,7 @@ class Node:
         self.status = self._build_status()
         self.import_problems = ImportProblems(self.driver, self.status.name_of, self.clock.monotonic)
         self.disks = disk_use.MemberDisks(self.driver, dependencies.disk_use, self.clock.monotonic)
+        self.log_room = LogRoomWatch(replica.journal, self.clock.monotonic)
         self.workers = WorkerServer(
             settings, identity, self.machine, self.driver, self.proposals, self.clock, pin=self._pin
         )
@@ -373,6 +376,7 @@ class Node:
         Args:
             leave: also leave the cluster.
             restart: leave the attempts that have a `lost_after` to the guardian, for the next process of this node.
+                A node that has halted then leaves all that can outlive it.
             has_successor: waits, for a limited time, until this node may leave. False: it must stay a member.
         """
         expelled = bool(self.membership.own.expelled)
@@ -383,7 +387,7 @@ class Node:
         if expelled:
             self._proposer.give_up()
             self.leadership.stop()
-        else:
+        elif not (restart and self.failed.is_set()):
             await self.sessions.mark_stopping()
             await self.leadership.hand_over()
             if restart:
@@ -391,6 +395,9 @@ class Node:
             await self._wait_for_attempts(
                 self.supervisor.ends_with_node if restart else lambda: self.supervisor.running
             )
+        has_halted = restart and not expelled and self.failed.is_set()
+        if has_halted:
+            await self._prepare_halt()
         end_attempts = self.supervisor.detach if restart and not expelled else self.supervisor.close
         grace_s, are_dead = self.settings.timers.kill_ms / 1000, True
         try:
@@ -399,7 +406,9 @@ class Node:
         except TimeoutError:
             log.exception("attempts_not_ended")  # the guardian kills these attempts when this process is gone
             are_dead = False
-        if not self.membership.own.expelled:  # an expelled node can propose nothing
+        if has_halted:
+            await self._send_halt_report()
+        elif not self.membership.own.expelled:  # an expelled node can propose nothing
             await self._reconciler.settle(HANDOVER_S)
             await self.slices.settle(HANDOVER_S)
             if are_dead:  # otherwise the session must expire, so that their runs move only after the lease
@@ -435,9 +444,28 @@ class Node:
         if self.membership.own.expelled_code == "removed":  # after a reboot, it may not know what it has lost
             session = self.sessions.identity.session
             report = LastReport(me, session, self._place, self._hardware, ends, self._reconciler.held)
-            others = sorted(self.status.seats, key=lambda seat: seat.id != self._connected_leader)
-            addresses = [seat.address for seat in others if seat.id != me]
-            await send_report(report, self._identity.cluster, addresses, self._ask_member)
+            await send_report(report, self._identity.cluster, self._other_addresses(), self._ask_member)
+
+    def _other_addresses(self) -> list[str]:
+        seats = sorted(self.status.seats, key=lambda seat: seat.id != self._connected_leader)
+        return [seat.address for seat in seats if seat.id != self.member_id]
+
+    async def _prepare_halt(self) -> None:
+        """Let the attempts outlive this halted node, keep those that have filled its disk here, and wait for calls."""
+        error = self.driver.halt_error
+        fillers = await self.supervisor.halt(is_disk_full=error is not None and is_no_room(error))
+        await self._send_halt_report(fillers)
+        while self.supervisor.wait_for_calls_s() and not self.hurry.is_set():
+            await asyncio.sleep(POLL_S)
+            await self._send_halt_report()
+
+    async def _send_halt_report(self, fillers: Collection[tuple[str, int]] = ()) -> None:
+        """Let another member propose the ends that this halted node has not sent yet, and the pins of `fillers`."""
+        ends = tuple(self._reconciler.unreported.values())
+        self._reconciler.unreported.clear()
+        report, addresses = HaltReport(ends, tuple([PinRun(*key) for key in fillers])), self._other_addresses()
+        if (ends or fillers) and addresses and self.machine.state.level in rules.FILLED_DISKS:
+            await send_halt_report(report, self._identity.cluster, addresses, self._ask_member)
 
     async def _wait_for_attempts(self, are_left: Callable[[], object]) -> None:
         """Give the running attempts `stop_wait` to finish. If they were killed now, others would repeat the work."""
@@ -669,6 +697,7 @@ class Node:
             self._rewinds.check,
             self.import_problems.send,
             self.disks.send,
+            self.log_room.check,
             self.status.send,
             self.leadership.check_clock,
             self.slices.check_clock,

@@ -172,7 +172,9 @@ def move_to_dead_letters(state: ClusterState, queue_key: str, item: Item) -> Non
     dead_letter_queue = state.queues.get(f"{queue.namespace}/{queue.dead_letter_name}")
     if dead_letter_queue is None:
         dead_letter_queue = _create_queue(state, queue.namespace, queue.dead_letter_name, max_attempts=0)
-    letter = replace(item, place=next_place(state), token=0, not_before_ms=0, origin=queue_key, progress=None)
+    letter = replace(
+        item, place=next_place(state), token=0, not_before_ms=0, origin=queue_key, progress=None, stays_on=""
+    )
     state.item_bytes += letter.size - item.size
     add_to_queue(state, dead_letter_queue, replace(letter, is_held=False))
     reason = coded("dead_letter", dead_letter_queue.key, item.attempts)

@@ -106,7 +106,7 @@ def _gets_work(state: ClusterState, member: Member) -> bool:
 def _could_take(state: ClusterState, member: Member, run: Run) -> bool:
     """Return whether a run that waits for room on other members may also wait for room on this one."""
     definition = definition_for_placement(state, state.jobs[run.job_uid], run)
-    return not run.member and definition.mode not in PARTICULAR and may_run(state, member, definition)
+    return not (run.member or run.stays_on) and definition.mode not in PARTICULAR and may_run(state, member, definition)
 
 
 def _drop_if_empty(state: ClusterState, member_id: str) -> None:

@@ -211,6 +211,9 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
     """
     if not run.delivery and not run.posted:
         return False
+    if run.stays_on and not run.posted and (delivery := state.deliveries.get(run.delivery)) is not None:
+        items = state.items[delivery.queue]
+        items[delivery.items[0]] = replace(items[delivery.items[0]], stays_on=run.stays_on)
     kept, is_retried = call_of(state, run), False
     if outcome is not RunState.SUCCEEDED and (call := call_of_run(state, run)) is not None:
         is_retried = _settle_call(state, run, next_try(state, run, outcome, *call), reason)

@@ -93,6 +93,7 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
         state=RunState.QUEUED,
         created_ms=state.now_ms,
         delivery=token,
+        stays_on=item.stays_on,
         flow=begin_flow(state, job, run_id, slot_ms, params.given),
     )
     run = with_params(state, run, job.definition, params)

@@ -193,6 +193,16 @@ class AttemptFinished(Command):
     peak_bytes: int = since(3, default=0)
     #: After a failure, the job has asked for a retry after this pause, or for NO_RETRY or USUAL_PAUSE. 0: it has not.
     retry_after_ms: int = since(6, default=0)
+    #: True: the attempt has filled the disk of its node; see `PinRun`.
+    has_filled_disk: bool = since(7, default=False)
+
+
+@command("pin_run", since=7)
+class PinRun(Command):
+    """Keep a run on the node of this attempt, which has filled the disk there, and would fill the next one too."""
+
+    run_id: str
+    token: int
 
 
 @command("report_defaults", since=6, is_data=True, bounds=PARAMS | {"other_names": PARAMS["params"]})

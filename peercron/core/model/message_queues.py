@@ -103,6 +103,8 @@ class Item:
     progress: CallProgress | None = since(6, default=None)
     #: True: the item is not delivered until the leader has reviewed the backfill of its run.
     is_held: bool = since(6, default=False)
+    #: `Run.stays_on` of its last run, for the next one. A dead letter has none.
+    stays_on: str = since(7, default="")
 
     @property
     def is_call(self) -> bool:

@@ -214,6 +214,8 @@ class Run:
     keeps_successes: bool = since(6, default=False)
     #: For each of `elements`: True if it is JSON, and False if the list had this text. Empty: there was no list.
     elements_are_json: tuple[bool, ...] = since(6, default=())
+    #: Id of the node whose disk the run has filled. No other node gets it. Empty: none, or the run has ended.
+    stays_on: str = since(7, default="")
 
     @property
     def is_pinned_shard(self) -> bool:

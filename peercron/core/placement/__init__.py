@@ -12,7 +12,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import Run
 from peercron.core.model.workers import queue_of_group
 from peercron.core.placement.edited_jobs import definition_for_placement, lost_checks
-from peercron.core.placement.eligibility import eligible, eligible_for_shards, ineligibility, may_run
+from peercron.core.placement.eligibility import eligible, eligible_for_shards, ineligibility, is_candidate, may_run
 from peercron.core.placement.missing_job_classes import class_missing_everywhere, target_of, untried_members
 from peercron.core.placement.modes.queue import first_with_room
 from peercron.core.placement.modes.single import least_loaded
@@ -58,6 +58,25 @@ def choose(state: ClusterState, job: Job, run: Run) -> Choice:
         if why := lost_checks(state, job, run):
             return Choice(None, why)
         job = _job_for_placement(state, job, run)
+    if (node := _node_with_filled_disk(state, job, run)) is not None:
+        return _stay(state, job, run, node)
+    return _choose(state, job, run)
+
+
+def _node_with_filled_disk(state: ClusterState, job: Job, run: Run) -> Member | None:
+    """Return the node that the run must not leave. Its removal frees the run, and so does an edit that excludes it."""
+    node = find_node(state, run.stays_on) if run.stays_on else None
+    return node if node is not None and is_candidate(state, job.definition, node) else None
+
+
+def _stay(state: ClusterState, job: Job, run: Run, node: Member) -> Choice:
+    if reason := ineligibility(state, job.definition, node):
+        return Choice(None, coded("waits_for_filled_disk", node.info.name, reason))
+    choice = _choose(state, job, replace(run, member=node.info.id))
+    return choice if choice.member is None else Choice(choice.member, coded("stays_with_filled_disk"))
+
+
+def _choose(state: ClusterState, job: Job, run: Run) -> Choice:
     online = _online(state, job, run)
     if not online and (pinned := find_node(state, run.member)):
         reason = ineligibility(state, job.definition, pinned)
@@ -142,6 +161,8 @@ def _online(state: ClusterState, job: Job, run: Run) -> list[Member]:
     A run that is pinned to a member (`run.member`), for example by a file trigger, can go only to that member. If that
     member was removed from the cluster, any eligible member can take the run.
     """
+    if (node := _node_with_filled_disk(state, job, run)) is not None:
+        run = replace(run, member=node.info.id)
     if (worker := state.workers.get(run.member)) is not None and job.definition.workers:
         is_ending = state.stage is not None and state.stage.ending
         return [] if is_ending or ineligibility(state, job.definition, worker) else [worker]

@@ -278,7 +278,7 @@ def substitute_for(state: ClusterState, shard: Run) -> str:
     definition = shard.definition
     assert definition is not None, "a shard has a definition from its creation on"
     job = state.jobs.get(shard.job_uid)
-    if not definition.count or (job is not None and lost_checks(state, job, shard)):
+    if not definition.count or shard.stays_on or (job is not None and lost_checks(state, job, shard)):
         return ""
     return substitute(state, definition, shard, members_of(state, state.runs[shard.parent]))
 
@@ -399,6 +399,8 @@ def _why_over(state: ClusterState, run: Run, definition: Definition, winner: Sha
         return ""
     if winner is not None:
         return coded("contest_won", name_to_store(state, winner.member))
+    if run.stays_on and any(shard.member == run.stays_on for shard in run.ended):
+        return coded("contest_filled_disk", name_to_store(state, run.stays_on))
     started = next((shard for shard in run.ended if any(attempt.started_ms for attempt in shard.attempts)), None)
     if definition.guarantee is Guarantee.AT_MOST_ONCE and started is not None:
         return coded("contest_started", name_to_store(state, started.member))

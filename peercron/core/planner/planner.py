@@ -495,7 +495,7 @@ class Planner:
         job = state.jobs[run.job_uid]
         if not run.parent and (run.definition or job.definition).mode in SHARED:
             return False  # the job was edited while the run waited: PlaceRun must start the run in the new mode
-        is_new = not (run.attempts or run.member) and job.definition.mode is not Mode.SLICE
+        is_new = not (run.attempts or run.member or run.stays_on) and job.definition.mode is not Mode.SLICE
         members = known.get(job.uid) if known is not None and is_new else None
         if members is None:
             members = set(placement.members_to_wait_for(state, job, run))

@@ -91,7 +91,7 @@ class WorkerPlanner:
         `known`: a cache for runs that wait alike. It is valid while the state does not change.
         """
         run = self._state.runs[run_id]
-        alike = run.id if run.attempts or run.member else run.parent or run.job_uid
+        alike = run.id if run.attempts or run.member or run.stays_on else run.parent or run.job_uid
         if alike not in known:
             known[alike] = set(members_to_wait_for(self._state, self._state.jobs[run.job_uid], run))
         return known[alike] == set(self._state.awaited_workers[run_id])

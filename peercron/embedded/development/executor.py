@@ -109,6 +109,12 @@ class InProcessExecutor:
     def ends_with_node(self) -> bool:
         return bool(self.running)
 
+    async def halt(self, *, is_disk_full: bool) -> list[Key]:
+        return []
+
+    def wait_for_calls_s(self) -> float:
+        return 0.0
+
     async def detach(self, grace_s: float) -> None:
         await self.close(grace_s)
 

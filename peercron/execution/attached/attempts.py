@@ -12,6 +12,7 @@ import math
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from peercron.clock import Clock
@@ -24,6 +25,7 @@ from peercron.execution.attached import messages, records
 from peercron.execution.attached.messages import Ended, Message
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 from peercron.execution.constants import ATTACH_WAIT_S, REASON_CHARS_MAX, WAIT_S_MAX
+from peercron.execution.disk_usage import DiskUsage
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig
 from peercron.execution.job_classes.process_pool import has_own_process_keys
 from peercron.execution.job_classes.work import work_of
@@ -35,6 +37,8 @@ from peercron.system.background_tasks import Tasks
 RECORD_CHECK_S: Final = 0.05
 #: How often the node tells a process that an attempt may go on.
 RENEW_S: Final = 1.0
+#: The attempts that a process gets within this time share one measurement of the disk.
+DISK_USAGE_S: Final = 1.0
 #: For each process, the node remembers this many runs of which it had a shard.
 SHARED_RUNS_MAX: Final = 64
 KEYS_IGNORED: Final = (
@@ -66,6 +70,9 @@ class _Attempt:
     started_ms: int | None = None
     #: The end of its reason. The record has it too, because the next node does not get the whole spec.
     notes: str = ""
+    #: The path of its record, and the state of the disk at its start. None: there is none.
+    record: Path | None = None
+    disk_usage: DiskUsage | None = None
     #: When the process has last got `Renew`, or the attempt itself.
     renewed_at: float = -math.inf
     forced_end: _ForcedEnd | None = None
@@ -98,17 +105,20 @@ class AttachedAttempts:
     ) -> None:
         self._processes, self._clock = processes, clock
         self._on_started, self._on_finished, self._on_own_process = on_started, on_finished, on_own_process
-        self._records, self._outputs = (config.data_dir.absolute() / name for name in ("attached", "output"))
+        self._data_dir = config.data_dir.absolute()
+        self._outputs = self._data_dir / "output"
         self._ca = str(config.ca.resolve()) if config.ca else ""
         self._attempts: dict[str, _Attempt] = {}
-        #: Keys of ended attempts whose result a process keeps -> that process.
-        self._kept: dict[str, AttachedProcess] = {}
+        #: Keys of ended attempts whose result a process keeps -> that process, and the attempt's record.
+        self._kept: dict[str, tuple[AttachedProcess, Path | None]] = {}
+        #: For each process: until when its measurement serves, and the measurement.
+        self._disk_usages: dict[AttachedProcess, tuple[float, DiskUsage]] = {}
         #: For each process: the runs of which it had a shard. The process that has waited longest for work is first.
         self._shared_runs: dict[AttachedProcess, list[str]] = {}
         self._tasks = Tasks()
         #: When the node's lease ends, on the clock of `lease.now`.
         self._stop_at = -math.inf
-        self._has_adopted = self._has_had_lease = False
+        self._has_adopted = self._has_had_lease = self._has_halted = False
         #: False: the node runs in its only process, so no attempt outlives either of them.
         self.keeps_records = True
         #: Returns the "module:Class" that the import has given the job with a key, or "". None: it is not over yet.
@@ -121,10 +131,11 @@ class AttachedAttempts:
 
     async def adopt(self) -> list[AttemptSpec]:
         """Take over the attempts that processes hold from an earlier node, and return them. Raises OSError."""
-        for key, record in (await asyncio.to_thread(records.held_records, self._records)).items():
+        for path, record in (await asyncio.to_thread(records.held_records, self._data_dir)).items():
             spec = AttemptSpec(**record["spec"], task=ClassTask(record["target"]), env={})
             notes = record.get("notes", "")  # an older node has written none
-            self._follow(_Attempt(spec, key, record["timeout_at"], record["deadline_at"], was_sent=True, notes=notes))
+            deadlines = record["timeout_at"], record["deadline_at"]
+            self._follow(_Attempt(spec, path.stem, *deadlines, was_sent=True, notes=notes, record=path))
         # Adopted attempts get time for the first lease. The reconciler starts no others before it.
         self._stop_at = lease.now() + ATTACH_WAIT_S if self._attempts else -math.inf
         self._has_adopted = True
@@ -162,10 +173,25 @@ class AttachedAttempts:
             attempt.lost_after_s = lost_after_s
 
     def forget(self, run_id: str, token: int) -> None:
-        if process := self._kept.pop(key := file_stem(run_id, token), None):
+        if kept := self._kept.pop(key := file_stem(run_id, token), None):
+            process, record = kept
             process.send(messages.Forget(key))
-            if self.keeps_records:
-                asyncio.get_running_loop().run_in_executor(None, records.remove_record, self._records / f"{key}.json")
+            if record is not None:
+                asyncio.get_running_loop().run_in_executor(None, records.remove_record, record)
+
+    def keeps_result(self, run_id: str, token: int) -> bool:
+        return file_stem(run_id, token) in self._kept
+
+    def halt(self, *, is_disk_full: bool) -> list[tuple[str, int]]:
+        """Tell the processes how long their attempts may go on. Returns those that may have filled the disk."""
+        self._has_halted, found = True, []
+        for attempt in self._attempts.values():
+            if attempt.process is not None and self._has_had_lease and attempt.deadline_at == math.inf:
+                left_s = max(0.0, self._stop_at + attempt.lost_after_s - lease.now())
+                attempt.process.send(messages.Halted(attempt.key, left_s if left_s < math.inf else None))
+            if is_disk_full and attempt.disk_usage and attempt.disk_usage.has_filled_disk(is_full=True):
+                found.append((attempt.spec.run_id, attempt.spec.token))
+        return found
 
     def end_all(self, reason: str, *, spare_extended: bool = False) -> None:
         """Cancel all attempts, except those that may outlive a session."""
@@ -212,21 +238,21 @@ class AttachedAttempts:
             self._finish(attempt, Ended(attempt.key, AttemptState.LOST, reasons.APPLICATION_ENDED, text_tail(*output)))
             return
         if attempt.process is not None:
-            self._kept[attempt.key] = attempt.process
+            self._kept[attempt.key] = attempt.process, attempt.record
         self._finish(attempt, attempt.ended)
 
     def _renew(self, attempt: _Attempt) -> None:
         """Let the attempt go on. A node that fails after each adoption, before it has a lease, must not do so."""
-        is_due = lease.now() >= attempt.renewed_at + RENEW_S
+        is_due = lease.now() >= attempt.renewed_at + RENEW_S and not self._has_halted
         if is_due and attempt.process is not None and (self._has_had_lease or attempt.spec.outlives_session):
             attempt.renewed_at = lease.now()
             attempt.process.send(messages.Renew(attempt.key, renews=self._stop_at < math.inf))
 
     async def _is_dead(self, attempt: _Attempt) -> bool:
-        if not self.keeps_records:
+        if attempt.record is None:
             return True
         try:
-            return await asyncio.to_thread(records.remove_unless_locked, self._records / f"{attempt.key}.json")
+            return await asyncio.to_thread(records.remove_unless_locked, attempt.record)
         except OSError as error:
             log.debug("cannot check the record of an attempt: %s", error)
             return False
@@ -292,7 +318,8 @@ class AttachedAttempts:
             "notes": attempt.notes,
         }
         try:
-            await asyncio.to_thread(records.write_record, self._records / f"{attempt.key}.json", record)
+            name = f"{attempt.key}.json"
+            attempt.record = await asyncio.to_thread(records.write_record_anywhere, self._data_dir, name, record)
         except OSError as error:
             self._end(attempt, _ForcedEnd(AttemptState.LOST, error.strerror or str(error)))
         return True
@@ -317,17 +344,24 @@ class AttachedAttempts:
 
     def _send(self, attempt: _Attempt, task: ClassTask, process: AttachedProcess) -> None:
         attempt.process, attempt.was_sent, attempt.renewed_at = process, True, lease.now()
+        attempt.disk_usage = self._disk_usage_of(process) if self.keeps_records else None
         launch = launch_message(attempt.key, attempt.spec, task, {"PEERCRON_CACERT": self._ca} if self._ca else {})
         process.send(
             messages.Run(
                 attempt.key,
                 launch=dict(launch),
                 work=work_of(attempt.spec, task, ca=self._ca, now_ms=self._clock.wall_ms()),
-                record=str(self._records / f"{attempt.key}.json") if self.keeps_records else "",
+                record=str(attempt.record or ""),
                 output=str(self._outputs / f"{attempt.key}.log"),
                 renews=self._stop_at < math.inf,
             )
         )
+
+    def _disk_usage_of(self, process: AttachedProcess) -> DiskUsage:
+        """Return a recent measurement. All that the process writes counts for each of its attempts."""
+        if process not in self._disk_usages or self._disk_usages[process][0] <= lease.now():
+            self._disk_usages[process] = lease.now() + DISK_USAGE_S, DiskUsage(self._data_dir, process.pid)
+        return self._disk_usages[process][1]
 
     def _enforce_deadlines(self, attempt: _Attempt) -> float:
         """Cancel the attempt if its time is over. Returns the seconds until its next deadline."""
@@ -355,6 +389,7 @@ class AttachedAttempts:
         if forced is None or not end.was_cancelled:
             forced = _ForcedEnd(AttemptState(end.outcome), end.reason)
         reason = reasons.with_warning(forced.reason, "" if end.never_started else attempt.notes)
+        usage = None if forced.outcome is AttemptState.SUCCEEDED or end.never_started else attempt.disk_usage
         result = AttemptResult(
             spec.run_id,
             spec.token,
@@ -367,6 +402,7 @@ class AttachedAttempts:
             deadline_passed=forced.deadline_passed,
             never_started=end.never_started and forced.outcome is AttemptState.LOST,
             result=end.result if forced.outcome is AttemptState.SUCCEEDED else end.raised,
+            has_filled_disk=usage is not None and usage.has_filled_disk(),
         )
         self._on_finished(result, end.is_logged)
 
@@ -375,6 +411,7 @@ class AttachedAttempts:
     def _handle_change(self) -> None:
         """Give reconnected processes their attempts back, and wake the attempts that wait for a process."""
         self._shared_runs = {each: runs for each, runs in self._shared_runs.items() if each.is_connected}
+        self._disk_usages = {each: usage for each, usage in self._disk_usages.items() if each.is_connected}
         for process in self._processes.declared if self._has_adopted else ():
             held, process.held = process.held, frozenset()
             for key in held:
@@ -383,7 +420,7 @@ class AttachedAttempts:
                     process.send(messages.Report(key, renews=True))
                     _send_cancel(attempt)
                 elif key in self._kept:
-                    self._kept[key] = process
+                    self._kept[key] = process, self._kept[key][1]
                 else:
                     process.send(messages.Forget(key))
         for attempt in self._attempts.values():

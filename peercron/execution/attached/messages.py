@@ -178,6 +178,15 @@ class Renew(Message, kind="renew"):
 
 
 @dataclass(frozen=True)
+class Halted(Message, kind="halted"):
+    """The node has halted. The attempt may go on for this long without the `Renew` of a later node."""
+
+    key: str
+    #: None: for any time, because no other host can take the attempt over.
+    seconds: float | None
+
+
+@dataclass(frozen=True)
 class Cancel(Message, kind="cancel"):
     key: str
     outcome: str

@@ -11,7 +11,12 @@ import json
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
+
+from peercron.execution.memory_folder import create_memory_folder, find_memory_folder
+from peercron.system.host.full_disk_errors import is_no_room
+
+FOLDER: Final = "attached"
 
 
 def write_record(path: Path, record: dict[str, Any]) -> None:
@@ -28,6 +33,22 @@ def write_record(path: Path, record: dict[str, Any]) -> None:
             data = data[os.write(descriptor, data) :]
     finally:
         os.close(descriptor)
+
+
+def write_record_anywhere(data_dir: Path, name: str, record: dict[str, Any]) -> Path:
+    """Write a record into the data directory, or into memory if that is full. Returns its path. Raises OSError."""
+    path = data_dir / FOLDER / name
+    try:
+        write_record(path, record)
+    except OSError as error:
+        if not is_no_room(error):
+            raise
+        remove_record(path)
+        with suppress(OSError):
+            write_record(path := create_memory_folder(data_dir) / FOLDER / name, record)
+            return path
+        raise
+    return path
 
 
 def lock_record(path: str) -> int:
@@ -67,11 +88,12 @@ def remove_unless_locked(path: Path) -> bool:
     return True
 
 
-def held_records(folder: Path) -> dict[str, dict[str, Any]]:
-    """Return the records that processes hold, by the keys of their attempts, and remove the others."""
+def held_records(data_dir: Path) -> dict[Path, dict[str, Any]]:
+    """Return the records that processes hold, by their paths, and remove the others."""
     found = {}
-    for path in folder.glob("*.json"):
-        with suppress(FileNotFoundError):
-            if not remove_unless_locked(path):
-                found[path.stem] = json.loads(path.read_bytes())
+    for parent in filter(None, (data_dir, find_memory_folder(data_dir))):
+        for path in (parent / FOLDER).glob("*.json"):
+            with suppress(FileNotFoundError):
+                if not remove_unless_locked(path):
+                    found[path] = json.loads(path.read_bytes())
     return found

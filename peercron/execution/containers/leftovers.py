@@ -9,6 +9,7 @@ from pathlib import Path
 from peercron.execution.constants import REMOVAL_S_MAX, REMOVALS_AT_A_TIME
 from peercron.execution.containers.removal import SUFFIX, remove_recorded
 from peercron.execution.lease import now
+from peercron.execution.memory_folder import find_memory_folder
 
 log = logging.getLogger(__name__)
 
@@ -19,7 +20,8 @@ def remove_left_containers(folder: Path) -> dict[str, str]:
     Returns key of the attempt -> text for users, for each container that stays. This function blocks, so call it in a
     thread. It gives up when no removal has succeeded for REMOVAL_S_MAX.
     """
-    paths = sorted((folder / "attempts").glob(f"*{SUFFIX}"))
+    parents = filter(None, (folder / "attempts", find_memory_folder(folder / "attempts")))
+    paths = sorted(path for parent in parents for path in parent.glob(f"*{SUFFIX}"))
     deadline = now() + REMOVAL_S_MAX
 
     def remove(path: Path) -> str:

@@ -24,6 +24,7 @@ from peercron.execution.constants import (
     REMOVAL_S_MAX,
 )
 from peercron.execution.containers.engine import Engine, EngineError, after, error_in
+from peercron.execution.memory_folder import find_memory_folder
 from peercron.system import linux
 from peercron.system.host.atomic_files import write_atomically
 
@@ -54,6 +55,8 @@ def write_record(path: str, record: ContainerRecord) -> None:
 
 def remove_recorded(path: str, within_s: float = REMOVAL_S_MAX) -> str:
     """Remove the container of a record, and then the record. Returns "", or a text for users if the container stays."""
+    if (memory := find_memory_folder(Path(path).parent)) and os.path.exists(spare := memory / Path(path).name):
+        path = str(spare)  # the disk was full at the start
     try:
         name, engine, stage = json.loads(Path(path).read_bytes())
     except FileNotFoundError:

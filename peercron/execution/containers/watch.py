@@ -8,6 +8,7 @@ import math
 import os
 import signal
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from peercron.core.run_notes import noted
@@ -17,6 +18,7 @@ from peercron.execution.containers import removal
 from peercron.execution.containers.engine import container_name, find_engine, programs_for
 from peercron.execution.containers.runner import KILL_SIGNAL, PROCESS_NAME, Report, Runner
 from peercron.execution.guardian.protocol import Launch
+from peercron.execution.memory_folder import folder_with_room
 from peercron.system import linux
 from peercron.system.redaction.masking import Mask
 
@@ -26,7 +28,7 @@ class ContainerWatch:
 
     def __init__(self, launch: Launch, records: str, mask: Mask) -> None:
         self._mask = mask
-        self._launch, self._record = launch, removal.record_path(records, launch["key"])
+        self._launch, self._record = launch, removal.record_path(str(folder_with_room(Path(records))), launch["key"])
         self._shepherd = os.getpid()
         self._report_file = linux.file_in_memory(b"")
         #: Pid of the runner. 0: it is not forked yet, or it is reaped.

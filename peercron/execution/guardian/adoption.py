@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 
 from peercron.execution.constants import RESULT_WAIT_S, RESULTS_KEPT_MAX
 from peercron.execution.guardian.attempt import LOST, Attempt
-from peercron.execution.guardian.folders import SOCKET_NAME, socket_address
+from peercron.execution.guardian.folders import LOCK_NAME, SOCKET_NAME, is_own_user, socket_address
 from peercron.execution.guardian.protocol import Ended, Holds
 
 
@@ -30,11 +30,15 @@ class KeptResults:
         return iter(tuple(self._results.values()))
 
     def keep(self, attempt: Attempt, result: Ended) -> None:
-        """Keep a result. The outcome "lost" is not kept: the log assumes it for an attempt that no guardian holds."""
-        if attempt.lost_after_s and result["outcome"] != LOST and (holds := attempt.describe()):
-            self._results[attempt.key] = holds, result
-            if len(self._results) > RESULTS_KEPT_MAX:
-                del self._results[next(iter(self._results))]
+        """Keep a result. A mere loss is not kept: the log assumes it for an attempt that no guardian holds."""
+        is_news = result["outcome"] != LOST or result.get("has_filled_disk")
+        if attempt.lost_after_s and is_news and (holds := attempt.describe()):
+            self.add(holds, result)
+
+    def add(self, holds: Holds, result: Ended) -> None:
+        self._results[holds["key"]] = holds, result
+        if len(self._results) > RESULTS_KEPT_MAX:
+            del self._results[next(iter(self._results))]
 
     def forget(self, key: str) -> None:
         self._results.pop(key, None)
@@ -52,26 +56,47 @@ class KeptResults:
 class AdoptionSocket:
     """Accepts one connection, and gives it to `on_node`. The socket's file exists only until then, or until `close`.
 
-    Raises OSError if the socket cannot be created in `folder`.
+    If `folder` takes no file, the socket has the address `abstract`; see `abstract_address`. Raises OSError if that
+    fails too.
     """
 
-    def __init__(self, folder: str, selector: selectors.BaseSelector, on_node: Callable[[socket.socket], None]) -> None:
-        self._path, self._selector, self._on_node = f"{folder}/{SOCKET_NAME}", selector, on_node
+    def __init__(
+        self,
+        folder: str,
+        selector: selectors.BaseSelector,
+        on_node: Callable[[socket.socket], None],
+        abstract: bytes = b"",
+    ) -> None:
+        self._folder, self._selector, self._on_node = folder, selector, on_node
+        self._path, self._has_file = f"{folder}/{SOCKET_NAME}", True
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         try:
-            self._remove_file()
-            os.fchmod(self._listener.fileno(), 0o600)  # `bind` gives the file this mode
-            with socket_address(folder) as address:
-                self._listener.bind(address)
+            self._bind(abstract)
             self._listener.listen(1)
         except OSError:
             self._listener.close()
             raise
         selector.register(self._listener, selectors.EVENT_READ, lambda _: self._accept())
 
+    def _bind(self, abstract: bytes) -> None:
+        self._remove_file()
+        os.fchmod(self._listener.fileno(), 0o600)  # `bind` gives the file this mode
+        try:
+            with socket_address(self._folder) as address:
+                self._listener.bind(address)
+        except OSError:
+            if not abstract:
+                raise
+            self._listener.bind(abstract)
+            self._has_file = False
+
     def is_removed(self) -> bool:
         """Return whether the socket's file is gone, for example with its data directory. Then no node can come."""
-        return not os.path.exists(self._path)
+        try:
+            os.stat(self._path if self._has_file else f"{self._folder}/{LOCK_NAME}")
+        except OSError as error:  # a disk that fails may recover
+            return isinstance(error, FileNotFoundError | NotADirectoryError)
+        return False
 
     def close(self) -> None:
         if self._listener.fileno() >= 0:
@@ -82,6 +107,9 @@ class AdoptionSocket:
     def _accept(self) -> None:
         try:
             node, _ = self._listener.accept()
+            if not self._has_file and not is_own_user(node):
+                node.close()
+                return
         except OSError:
             return
         self.close()

@@ -154,6 +154,8 @@ def result_of(attempt: Attempt, report: dict[str, Any]) -> Ended:
         result["is_exit_cut"] = True
     if report.get("is_tracked"):
         result["is_tracked"] = True
+    if report.get("has_filled_disk") and outcome != SUCCEEDED:
+        result["has_filled_disk"] = True
     result["deadline_passed"] = forced is not None and forced.deadline_passed
     result["never_started"] = report["never_started"] and outcome == LOST
     result["result"] = report["result"] if outcome == SUCCEEDED else report.get("raised", "")

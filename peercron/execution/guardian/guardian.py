@@ -4,6 +4,7 @@ fails.
 The guardian runs in a session of its own, so that signals to the node's terminal or process group do not reach it.
 When the node stops, the guardian ends all attempts, and then exits. When the node dies or restarts, extended attempts
 go on, and the guardian waits for the next node to adopt them. It starts no further attempt, and exits when it is empty.
+The same holds when the node halts, but then a lease without an end goes on too.
 
 The event loop must never block: the guardian does not wait for a process or for the node. It uses the disk only for
 the socket at which it waits for the next node.
@@ -47,6 +48,7 @@ from peercron.execution.guardian.attempt import (
     with_local_deadlines,
 )
 from peercron.execution.guardian.containers import Removals
+from peercron.execution.guardian.folders import abstract_address
 from peercron.execution.guardian.orphans import Orphans
 from peercron.execution.guardian.process_limit import ProcessLimit
 from peercron.execution.guardian.protocol import Launch
@@ -64,10 +66,14 @@ from peercron.execution.shepherd.guardian_context import GuardianContext
 
 
 class Guardian:
-    """Serves a node. `folder` is where the guardian waits for the next one. Empty: it does not outlive its node."""
+    """Serves a node. `folder` is where it waits for the next one. Empty: it outlives only a node that has halted."""
 
     def __init__(self, node: socket.socket, context: GuardianContext, folder: str = "") -> None:
-        self._context, self._folder = context, folder
+        self._context, self._folder, self._abstract = context, folder, b""
+        with contextlib.suppress(OSError):  # a disk that has failed would not answer later
+            self._abstract = abstract_address(os.fstat(context.lock))
+        #: True: the last node that has sent a lease has halted. Later ones may have failed in their start.
+        self._has_node_halted = False
         self._lease = context.lease
         self._selector = selectors.DefaultSelector()
         #: Lines from the node that have not been handled yet.
@@ -143,19 +149,31 @@ class Guardian:
     def _go_on_without_node(self) -> None:
         """End the attempts that are not extended. If anything else is left, wait for the next node."""
         self._node_died = self._has_node = False
-        if self._lease.deadlines.stop_at == math.inf:  # a restore elsewhere may replace a node that is gone
+        is_endless = self._lease.deadlines.stop_at == math.inf
+        if is_endless and not self._has_node_halted:  # a restore elsewhere may replace a node that is gone
             self._lease.set(stop_at=now(), kill_at=now() + LAST_LEASE_S)
         extended = [attempt for attempt in self._all_attempts() if attempt.lost_after_s]
         if self._folder and (extended or self._results):
             with contextlib.suppress(OSError):
-                self._adoption_socket = AdoptionSocket(self._folder, self._selector, self._on_next_node)
+                self._adoption_socket = AdoptionSocket(self._folder, self._selector, self._on_next_node, self._abstract)
         if self._adoption_socket is None:
             self._close(reasons.NODE_DIED)
             return
         self._end_all(reasons.NODE_DIED, spare=_is_extended)
-        self._results.wait_for_node(now(), extended)
+        if not (is_endless and self._has_node_halted):
+            self._results.wait_for_node(now(), extended)
         for attempt in extended:
             attempt.has_no_node = True
+
+    def _on_halt(self, *, is_disk_full: bool) -> None:
+        """Prepare to outlive the node, and ask each shepherd whether its attempt has filled the disk."""
+        self._has_node_halted = True
+        if not self._stopping:
+            self._folder = os.path.dirname(self._context.records)
+        for attempt in self._attempts.values():
+            attempt.is_extended_early = True
+            with contextlib.suppress(OSError):
+                attempt.channel.send(json.dumps({"is_disk_full": is_disk_full}).encode())
 
     def _on_next_node(self, node: socket.socket) -> None:
         self._node, self._has_node, self._adoption_socket = self._connect(node), True, None
@@ -206,6 +224,7 @@ class Guardian:
             case "lease":
                 stop_at, kill_at = float(message["stop_at"]), float(message["kill_at"])
                 self._lease.set(stop_at=from_monotonic(stop_at), kill_at=from_monotonic(kill_at))
+                self._has_node_halted = False
             case "release":
                 self._release(self._attempts.get(message["key"]))
             case "stop":
@@ -216,14 +235,24 @@ class Guardian:
                 self._end_some(str(message["reason"]), spare=lambda each: _is_kept(each) or _is_extended(each))
             case "forget":
                 self._results.forget(message["key"])
+            case "ping":
+                self._node.send({"is": "alive"})
+            case _:
+                self._handle_end(message)
+
+    def _handle_end(self, message: dict[str, Any]) -> None:
+        """Handle a message about the end of the node, or of its session."""
+        match message["do"]:
+            case "halt":
+                self._on_halt(is_disk_full=bool(message["is_disk_full"]))
+            case "keep":
+                self._results.add(message["holds"], message["result"])
             case "detach":
                 self._end_all(str(message["reason"]), spare=_is_extended, grace_s=float(message["grace_s"]))
             case "end_all":
                 self._end_some(str(message["reason"]), spare=_is_kept)
             case "close":
                 self._close(str(message["reason"]), float(message["grace_s"]))
-            case "ping":
-                self._node.send({"is": "alive"})
             case unknown:
                 raise ValueError(f"unknown message {unknown!r}")
 
@@ -338,6 +367,8 @@ class Guardian:
             self._report(results.result_of(attempt, report), attempt)
         elif "held" in report:
             self._node.send({"is": "held", "key": attempt.key})
+        elif "has_filled_disk" in report and attempt.key in self._attempts:
+            self._node.send({"is": "measured", "key": attempt.key, "has_filled_disk": report["has_filled_disk"]})
 
     def _report_start(self, attempt: Attempt, *, at_once: bool) -> None:
         self._node.send({"is": "started", "key": attempt.key, "started_ms": attempt.started_ms}, at_once=at_once)

@@ -5,8 +5,8 @@ of this release. So keys keep their names and meanings, and a new key must be op
 
 A node also adopts attempts from the guardian of the last release. On the new connection, that guardian sends "holds"
 for each attempt, "started" for each start that the log may lack, "ended" for each result that it has kept, and then
-"ready" with ADOPTION_VERSION. The node sends it only "lease", "extend", "stop", "forget", "end_all", "close" and
-"ping".
+"ready" with ADOPTION_VERSION. The node sends it only "lease", "extend", "stop", "forget", "end_all", "close",
+"ping" and "halt". Release 0.6.0 ignores the last one.
 """
 
 from __future__ import annotations
@@ -150,6 +150,10 @@ class Ended(TypedDict):
     is_tracked: NotRequired[bool]
     #: True: the class process could not do all that Python does at an exit. `reason` has the details.
     is_exit_cut: NotRequired[bool]
+    #: See `disk_usage`.
+    has_filled_disk: NotRequired[bool]
+    #: Only in the result of an HTTP call, which a halted node leaves with the message "keep".
+    retry_after_ms: NotRequired[int]
 
 
 _LAUNCH_TYPES: dict[str, type | tuple[type, ...]] = {

@@ -25,7 +25,14 @@ from peercron.execution.constants import (
     SWEEP_S_MIN,
 )
 from peercron.execution.containers.leftovers import remove_left_containers
-from peercron.execution.guardian.folders import SOCKET_NAME, guardian_folders, socket_address
+from peercron.execution.guardian.folders import (
+    LOCK_NAME,
+    SOCKET_NAME,
+    abstract_address,
+    guardian_folders,
+    is_own_user,
+    socket_address,
+)
 from peercron.execution.guardian.protocol import ADOPTION_VERSION
 from peercron.execution.guardian_client.connection import GuardianProcess
 from peercron.execution.leftover_processes import claim_guardian_lock, is_locked, self_ending_s
@@ -192,7 +199,7 @@ class OldGuardians:
                 guardian.send(message)
                 return True
             # Until this node has a lease, an old guardian must keep the last lease of its own node.
-            if message["do"] == "end_all" or (message["do"] == "lease" and message["stop_at"] > -math.inf):
+            if message["do"] in ("end_all", "halt") or (message["do"] == "lease" and message["stop_at"] > -math.inf):
                 guardian.send(message)
         return False
 
@@ -208,11 +215,15 @@ def _try_connect(folder: Path) -> socket.socket | None:
     channel = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
         with socket_address(folder) as address:
-            channel.connect(address)
+            if not channel.connect_ex(address):
+                return channel
+        channel.connect(abstract_address((folder / LOCK_NAME).stat()))
+        if is_own_user(channel):
+            return channel
     except OSError:
-        channel.close()
-        return None
-    return channel
+        pass
+    channel.close()
+    return None
 
 
 def _clean_up(folder: Path, wait_s: float | None) -> None:

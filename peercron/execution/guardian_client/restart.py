@@ -25,7 +25,6 @@ from peercron.execution.guardian.folders import free_folder
 from peercron.execution.guardian_client.connection import GuardianProcess
 from peercron.execution.guardian_client.old_guardians import OldGuardians
 from peercron.execution.interfaces import ExecutionConfig
-from peercron.execution.leftover_processes import LOCK_NAME as GUARDIAN_LOCK
 from peercron.execution.leftover_processes import claim_guardian_lock, take_lock
 from peercron.system.background_tasks import start_task
 from peercron.system.host.full_disk_errors import disk_full
@@ -162,7 +161,7 @@ class GuardianRestarter:
             lock = open_lock(self._data_dir / LOCK_NAME)
         except OSError as error:
             cannot_write = DataDirError(f"{self._data_dir}: {error.strerror}: {error.filename}")
-            raise disk_full(error, self._data_dir) or cannot_write from None
+            raise disk_full(error, self._data_dir) or cannot_write from error
         if not take_lock(lock, NODE_LOCK_WAIT_S):
             holder = os.pread(lock, 32, 0).decode(errors="replace").strip()
             os.close(lock)
@@ -174,9 +173,7 @@ class GuardianRestarter:
     def _prepare_spare_folder(self) -> None:
         """Create the folder that the next start needs beside this guardian's, because the disk may be full by then."""
         with contextlib.suppress(OSError):
-            spare = free_folder(self._data_dir, [*self._old.folders, self._folder])
-            with open(spare / GUARDIAN_LOCK, "xb", opener=lambda path, flags: os.open(path, flags, 0o600)) as lock:
-                lock.write(b"\n")
+            free_folder(self._data_dir, [*self._old.folders, self._folder])
 
     # Replacing a guardian.
 

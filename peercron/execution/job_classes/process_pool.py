@@ -26,6 +26,7 @@ from peercron.execution.constants import (
     CLASS_PROCESS_PAUSE_S_MAX,
     CLASS_PROCESS_PAUSE_S_MIN,
     CLASS_PROCESSES_WAITING,
+    IMPORT_BYTES_MAX,
     IMPORT_PAUSE_S,
     IMPORT_S_MAX,
     PROCESSES_MAX,
@@ -34,6 +35,7 @@ from peercron.execution.guardian.protocol import Launch
 from peercron.execution.interfaces import AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.job_classes.reused_processes import ReusedProcesses
 from peercron.execution.job_classes.work import work_of
+from peercron.execution.memory_folder import folder_with_room
 
 log = logging.getLogger(__name__)
 
@@ -220,7 +222,7 @@ class ClassProcessPool:
         If the process succeeded, the result has the fields of each `ImportedModule` under the key "modules".
         """
         key = f"import-{next(self._numbers)}"
-        path = self._folder.resolve() / f"{key}.json"
+        path = folder_with_room(self._folder.resolve(), IMPORT_BYTES_MAX) / f"{key}.json"
         work = json.dumps({"scan": list(modules), "into": str(path), "remarks": True})
         ended = self._scans[key] = asyncio.get_running_loop().create_future()
         try:

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import os
 import re
+from contextlib import suppress
 
 from peercron.clock import Clock, SystemClock
 from peercron.core.error_lines import KEPT_MARK, SEARCHED_BYTES_MAX, find_error_line, shortened
 from peercron.core.limits import ATTEMPT_OUTPUT_BYTES, OUTPUT_TAIL_BYTES_MAX
 from peercron.execution.constants import OUTPUT_CHUNK_BYTES
+from peercron.execution.outputs.backlog import Backlog
 from peercron.execution.outputs.pieces import read_pieces, size_of
 from peercron.execution.outputs.segments import REST_IS_LOST, SegmentWriter
 from peercron.formats.outputs.short_form import END_BYTES_MAX
 from peercron.system.redaction.masking import Mask, MaskedStream
 
+#: After a failed write, the next try waits this long, because a full disk can be slow to refuse.
+RETRY_MS = 1_000
 #: If a tail is only part of the output, it begins with this line, which says how many earlier bytes are missing.
 _CUT_LINE = "... {} bytes before this ...\n"
 #: If the error line of a failure is among these bytes, it follows.
@@ -33,7 +37,8 @@ assert OUTPUT_CHUNK_BYTES <= END_BYTES_MAX
 class Output:
     """The output of one attempt, of which `bytes_max` are kept (0: the default). The first byte creates its file.
 
-    If a file cannot be written, the job goes on: `error` then holds the reason, and the tail is still available.
+    If a file cannot be written, the job goes on, and the tail is still available. The files catch up when the disk
+    takes bytes again; see `Backlog`. `error` holds the reason as long as they lack something.
     """
 
     def __init__(self, path: str, bytes_max: int = 0, clock: Clock | None = None) -> None:
@@ -42,6 +47,10 @@ class Output:
         self._end = bytearray()
         self._size = 0
         self.error = ""
+        self._backlog: Backlog | None = None
+        self._tried_ms = 0
+        #: The `error` of a backlog that has dropped bytes.
+        self._lasting_error = ""
         self._stream: MaskedStream | None = None
 
     def hide(self, mask: Mask) -> None:
@@ -58,20 +67,41 @@ class Output:
         else:
             self._end += chunk
             del self._end[:-SEARCHED_BYTES_MAX]
-        if chunk and not self.error:
+        if chunk:
+            self._write(chunk, self._clock.wall_ms())
+
+    def _write(self, chunk: bytes, now_ms: int) -> None:
+        if self._backlog is None:
             try:
-                self._writer.write(chunk, self._clock.wall_ms())
+                self._writer.write(chunk, now_ms)
             except OSError as error:
-                self.error = error.strerror or "input/output error"
-        if chunk and self.error:
+                self.error, self._tried_ms = error.strerror or "input/output error", now_ms
+                self._backlog, chunk = Backlog(self._writer), chunk[self._writer.size - self._size :]
+            else:
+                return
+        self._backlog.add(chunk, now_ms)
+        if abs(now_ms - self._tried_ms) >= RETRY_MS:
+            self._tried_ms = now_ms
+            self._catch_up()
+        if self._backlog is not None:
             self._writer.mark_unwritten()
+
+    def _catch_up(self) -> None:
+        if self._backlog is not None:
+            with suppress(OSError):
+                self._backlog.write()
+                self._writer.mark_written()
+                self.error = self._lasting_error = self.error if self._backlog.has_dropped else self._lasting_error
+                self._backlog = None
 
     def finish(self) -> None:
         """Write what masking has held back, and close the files."""
         if self._stream is not None:
             self._keep(self._stream.feed(b"", is_last=True))
             self._stream = None
-        if self.error:
+        self._catch_up()
+        if self._backlog is not None:
+            self._backlog = None
             self._writer.mark_unwritten()
             self._writer.overwrite_end(f"{REST_IS_LOST}{self.error} ...\n".encode())
         self._writer.close()

@@ -14,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+from collections import deque
 from typing import Final
 
 from peercron.core.limits import OUTPUT_SEGMENT_BYTES
@@ -85,7 +86,10 @@ class SegmentWriter:
     def __init__(self, path: str, bytes_max: int) -> None:
         self._path = path
         self._newest_max = max(1, -(-bytes_max // OUTPUT_SEGMENT_BYTES) - 1)
-        self._size = 0
+        #: The offset of the next byte.
+        self.size = 0
+        #: The numbers of the segments after the first that are not removed.
+        self._later: deque[int] = deque()
         self._line_feeds = 0
         self._data: int | None = None
         self._times: int | None = None
@@ -95,9 +99,9 @@ class SegmentWriter:
         self._is_at_line_start = True
 
     def write(self, chunk: bytes, now_ms: int) -> None:
-        """Append bytes that were written at this time. Raises OSError."""
+        """Append bytes that were written at this time. Raises OSError; the bytes from `size` on can then come again."""
         while chunk:
-            number, inside = divmod(self._size, OUTPUT_SEGMENT_BYTES)
+            number, inside = divmod(self.size, OUTPUT_SEGMENT_BYTES)
             if not inside:
                 self._begin_segment(number)
                 # The time comes twice; see `expects_checksum`.
@@ -108,12 +112,30 @@ class SegmentWriter:
             if begins_line and now_ms != self._last_ms:  # first, so that a reader finds each time
                 _write_all(self._times, TIME_RECORD.pack(inside << TIME_BITS | now_ms % (1 << TIME_BITS)))
                 self._last_ms = now_ms
-            _write_all(self._data, part)
+            self._write_data(part, inside)
             if not inside:
                 self._status.set_segments(number + 1)
-            self._size += len(part)
+            self.size += len(part)
             self._line_feeds += part.count(b"\n")
             self._is_at_line_start = part.endswith(b"\n")
+
+    def _write_data(self, part: bytes, inside: int) -> None:
+        assert self._data is not None
+        try:
+            _write_all(self._data, part)
+        except OSError:
+            with contextlib.suppress(OSError):
+                os.lseek(self._data, inside, os.SEEK_SET)
+            raise
+
+    def skip_to(self, offset: int, *, line_feeds: int) -> None:
+        """Leave out whole segments, which have this many line feeds."""
+        assert self.size % OUTPUT_SEGMENT_BYTES == offset % OUTPUT_SEGMENT_BYTES == 0
+        self.size, self._line_feeds = offset, self._line_feeds + line_feeds
+
+    def mark_written(self) -> None:
+        """Show that the files have caught up after a failure."""
+        self._status.clear_failed()
 
     def mark_unwritten(self) -> None:
         """Show that a write has failed. Without any file, try to leave an empty one of times, which stays."""
@@ -127,7 +149,7 @@ class SegmentWriter:
         """Put a note over the last bytes of the newest segment, because the disk may be too full to append it."""
         with contextlib.suppress(OSError):
             # Leave an empty output empty: users then see the tail from the replicated state instead of the file.
-            if self._data is not None and (self._size or os.fstat(self._data).st_size):
+            if self._data is not None and (self.size or os.fstat(self._data).st_size):
                 os.lseek(self._data, max(0, os.fstat(self._data).st_size - len(note)), os.SEEK_SET)
                 os.write(self._data, note)
 
@@ -152,8 +174,10 @@ class SegmentWriter:
             raise
         self._close_segment()
         self._data, self._times = data, times
-        if number - self._newest_max > 1:
-            remove_segment(self._path, number - self._newest_max - 1)
+        if number and number not in self._later:
+            self._later.append(number)
+        while len(self._later) > self._newest_max + 1:
+            remove_segment(self._path, self._later.popleft())
 
 
 def _create(path: str) -> int:

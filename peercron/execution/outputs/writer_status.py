@@ -40,6 +40,9 @@ class WriterStatus:
     def set_failed(self) -> None:
         self._hold(start=0, length=1)
 
+    def clear_failed(self) -> None:
+        self._hold(start=0, length=1, is_held=False)
+
     def set_segments(self, count: int) -> None:
         self._hold(start=1, length=count)
 
@@ -48,12 +51,13 @@ class WriterStatus:
             os.close(self._folder)
             self._folder = None
 
-    def _hold(self, *, start: int, length: int) -> None:
+    def _hold(self, *, start: int, length: int, is_held: bool = True) -> None:
         if _HAS_LOCKS:
             with suppress(OSError):
                 if self._folder is None:
                     self._folder = _open_data_dir(self._path)
-                lock = _LOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, _range_of(self._path) + start, length, 0)
+                kind = fcntl.F_RDLCK if is_held else fcntl.F_UNLCK
+                lock = _LOCK.pack(kind, os.SEEK_SET, _range_of(self._path) + start, length, 0)
                 fcntl.fcntl(self._folder, _F_OFD_SETLK, lock)
 
 

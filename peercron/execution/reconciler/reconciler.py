@@ -422,4 +422,6 @@ def _details(result: AttemptResult, level: int) -> dict[str, Any]:
     if result.retry_after_ms and level in rules.HTTP_RETRY_AFTER:  # an older level would add retries
         retry_ms = result.retry_after_ms
     found = {"started_ms": started_ms, "result": value, "cpu_ms": result.cpu_ms, "peak_bytes": result.peak_bytes}
+    if result.has_filled_disk and level in rules.FILLED_DISKS:
+        found["has_filled_disk"] = True
     return found | {"retry_after_ms": retry_ms} if level in rules.CALL_RETRIES else found

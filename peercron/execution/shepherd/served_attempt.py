@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from peercron.clock import SystemClock
 from peercron.execution import reasons
 from peercron.execution.constants import REASON_CHARS_MAX, START_REPORT_S
+from peercron.execution.disk_usage import DiskUsage
 from peercron.execution.guardian.protocol import Launch
 from peercron.execution.job_users.protocol import Report
 from peercron.execution.lease import now
@@ -138,6 +139,8 @@ class ServedAttempt:
         self.memory = MemoryLimit(launch.get("memory", 0), context.cgroups)
         self.groups = ProcessGroups()
         self.usage = Usage()
+        self._disk_usage = DiskUsage(context.outputs, os.getpid())
+        self._has_filled_disk = False
         self.start = AttemptStart()
         self.end = AttemptEnd()
 
@@ -162,6 +165,13 @@ class ServedAttempt:
     def exit_by(self) -> float:
         """When a class process whose job has ended gets KILL. inf: its job has not ended."""
         return self.end.job.at + self.launch["grace_s"] + EXIT_HANDLERS_S_MAX if self.end.job else math.inf
+
+    def has_filled_disk(self, command: CommandProcess, *, is_full: bool = False) -> bool:
+        """Return whether the attempt has filled the node's disk, now or at an earlier call; see `DiskUsage`."""
+        if not self._has_filled_disk and not self.start.never_started:
+            is_hidden = command.container is not None or command.keeper is not None
+            self._has_filled_disk = self._disk_usage.has_filled_disk(is_full=is_full, is_hidden=is_hidden)
+        return self._has_filled_disk
 
     def fail_for_memory(self) -> None:
         self.end.failure = self.end.failure or (reasons.too_much_memory(self.launch["memory"]), None)
@@ -188,6 +198,7 @@ class ServedAttempt:
             **({"raised": end.raised} if end.raised else {}),
             **({"notes": end.notes} if end.notes else {}),
             **({"is_tracked": True} if end.is_tracked else {}),
+            **({"has_filled_disk": True} if self.has_filled_disk(command) else {}),
             "result_dropped": _as_reason(dropped, self.mask),
             "cpu_ms": self.usage.cpu_ms,
             "peak_bytes": self.usage.peak_bytes,

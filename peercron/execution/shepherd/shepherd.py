@@ -380,6 +380,10 @@ class Shepherd:
             self._tree.kill_by(message["kill_at"], self._attempt.memory)
         elif "lost_after_s" in message:
             self._attempt.launch["lost_after_s"] = message["lost_after_s"]
+        elif "is_disk_full" in message:
+            self._tree.reap(self._attempt.usage)
+            has_filled_disk = self._attempt.has_filled_disk(self._command, is_full=message["is_disk_full"])
+            self._guardian.send({"has_filled_disk": has_filled_disk})
         elif "go" in message:
             self._let_start()
         else:

@@ -2,6 +2,9 @@
 
 A removed node can no longer write, and its attempts would stay disconnected for their `lost_after`. So it ends them,
 and tells a member before it exits. That member proposes the ends. Without a report, the cluster waits as before.
+
+A member that has halted cannot write either. It reports the results that it has, and the attempts that have filled its
+disk. Its other attempts go on.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal, Refused
 from peercron.core.commands import Command
 from peercron.core.commands.members import ConfirmDown, ExpireSession
-from peercron.core.commands.runs import AttemptFinished
+from peercron.core.commands.runs import AttemptFinished, PinRun
 from peercron.core.model.runs import AttemptState
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.struct_rows import as_struct
@@ -54,6 +57,12 @@ class LastReport:
     held: tuple[tuple[str, int], ...]
 
 
+@as_struct
+class HaltReport:
+    ends: tuple[AttemptFinished, ...]
+    pins: tuple[PinRun, ...]
+
+
 def lost(run_id: str, token: int, now_ms: int) -> AttemptFinished:
     return AttemptFinished(run_id, token, AttemptState.LOST, now_ms, reason=REASON)
 
@@ -62,11 +71,22 @@ async def send_report(report: LastReport, cluster: str, addresses: Sequence[str]
     """Deliver the report of this removed member to one of the others. Failures are only logged."""
     bare = [replace(end, output_tail=without_text(end.output_tail), result="") for end in report.ends[DETAILED_MAX:]]
     plain = to_plain(LastReport, replace(report, ends=(*report.ends[:DETAILED_MAX], *bare)))
-    request, left, problem = (
-        {"type": REQUEST, "cluster": cluster, "report": plain},
-        list(addresses),
-        "no member answers",
-    )
+    problem = await _deliver({"type": REQUEST, "cluster": cluster, "report": plain}, addresses, ask)
+    if problem and report.ends:
+        log.warning("ends_not_reported", extra={"attempts": len(report.ends), "reason": problem})
+
+
+async def send_halt_report(report: HaltReport, cluster: str, addresses: Sequence[str], ask: AskMember) -> None:
+    """Deliver the report of this halted member. Ends beyond DETAILED_MAX wait for its next start."""
+    ends = sorted(report.ends, key=lambda end: not end.has_filled_disk)[:DETAILED_MAX]
+    plain = to_plain(HaltReport, replace(report, ends=tuple(ends)))
+    if problem := await _deliver({"type": REQUEST, "cluster": cluster, "halt_report": plain}, addresses, ask):
+        log.warning("ends_not_reported", extra={"attempts": len(report.ends) + len(report.pins), "reason": problem})
+
+
+async def _deliver(request: Mapping[str, Any], addresses: Sequence[str], ask: AskMember) -> str:
+    """Ask one member after another. Returns why none has taken the report, or an empty text."""
+    left, problem = list(addresses), "no member answers"
     try:
         async with asyncio.timeout(REPORT_S):
             while left:
@@ -76,19 +96,18 @@ async def send_report(report: LastReport, cluster: str, addresses: Sequence[str]
                 except (OSError, PeerRejected):
                     continue
                 if answer.get("type") == "taken":
-                    return
+                    return ""
                 problem = f"{address}: {answer.get('detail')}"
                 if answer.get("type") == "later":
                     left.append(address)
                     await asyncio.sleep(PAUSE_S)
     except TimeoutError:
         pass
-    if report.ends:
-        log.warning("ends_not_reported", extra={"attempts": len(report.ends), "reason": problem})
+    return problem
 
 
 class LastReports:
-    """Takes the last reports of removed nodes.
+    """Takes the last reports of removed nodes, and of halted members.
 
     Args:
         cluster: the id of this cluster.
@@ -102,17 +121,23 @@ class LastReports:
         self._cluster, self._state, self._submit, self._now_ms = cluster, state, submit, now_ms
 
     async def answer_member(self, request: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Answer the request of `send_report`. Its sender has shown the cluster's secret."""
+        """Answer the request of `send_report` or `send_halt_report`. Its sender has shown the cluster's secret."""
+        report: LastReport | HaltReport
         try:
-            report: LastReport = from_plain(LastReport, request["report"])
+            has_halted = "halt_report" in request
+            report = (
+                from_plain(HaltReport, request["halt_report"])
+                if has_halted
+                else from_plain(LastReport, request["report"])
+            )
         except (LookupError, TypeError, ValueError):
             return {"type": "refused", "code": "invalid", "detail": "the report cannot be read"}
         if request.get("cluster") != self._cluster:
             return {"type": "refused", "code": "conflict", "detail": "it is a member of another cluster"}
-        if report.node_id not in self._state().removed:
+        if isinstance(report, LastReport) and report.node_id not in self._state().removed:
             return {"type": "later", "detail": "it does not know of the removal yet"}
         try:
-            await self.take(report)
+            await (self.take(report) if isinstance(report, LastReport) else self._propose(*report.pins, *report.ends))
         except ProposalError as error:
             return {"type": "later", "detail": str(error)}
         return {"type": "taken"}

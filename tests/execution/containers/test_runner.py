@@ -21,8 +21,10 @@ from peercron.execution.containers.engine import Engine
 from peercron.execution.containers.runner import Report
 from peercron.execution.containers.watch import ContainerWatch
 from peercron.execution.lease import Deadlines, attempt_deadlines
+from peercron.execution.memory_folder import create_memory_folder
 from peercron.system.redaction.masking import NO_MASK
 from tests.execution.containers.conftest import below_guardian, task
+from tests.execution.shepherd.test_unwritable_disk import mount
 from tests.polling import until
 
 #: A step waits as long as the file `hold-STEP` exists, and fails if `fail-STEP` exists.
@@ -314,3 +316,20 @@ def test_a_container_is_killed_earlier_than_a_command():
     launch, lease = {"until": [], "keep": False}, Deadlines(10.0, 11.0)
     assert attempt_deadlines(launch, lease) == lease
     assert attempt_deadlines(launch | {"container": {}}, lease) == (10.0, 11.0 - CONTAINER_KILL_LEAD_S)
+
+
+@pytest.mark.root
+async def test_a_container_starts_on_a_full_disk_and_is_removed_after_its_guardian(node, engine, monkeypatch):
+    monkeypatch.setenv("PATH", os.defpath)
+    records = node.data_dir / "attempts"
+    if os.geteuid() or mount("-t", "tmpfs", "-o", "size=64k,nr_inodes=1", "tmpfs", records):
+        pytest.skip("needs root, to mount a small disk")
+    try:
+        engine.make("succeed")
+        assert (await node.run(task("true"))).outcome is AttemptState.SUCCEEDED
+        engine.make("container")
+        removal.write_record(removal.record_path(str(create_memory_folder(records)), "1"), engine.record("started"))
+        assert (leftovers.remove_left_containers(node.data_dir), engine.has("container")) == ({}, False)
+    finally:
+        create_memory_folder(records).rmdir()
+        mount("--lazy", records, program="umount")
