@@ -145,12 +145,18 @@ spec:
           ports:
             - {name: peers, containerPort: 7400}
             - {name: {{ $scheme }}, containerPort: 8400}
-          # A node answers only after it has read its data, or has joined.
+          # A node answers only after it has read its data, or has joined. The probe asks for it by its name, because DNS
+          # keeps the address of the old pod for a while. Two new pods would not find each other, and an update would go
+          # on to stop the third. The dot at the end passes over the entry in /etc/hosts.
           startupProbe:
-            httpGet: {path: /livez, port: {{ $scheme }}, scheme: {{ upper $scheme }}}
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 300
+            exec:
+              command:
+                - sh
+                - -c
+                - PEERCRON_HTTP="${PEERCRON_SELF%:*}.:8400" exec python -m peercron.daemon.health_check /livez
+            periodSeconds: 3
+            timeoutSeconds: 10
+            failureThreshold: 200
           # Liveness of this node only: a node must not be restarted because other nodes are down.
           livenessProbe:
             httpGet: {path: /livez, port: {{ $scheme }}, scheme: {{ upper $scheme }}}
