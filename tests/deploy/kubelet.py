@@ -1,217 +1,210 @@
-"""Stands in for the kubelet: runs the pods of one Kubernetes namespace as processes in network namespaces.
+"""A real Kubernetes of one node in a host with systemd: control plane, kubelet, containerd, kube-proxy and CoreDNS.
 
-Each pod gets a new IPv4 or IPv6 address, and the user, command and variables of its container, with this checkout as
-the image. Volumes are folders, whose paths replace the mount paths in the variables. A shared /etc/hosts stands in for
-DNS.
+The host has namespaces of its own, and its network leads nowhere. It cannot write the settings of the kernel that it
+shares with this machine. Its pods have no limits of control groups. The programs come from conda-forge and Debian 13.
 """
 
 from __future__ import annotations
 
-import os
-import re
-import ssl
-import subprocess
-import sys
-from base64 import b64decode
-from contextlib import closing
+import json
+import secrets
+import shlex
+import shutil
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
-from typing import Any
 
-from tests.deploy.control_plane import CHART, ControlPlane
-from tests.e2e.netns import Host, Network, in_namespace, namespace_command
+from tests.deploy.control_plane import ControlPlane
+from tests.deploy.debian import fresh_debian
+from tests.deploy.docker_host import PACKAGES, check_out, docker_host
+from tests.deploy.service_hosts import System, install
+from tests.deploy.systemd_host import Host, boot
+from tests.e2e.netns import in_namespace
+from tests.e2e.processes import wait_for
 
-#: Name of the only Kubernetes node.
-NODE = "test"
-PROGRAMS = ("mount", "setpriv", "unshare")
-ROOT = CHART.parents[2]
-
-
-def service_variables(service: dict[str, Any]) -> dict[str, str]:
-    """Return the variables that each container gets for a service in its namespace."""
-    address, ports = service["spec"]["clusterIP"], service["spec"]["ports"]
-    if address == "None":
-        return {}
-    found = {"SERVICE_HOST": address, "SERVICE_PORT": ports[0]["port"], "PORT": f"tcp://{address}:{ports[0]['port']}"}
-    for port in ports:
-        number, link = port["port"], f"PORT_{port['port']}_TCP"
-        found |= {f"SERVICE_PORT_{port['name']}": number, link: f"tcp://{address}:{number}"}
-        found |= {f"{link}_PROTO": "tcp", f"{link}_PORT": number, f"{link}_ADDR": address}
-    return {f"{service['metadata']['name']}_{key}".upper().replace("-", "_"): str(text) for key, text in found.items()}
+#: The name of the host, and so of the only node.
+NODE = "kube"
+SERVERS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "coredns")
+PROGRAMS = (*SERVERS, "helm", "kubectl", "catatonit", "git", "micromamba", "mmdebstrap")
+#: How long the cluster's DNS keeps an answer. Each new pod waits for that, so most tests have a short time.
+DNS_TTL_S = 2
 
 
-def image_variables() -> dict[str, str]:
-    image = (ROOT / "deploy" / "container" / "Containerfile").read_text(encoding="utf-8").replace("\\\n", " ")
-    (line,) = re.findall(r"^ENV (.*)", image, re.MULTILINE)
-    variables = dict(word.replace('"', "").split("=") for word in line.split())
-    # A pod cannot write bytecode. Without that of the tests, each of its processes would compile all modules again.
-    variables["PYTHONPYCACHEPREFIX"] = sys.pycache_prefix or ""
-    return variables | {"PATH": f"{Path(sys.executable).parent}:{os.defpath}", "PYTHONPATH": str(ROOT)}
+@dataclass(frozen=True)
+class Addresses:
+    node: str
+    pods: str
+    services: str
+    everything: str
 
 
-@dataclass
-class Pod:
-    manifest: dict[str, Any]
+IPV4 = Addresses(node="192.0.2.1", pods="198.51.100.0/24", services="203.0.113.0/24", everything="0.0.0.0/0")
+IPV6 = Addresses(node="2001:db8::1", pods="2001:db8:1::/64", services="2001:db8:2::/112", everything="::/0")
+
+
+def build_images(scratch: Path) -> Path:
+    """Return an archive with the image of this checkout as peercron:1 and peercron:2, and with a pause image."""
+    with docker_host(scratch) as host:
+        check_out(host, "/checkout")
+        host.run("cd /checkout && docker build -f deploy/container/Containerfile -t peercron:1 -t peercron:2 .")
+        # With -P, catatonit does what the pause process of Kubernetes does: it waits, and collects zombies.
+        shutil.copy(shutil.which("catatonit"), host.path("/pause"))
+        host.run("""tar -c -C / pause | docker import --change 'ENTRYPOINT ["/pause", "-P"]' - pause:1""")
+        host.run("docker save --output /var/lib/docker/images.tar peercron pause")
+        return shutil.move(host.path("/var/lib/docker/images.tar"), scratch / "images.tar")
+
+
+class KubernetesHost:
+    """A machine whose servers are units of its systemd."""
+
+    def __init__(self, host: Host, folder: Path) -> None:
+        self.host, self.folder = host, folder
+        self._units: list[str] = []
+
+    def spawn(self, *command: str) -> None:
+        self._units.append(unit := f"test-{command[0]}")
+        settings = ("Delegate=yes", f"WorkingDirectory={self.folder}", f"StandardOutput=file:{self.folder}/{unit}.log")
+        self.host.run(shlex.join(["systemd-run", f"--unit={unit}", *(f"-p{each}" for each in settings), *command]))
+
+    def check_servers(self) -> None:
+        states = self.host.attempt(f"systemctl is-active {' '.join(self._units)}").stdout.split()
+        assert set(states) == {"active"}, f"{list(zip(self._units, states, strict=False))}; see {self.folder}"
+
+    def network(self) -> AbstractContextManager[object]:
+        return in_namespace(f"/proc/{self.host.pid}/ns/net")
+
+
+@dataclass(frozen=True)
+class Kubernetes:
+    plane: ControlPlane
     host: Host
-    address: str
-    environ: dict[str, str]
-    process: subprocess.Popen[bytes] | None = None
-    is_ready: bool = False
-    is_stopping: bool = False
+    addresses: Addresses
 
-    @property
-    def container(self) -> Any:
-        return self.manifest["spec"]["containers"][0]
-
-    def passes(self, probe: str) -> bool:
-        if probe not in self.container:
-            return True
-        get = self.container[probe]["httpGet"]
-        (port,) = (port["containerPort"] for port in self.container["ports"] if port["name"] == get["port"])
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # as in the kubelet
-        connection = HTTPConnection(self.address, port, timeout=2)
-        if get["scheme"] == "HTTPS":
-            connection = HTTPSConnection(self.address, port, timeout=2, context=context)
+    @contextmanager
+    def dns_ttl(self, ttl_s: int) -> Iterator[None]:
+        """Let DNS keep its answers for this time, in a `with` block."""
         try:
-            with in_namespace(self.host.namespace), closing(connection):
-                connection.request("GET", get["path"])
-                with connection.getresponse() as response:
-                    return response.status == 200
-        except OSError:
-            return False
+            self._restart_dns(ttl_s)
+            yield
+        finally:
+            self._restart_dns(DNS_TTL_S)
+
+    def _restart_dns(self, ttl_s: int) -> None:
+        _configure_dns(self.plane.folder, self.addresses, ttl_s)
+        self.host.run("systemctl restart test-coredns")
+
+    def add_volume(self, access_mode: str) -> Path:
+        """Offer an empty local volume to the next claim, and return the path under which the test reaches it."""
+        name = f"volume-{secrets.token_hex(4)}"
+        path = f"/var/lib/volumes/{name}"
+        self.host.path(path).mkdir()
+        here = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [NODE]}]}
+        spec = {"capacity": {"storage": "8Gi"}, "accessModes": [access_mode], "local": {"path": path}}
+        spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [here]}}
+        self.plane.call("POST", "/api/v1/persistentvolumes", {"metadata": {"name": name}, "spec": spec})
+        return self.host.path(path)
 
 
-class Kubelet:
-    def __init__(self, plane: ControlPlane, namespace: str, network: Network, folder: Path) -> None:
-        self._plane, self._api, self._folder = plane, f"/api/v1/namespaces/{namespace}", folder
-        self._domain = f"{namespace}.svc.cluster.local"
-        self._free = list(network.hosts)
-        self._addresses = {host: host.address for host in network.hosts}
-        self.pods: dict[str, Pod] = {}
-        #: The exit status of each container that was told to stop, and the names of those that ended by themselves.
-        self.stopped: list[int] = []
-        self.restarted: list[str] = []
+@contextmanager
+def kubernetes(scratch: Path, folder: Path, images: Path, addresses: Addresses) -> Iterator[Kubernetes]:
+    """Boot the host, and wait until its node is ready. `scratch` and `images` are those of `build_images`."""
+    system, shared = System(fresh_debian(scratch, 13, *PACKAGES), scratch), folder / "shared"
+    shared.mkdir()
+    with boot("kubernetes_host.sh", folder / NODE, system.root, shared, *map(shutil.which, SERVERS)) as host:
+        machine = KubernetesHost(host, shared)
+        install(host, system.download("containernetworking-plugins"))
+        _set_up_network(host, addresses)
+        _start_containerd(machine, images)
+        plane = ControlPlane(machine)
+        plane.start(services=addresses.services, has_kubelet=True)
+        _start_kubelet(machine, plane, addresses)
+        _start_proxy_and_dns(machine, addresses)
 
-    def use_only_ipv6(self) -> None:
-        """Replace the IPv4 address of each future pod by an IPv6 address."""
-        for host in self._addresses:
-            self._addresses[host] = address = f"fd99::{host.number}"
-            lines = f"address del {host.address}/24 dev eth0\naddress add {address}/64 dev eth0 nodad\n"
-            ip, *_ = namespace_command(host.namespace)
-            subprocess.run([ip, "-n", host.namespace, "-batch", "-"], input=lines, text=True, check=True)
+        def is_ready() -> bool:
+            machine.check_servers()
+            status, node = plane.request("GET", f"/api/v1/nodes/{NODE}")
+            return status == 200 and not node["spec"].get("taints")
 
-    def sync(self) -> None:
-        """Start, probe, restart and stop the pods once, and report their state."""
-        for manifest in self._plane.call("GET", f"{self._api}/pods")["items"]:
-            name = manifest["metadata"]["name"]
-            pod = self.pods.get(name) or self._admit(manifest)
-            if "deletionTimestamp" in manifest["metadata"]:
-                self._stop(name, pod)
-                continue
-            if pod.process is not None and pod.process.poll() is not None:
-                self.restarted.append(name)
-                assert len(self.restarted) < 5, self.log(name)
-                pod.process = None
-            if pod.process is None:
-                with (self._folder / f"{name}.log").open("ab") as log:
-                    command = self._command(pod, *pod.container["command"])
-                    pod.process = subprocess.Popen(command, env=pod.environ, cwd="/", stdout=log, stderr=log)
-            is_ready = all(map(pod.passes, ("startupProbe", "livenessProbe", "readinessProbe")))
-            if is_ready != pod.is_ready:
-                pod.is_ready = is_ready
-                condition = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": "2020-01-01T00:00:00Z"}
-                status = {"phase": "Running", "conditions": [condition]}
-                self._plane.call("PATCH", f"{self._api}/pods/{name}/status", {"status": status})
+        wait_for(is_ready, f"the node, whose logs are in {shared}", 300)
+        yield Kubernetes(plane, host, addresses)
 
-    def exec(self, name: str, *command: str) -> subprocess.CompletedProcess[str]:
-        """Run a command in a pod, as `kubectl exec` does."""
-        pod = self.pods[name]
-        words = self._command(pod, *command)
-        return subprocess.run(words, env=pod.environ, cwd="/", capture_output=True, text=True, check=False, timeout=60)
 
-    def log(self, name: str) -> str:
-        return (self._folder / f"{name}.log").read_text(encoding="utf-8")
+def _set_up_network(host: Host, addresses: Addresses) -> None:
+    """Give the node its address, and let it route between the pods."""
+    host.run(
+        f"ip link add eth0 up type bridge && ip address add {addresses.node} dev eth0 {'nodad' * (addresses == IPV6)}"
+    )
+    # The detection of duplicate addresses would delay each pod.
+    host.run("echo 0 > /proc/sys/net/ipv6/conf/default/accept_dad")
+    ipam = {"type": "host-local", "subnet": addresses.pods, "routes": [{"dst": addresses.everything}]}
+    network = {"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": ipam}]}
+    host.run("install -D /dev/stdin /etc/cni/net.d/pods.conflist", json.dumps(network))
 
-    def close(self) -> None:
-        for pod in self.pods.values():
-            if pod.process is not None:
-                pod.process.kill()
-                pod.process.wait()
 
-    def _admit(self, manifest: dict[str, Any]) -> Pod:
-        name = manifest["metadata"]["name"]
-        binding = {"metadata": {"name": name}, "target": {"name": NODE}}
-        self._plane.call("POST", f"{self._api}/pods/{name}/binding", binding)
-        host = self._free.pop(0)
-        address = self._addresses[host]
-        self.pods[name] = Pod(manifest, host, address, self._environ(manifest, address))
-        lines = ["127.0.0.1 localhost"]
-        for pod in self.pods.values():
-            spec = pod.manifest["spec"]
-            if "subdomain" in spec:
-                lines.append(f"{pod.address} {spec['hostname']}.{spec['subdomain']}.{self._domain}")
-        (self._folder / "hosts").write_text("\n".join(lines) + "\n")
-        return self.pods[name]
+def _start_containerd(machine: KubernetesHost, images: Path) -> None:
+    (machine.folder / "containerd.toml").write_text("""
+        version = 2
+        # These would load modules into the kernel, or look for its devices.
+        disabled_plugins = ["io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.devmapper"]
+        [plugins."io.containerd.grpc.v1.cri"]
+        sandbox_image = "docker.io/library/pause:1"
+        disable_apparmor = true
+        disable_cgroup = true
+        restrict_oom_score_adj = true
+        cni.bin_dir = "/usr/lib/cni"
+    """)
+    machine.spawn("containerd", "--config=containerd.toml")
+    machine.host.wait_for("ctr version")
+    shutil.copy(images, machine.host.path("/images.tar"))
+    machine.host.run("ctr --namespace k8s.io images import /images.tar && rm /images.tar")
 
-    def _stop(self, name: str, pod: Pod) -> None:
-        assert pod.process is not None
-        if not pod.is_stopping:
-            pod.is_stopping, pod.is_ready = True, False
-            pod.process.terminate()
-        if pod.process.poll() is not None:
-            self.stopped.append(pod.process.returncode)
-            self._free.append(self.pods.pop(name).host)
-            self._plane.call("DELETE", f"{self._api}/pods/{name}?gracePeriodSeconds=0")
 
-    def _command(self, pod: Pod, *command: str) -> list[str]:
-        ids = pod.manifest["spec"]["securityContext"]
-        return [
-            *namespace_command(pod.host.namespace),
-            *("unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', f"{self._folder}/hosts"),
-            *("setpriv", f"--reuid={ids['runAsUser']}", f"--regid={ids['runAsGroup']}", f"--groups={ids['fsGroup']}"),
-            # Python and the folders of the test may lie in directories that only root can enter.
-            *("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"),
-            *command,
-        ]
+def _start_kubelet(machine: KubernetesHost, plane: ControlPlane, addresses: Addresses) -> None:
+    config = {
+        "apiVersion": "kubelet.config.k8s.io/v1beta1",
+        "kind": "KubeletConfiguration",
+        "address": addresses.node,
+        "authentication": {"x509": {"clientCAFile": str(plane.authority.ca_file)}, "webhook": {"enabled": False}},
+        "authorization": {"mode": "AlwaysAllow"},
+        "clusterDNS": [addresses.node],
+        "clusterDomain": "cluster.local",
+        "resolvConf": "",
+        # The kubelet stops instead of changing a setting of the kernel.
+        "protectKernelDefaults": True,
+        # The host may lack the controllers of control groups, and the right to raise a limit.
+        "featureGates": {"KubeletInUserNamespace": True},
+        "cgroupsPerQOS": False,
+        "enforceNodeAllocatable": [],
+        "oomScoreAdj": 0,
+        # The swap, the memory and the disks of this machine are not the subject.
+        "failSwapOn": False,
+        "localStorageCapacityIsolation": False,
+        "evictionHard": {"nodefs.available": "0%"},
+        "imageGCHighThresholdPercent": 100,
+    }
+    (machine.folder / "kubelet.json").write_text(json.dumps(config))
+    machine.host.run("touch /dev/kmsg")  # the kubelet must not see the messages of the shared kernel
+    machine.spawn("kubelet", "--config=kubelet.json", "--kubeconfig=kubeconfig", f"--node-ip={addresses.node}")
 
-    def _environ(self, manifest: dict[str, Any], address: str) -> dict[str, str]:
-        container, environ = manifest["spec"]["containers"][0], image_variables()
-        for service in self._plane.call("GET", f"{self._api}/services")["items"]:
-            environ |= service_variables(service)
-        folders = {volume["name"]: self._volume(manifest, volume) for volume in manifest["spec"]["volumes"]}
-        mounts = {mount["mountPath"]: folders[mount["name"]] for mount in container["volumeMounts"]}
-        for variable in container["env"]:
-            match variable.get("valueFrom"):
-                case {"fieldRef": {"fieldPath": "metadata.name"}}:
-                    value = manifest["metadata"]["name"]
-                case {"fieldRef": {"fieldPath": "spec.nodeName"}}:
-                    value = NODE
-                case {"fieldRef": {"fieldPath": "status.podIP"}}:
-                    value = address
-                case {"configMapKeyRef": {"name": name, "key": key}}:
-                    value = self._plane.call("GET", f"{self._api}/configmaps/{name}")["data"][key]
-                case _:
-                    value = re.sub(r"\$\((\w+)\)", lambda found: environ[found[1]], variable["value"])
-            if value.startswith("/"):
-                (path,) = (path for path in mounts if value.startswith(f"{path}/"))
-                value = f"{mounts[path]}{value.removeprefix(path)}"
-            environ[variable["name"]] = value
-        return environ | {"TMPDIR": str(mounts["/tmp"])}
 
-    def _volume(self, manifest: dict[str, Any], volume: dict[str, Any]) -> Path:
-        """Return the folder of a volume. It belongs to root, and the pod's fsGroup can write there."""
-        folder = self._folder / f"{manifest['metadata']['uid']}-{volume['name']}"
-        if claim := volume.get("persistentVolumeClaim"):
-            found = self._plane.call("GET", f"{self._api}/persistentvolumeclaims/{claim['claimName']}")
-            folder = self._folder / found["metadata"]["uid"]
-        folder.mkdir(exist_ok=True)
-        os.chown(folder, 0, manifest["spec"]["securityContext"]["fsGroup"])
-        folder.chmod(0o2775)
-        if secret := volume.get("secret"):
-            data = self._plane.call("GET", f"{self._api}/secrets/{secret['secretName']}")["data"]
-            for key in [item["key"] for item in secret.get("items", ())] or data:
-                (folder / key).write_bytes(b64decode(data[key]))
-                (folder / key).chmod(secret["defaultMode"])
-        return folder
+def _start_proxy_and_dns(machine: KubernetesHost, addresses: Addresses) -> None:
+    # With 0, kube-proxy leaves the size of the kernel's table of connections alone.
+    options = ("--conntrack-max-per-core=0", "--oom-score-adj=0", f"--cluster-cidr={addresses.pods}")
+    machine.spawn("kube-proxy", "--kubeconfig=kubeconfig", *options)
+    _configure_dns(machine.folder, addresses, DNS_TTL_S)
+    machine.spawn("coredns")
+
+
+def _configure_dns(folder: Path, addresses: Addresses, ttl_s: int) -> None:
+    (folder / "Corefile").write_text(f"""
+        . {{
+            bind {addresses.node}
+            errors
+            kubernetes cluster.local in-addr.arpa ip6.arpa {{
+                kubeconfig kubeconfig test
+                ttl {ttl_s}
+            }}
+            cache {ttl_s}
+        }}
+    """)

@@ -18,8 +18,8 @@ import yaml
 from peercron.daemon import health_check
 from peercron.daemon.health_check import check
 from tests.deploy.control_plane import free_ports
-from tests.deploy.kubelet import ROOT
 from tests.e2e.processes import wait_for
+from tests.style.project_tools import ROOT
 from tests.system.net.tls.certificate_authority import Authority
 
 

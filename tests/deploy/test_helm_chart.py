@@ -1,4 +1,8 @@
-"""The chart installs and upgrades on a real control plane, and its pods form a cluster that survives updates."""
+"""The chart installs and upgrades on a real control plane, and its pods form a cluster that survives updates.
+
+The tests with the fixture `cluster` run the image on a real kubelet. The others have only the control plane, so that
+they can choose the hosts, and which pods are ready.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,8 @@ import json
 import re
 import secrets
 import shutil
+import time
+from contextlib import closing
 from datetime import datetime
 from itertools import pairwise
 
@@ -15,13 +21,15 @@ import yaml
 from peercron.core.limits import MEMBERS_MAX
 from peercron.system.config.fields import FIELDS
 from tests.deploy import control_plane, kubelet
-from tests.deploy.control_plane import CHART, IMAGE, ControlPlane, helm, run_client
-from tests.e2e.netns import Network, unavailable_reason
-from tests.e2e.processes import wait_for
+from tests.deploy.control_plane import CHART, IMAGE, ControlPlane, ThisMachine, helm
+from tests.deploy.service_variables import service_variables
+from tests.deploy.systemd_host import require_hosts
+from tests.e2e.processes import WaitTimedOut, wait_for
+from tests.style.docs_pages import code_blocks
 from tests.style.project_tools import ROOT
 from tests.system.net.tls.certificate_authority import Authority
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.root, pytest.mark.timeout(1800)]
 
 ZONE = "topology.kubernetes.io/zone"
 WORKERS = (
@@ -46,7 +54,10 @@ class Release:
         plane.call("POST", "/api/v1/namespaces", {"metadata": metadata})
 
     def helm(self, *arguments):
-        return helm(self.plane.folder, "--namespace", self.namespace, *arguments)
+        return self.plane.run("helm", "--namespace", self.namespace, *arguments)
+
+    def kubectl(self, *arguments):
+        return self.plane.run("kubectl", "--namespace", self.namespace, *arguments)
 
     def attempt(self, *values):
         return self.helm("upgrade", "--install", "peercron", CHART, *IMAGE, *(f"--set={each}" for each in values))
@@ -100,47 +111,134 @@ class Release:
 
 
 class Cluster:
-    """The running pods of a release."""
+    """A release whose pods run on a real kubelet. The file `changes` gets each change of these pods."""
 
-    def __init__(self, release, pods):
-        self.release, self.kubelet = release, pods
+    def __init__(self, kubernetes, changes):
+        self.kubernetes, self.release, self._changes = kubernetes, Release(kubernetes.plane), changes
+        self._values = ["image.pullPolicy=Never"]
+
+    def apply(self, *values):
+        self.release.apply(*self._values, *values)
 
     def until(self, condition, what):
-        wait_for(lambda: self.kubelet.sync() or condition(), what, 300)
+        try:
+            wait_for(lambda: condition() or time.sleep(0.5), what, 400)  # noqa: TID251 - each look costs processor time
+        except WaitTimedOut as error:
+            error.add_note(self.release.kubectl("get", "pods,pvc,events").stdout)
+            error.add_note("\n".join(f"{name}:\n{self.log(name)[-3000:]}" for name in self.release.pods()))
+            raise
 
     def wait_for_rollout(self, replicas):
         def is_done():
             found = self.release.plane.call("GET", self.release.statefulset)
-            status, pods = found["status"], self.kubelet.pods.values()
+            status, pods = found["status"], self.release.pods()
             return (
                 status.get("observedGeneration") == found["metadata"]["generation"]
                 and status.get("updatedReplicas") == status.get("readyReplicas") == len(pods) == replicas
-                and all(pod.is_ready for pod in pods)
+                and self.ready() == sorted(pods)
             )
 
         def has_voters():
             status = json.loads(self.run("-o", "json", "status", check=False) or "{}")
             names = sorted(member["name"] for member in status.get("members", ()))
-            return status.get("healthy") and status["voters"] == replicas and names == sorted(self.kubelet.pods)
+            return status.get("healthy") and status["voters"] == replicas and names == sorted(self.release.pods())
 
         self.until(is_done, "the rollout")
         self.until(has_voters, f"{replicas} voters")
 
+    def ready(self):
+        """Return the names of the pods that pass their probes, and are not stopping."""
+        return sorted(
+            name
+            for name, pod in self.release.pods().items()
+            if "deletionTimestamp" not in pod["metadata"] and container_status(pod).get("ready")
+        )
+
+    def exec(self, name, *command):
+        return self.release.kubectl("exec", name, "--", *command)
+
+    def shell(self, name, script):
+        result = self.exec(name, "sh", "-c", script)
+        assert result.returncode == 0, result.stdout + result.stderr
+        return result.stdout
+
     def run(self, *arguments, check=True):
-        result = self.kubelet.exec("peercron-0", "python", "-m", "peercron", *arguments)
+        result = self.exec("peercron-0", "peercron", *arguments)
         assert not (check and result.returncode), result.stderr
         return result.stdout
+
+    def enter(self, commands):
+        """Run commands of the manual in a shell, and return their output."""
+        clients = f'for each in helm kubectl; do alias $each="$each --namespace {self.release.namespace}"; done'
+        script = f"shopt -s expand_aliases; {clients}; cd '{ROOT}'\n{commands}"
+        result = self.release.plane.run("bash", "-eo", "pipefail", "-c", script)
+        assert result.returncode == 0, commands + result.stdout + result.stderr
+        return result.stdout
+
+    def variables(self, name):
+        return dict(line.split("=", 1) for line in self.shell(name, "env").splitlines())
+
+    def log(self, name):
+        return self.release.kubectl("logs", name).stdout
+
+    def warnings_of_settings(self):
+        logs = [self.log(name) for name in self.release.pods()]
+        assert all(logs)
+        return [line for log in logs for line in log.splitlines() if '"settings"' in line]
+
+    def stopped(self):
+        """Return the exit status of the container of each pod that is gone."""
+        gone = (container_status(pod) for kind, pod in self._history() if kind == "DELETED")
+        return [status.get("state", {}).get("terminated", {}).get("exitCode") for status in gone]
+
+    def restarted(self):
+        """Return the names of the pods whose container has ever been started again."""
+        return sorted(
+            {pod["metadata"]["name"] for _, pod in self._history() if container_status(pod).get("restartCount")}
+        )
+
+    def _history(self):
+        changes = map(json.loads, self._changes.read_text().split("\n")[:-1])
+        return [(change["type"], change["object"]) for change in changes]
+
+    def share_record(self, prefix=""):
+        """Mount a shared volume in the pods whose values have this prefix, and return its file /shared/slots."""
+        record = self.kubernetes.add_volume("ReadWriteMany") / "slots"
+        record.touch()
+        spec = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
+        claim = {"metadata": {"name": "shared"}, "spec": spec}
+        self.release.plane.call("POST", f"{self.release.api}/persistentvolumeclaims", claim)
+        volume, mount = f"{prefix}extraVolumes[0]", f"{prefix}extraVolumeMounts[0]"
+        self._values.append(f"{volume}.name=shared,{volume}.persistentVolumeClaim.claimName=shared")
+        self._values.append(f"{mount}.name=shared,{mount}.mountPath=/shared")
+        return record
+
+    def wait_for_more_slots(self, record):
+        count = len(record.read_text().split())
+        self.until(lambda: len(record.read_text().split()) >= count + 3, "three more slots")
+
+    def close(self):
+        self.release.plane.call("DELETE", self.release.api)
+        self.release.plane.call("DELETE", f"{self.release.api}/pods?gracePeriodSeconds=1")
+        self.until(lambda: not self.release.pods(), "the end of the pods")
+
+
+def container_status(pod):
+    return pod["status"].get("containerStatuses", [{}])[0]
+
+
+def manual(word):
+    """Return the first block of commands in the manual that has this word."""
+    return next(block.text for block in code_blocks("docs/kubernetes.md", "sh") if word in block.text)
 
 
 @pytest.fixture(scope="module")
 def plane(tmp_path_factory):
     require(*control_plane.PROGRAMS)
-    started = ControlPlane(tmp_path_factory.mktemp("kubernetes"))
-    try:
+    with closing(ThisMachine(tmp_path_factory.mktemp("kubernetes"))) as machine:
+        started = ControlPlane(machine)
         started.start()
         yield started
-    finally:
-        started.close()
 
 
 @pytest.fixture
@@ -170,17 +268,28 @@ def add_host(plane):
         plane.call("DELETE", f"/api/v1/nodes/{name}")
 
 
+@pytest.fixture(scope="module")
+def images(systems_folder):
+    require_hosts(*kubelet.PROGRAMS)
+    archive = kubelet.build_images(systems_folder)
+    yield archive
+    archive.unlink()
+
+
+@pytest.fixture(scope="module")
+def kubernetes(request, images, systems_folder, tmp_path_factory):
+    addresses = getattr(request, "param", None) or kubelet.IPV4
+    with kubelet.kubernetes(systems_folder, tmp_path_factory.mktemp("kubelet"), images, addresses) as started:
+        yield started
+
+
 @pytest.fixture
-def cluster(release, tmp_path):
-    require(*kubelet.PROGRAMS)
-    if reason := unavailable_reason():
-        pytest.skip(reason)
-    with Network(8) as network:
-        pods = kubelet.Kubelet(release.plane, release.namespace, network, tmp_path)
-        try:
-            yield Cluster(release, pods)
-        finally:
-            pods.close()
+def cluster(kubernetes, tmp_path):
+    for _ in range(6):
+        kubernetes.add_volume("ReadWriteOnce")
+    changes = tmp_path / "pods.jsonl"
+    with closing(Cluster(kubernetes, changes)) as new, kubernetes.plane.watch(f"{new.release.api}/pods", changes):
+        yield new
 
 
 def rendered(folder, *arguments):
@@ -428,7 +537,7 @@ def test_the_commands_of_the_manual_grow_shrink_and_grow_again(release, program)
 
     def run(line):
         words = [{"helm": program, "deploy/helm/peercron": CHART}.get(word, word) for word in line.split()]
-        result = run_client(release.plane.folder, *words, "--namespace", release.namespace)
+        result = release.plane.run(*words, "--namespace", release.namespace)
         assert result.returncode == 0, result.stderr
         return result.stdout
 
@@ -466,100 +575,189 @@ def test_the_secret_and_the_founders_outlive_upgrades_and_the_release(release):
     assert release.plane.request("PATCH", f"{release.api}/secrets/peercron-secret", {"data": {"secret": ""}})[0] == 422
 
 
+TICK = (
+    "tick",
+    "--every",
+    "1s",
+    "--misfire",
+    "all",
+    "--overlap",
+    "allow",
+    "--shell",
+    'echo "$PEERCRON_SLOT" >> /shared/slots',
+)
+
+
+def assert_each_slot_ran_once(record):
+    slots = sorted(map(datetime.fromisoformat, record.read_text().split()))
+    # The run of the newest slot may have overtaken the one before it.
+    assert {(later - earlier).total_seconds() for earlier, later in pairwise(slots[:-1])} == {1}
+    assert len(set(slots)) == len(slots)
+
+
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("variant", ["plain", "tls", "auto with only IPv6 and another uid"])
-def test_the_pods_form_a_cluster_and_a_rolling_update_loses_and_doubles_no_slot(release, cluster, tmp_path, variant):
-    values, pods = ["tls.auto=false"], cluster.kubelet
-    if variant.startswith("auto"):
-        pods.use_only_ipv6()
+@pytest.mark.parametrize(
+    ("variant", "kubernetes"),
+    [
+        pytest.param("auto", kubelet.IPV6, id="auto with only IPv6 and another uid"),
+        pytest.param("plain", None, id="plain"),
+        pytest.param("tls", None, id="tls"),
+    ],
+    indirect=["kubernetes"],
+    scope="module",
+)
+def test_the_pods_form_a_cluster_and_a_rolling_update_loses_and_doubles_no_slot(cluster, tmp_path, variant):
+    def addresses():
+        return {each["ip"] for pod in release.pods().values() for each in pod["status"]["podIPs"]}
+
+    values, release = ["tls.auto=false"], cluster.release
+    if variant == "auto":
         ids = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}  # as OpenShift assigns them
         values = [f"podSecurityContext.{key}={number}" for key, number in ids.items()]
     if variant == "tls":
         release.create_certificate(tmp_path)
         release.create_secret("own", {"secret": secrets.token_hex(32)})
         values = ["tls.existingSecret=certificate", "existingSecret=own"]
-    release.apply(*values)
+    record = cluster.share_record()
+    cluster.apply(*values)
     cluster.wait_for_rollout(3)
-    without_token = pods.exec("peercron-1", "env", "-u", "PEERCRON_TOKEN_FILE", "python", "-m", "peercron", "status")
+    without_token = cluster.exec("peercron-1", "env", "-u", "PEERCRON_TOKEN_FILE", "peercron", "status")
     # Without the pin in the token, the command cannot even verify a node with --tls auto.
-    assert without_token.returncode == (4 if variant.startswith("auto") else 1)
+    assert without_token.returncode == (4 if variant == "auto" else 1)
     assert "token" in without_token.stderr
 
-    record = tmp_path / "slots"
-    record.touch()
-    record.chmod(0o666)
-    policies = ("--every", "1s", "--misfire", "all", "--overlap", "allow")
-    cluster.run("job", "add", "tick", *policies, "--shell", f'echo "$PEERCRON_SLOT" >> {record}')
-
-    def wait_for_more_slots():
-        count = len(record.read_text().split())
-        cluster.until(lambda: len(record.read_text().split()) >= count + 3, "three more slots")
-
-    wait_for_more_slots()
-    addresses = {pod.host.address for pod in pods.pods.values()}
-    release.apply(*values, "image.tag=2", "extraEnv[0].name=PEERCRON_DC,extraEnv[0].value=new")
+    cluster.run("job", "add", *TICK)
+    cluster.wait_for_more_slots(record)
+    before = addresses()
+    assert {":" in address for address in before} == {variant == "auto"}
+    assert cluster.warnings_of_settings() == []
+    cluster.apply(*values, "image.tag=2", "extraEnv[0].name=PEERCRON_DC,extraEnv[0].value=new")
     cluster.wait_for_rollout(3)
-    wait_for_more_slots()
+    cluster.wait_for_more_slots(record)
 
-    assert (pods.stopped, pods.restarted) == ([0, 0, 0], [])
-    assert all(pod.environ["PEERCRON_DC"] == "new" and pod.host.address not in addresses for pod in pods.pods.values())
-    slots = sorted(map(datetime.fromisoformat, record.read_text().split()))
-    # The run of the newest slot may have overtaken the one before it.
-    assert {(later - earlier).total_seconds() for earlier, later in pairwise(slots[:-1])} == {1}
-    assert len(set(slots)) == len(slots)
-    assert [line for name in pods.pods for line in pods.log(name).splitlines() if '"settings"' in line] == []
+    assert (cluster.stopped(), cluster.restarted()) == ([0, 0, 0], [])
+    assert [cluster.variables(name)["PEERCRON_DC"] for name in release.pods()] == ["new"] * 3
+    assert not addresses() & before
+    assert_each_slot_ran_once(record)
+    assert cluster.warnings_of_settings() == []
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("value", ["tls.existingSecret=certificate", "tls.auto=true"])
-def test_tls_is_turned_on_by_an_upgrade_and_deleting_all_pods(release, cluster, tmp_path, value):
-    pods = cluster.kubelet
-    release.apply("tls.auto=false")
+def test_a_rolling_update_keeps_the_majority_while_dns_has_the_old_addresses(cluster):
+    cluster.apply()
     cluster.wait_for_rollout(3)
+    with cluster.kubernetes.dns_ttl(30):  # as kubeadm sets it
+        cluster.apply("image.tag=2")
+        cluster.wait_for_rollout(3)
+    lines = [line for name in cluster.release.pods() for line in cluster.log(name).splitlines()]
+    assert len([line for line in lines if '"node_started"' in line]) == 3
+    assert [line for line in lines if '"no_leader"' in line and "reaches 1 of 3" in line] == []
+
+
+@pytest.mark.exhaustive
+def test_a_pod_is_confined_and_serves_the_service_and_only_a_hung_node_is_restarted(cluster):
+    release = cluster.release
+    cluster.apply()
+    cluster.wait_for_rollout(3)
+    look = [line for line in manual("helm install").splitlines() if re.match("kubectl (rollout|exec)", line)]
+    assert "3/3 voters" in cluster.enter("\n".join(look))
+    assert cluster.variables("peercron-0").items() >= service_variables(release.get("services/peercron")).items()
+    assert "3/3 voters" in cluster.shell("peercron-1", "PEERCRON_ADDR=https://peercron:8400 peercron status")
+
+    script = "id -u; grep CapBnd /proc/self/status; touch /tmp/a /data/a && echo written; touch /var/tmp/a 2>&1; true"
+    cluster.run("job", "add", "look", "--shell", script)
+    output = cluster.run("job", "run", "look", "--follow")
+    assert re.search(r"(?s)10001\n.*CapBnd:\s+0+\n.*written\n.*Read-only file system", output), output
+    orphan = cluster.shell("peercron-0", "sleep 0.1 > /dev/null 2>&1 & echo $!").strip()
+    cluster.until(lambda: cluster.exec("peercron-0", "test", "-e", f"/proc/{orphan}").returncode, "the zombie to go")
+
+    # The third node has no majority for as long as the probes need to end the others.
+    for name in ("peercron-1", "peercron-2"):
+        cluster.shell(name, "kill -STOP -1")
+    cluster.until(lambda: not cluster.ready(), "all pods to be not ready")
+    cluster.until(lambda: len(cluster.restarted()) >= 2, "the restart of the hung nodes")
+    cluster.wait_for_rollout(3)
+    assert (cluster.stopped(), cluster.restarted()) == ([], ["peercron-1", "peercron-2"])
+
+
+@pytest.mark.exhaustive
+def test_a_missing_image_stops_an_update_at_its_first_pod_and_a_rollback_ends_it(cluster):
+    def is_stuck():
+        waiting = container_status(release.pods().get("peercron-2", {"status": {}})).get("state", {}).get("waiting", {})
+        return waiting.get("reason") == "ErrImageNeverPull" and release.status()["readyReplicas"] == 2
+
+    release = cluster.release
+    cluster.apply()
+    cluster.wait_for_rollout(3)
+    others = [release.pods()[name]["metadata"]["uid"] for name in ("peercron-0", "peercron-1")]
+    cluster.apply("image.tag=missing")
+    cluster.until(is_stuck, "the update to stop")
     cluster.run("job", "add", "kept", "--every", "1h", "--shell", "true")
-    release.create_certificate(tmp_path)
-    release.apply(value)
-    cluster.until(lambda: pods.stopped and len(pods.pods) == 3, "the first new pod")
-    release.plane.call("DELETE", f"{release.api}/pods")
-    cluster.until(lambda: len(pods.stopped) >= 4, "all pods to stop")
+    cluster.enter("helm rollback peercron 1")
     cluster.wait_for_rollout(3)
-    assert all(pod.environ["PEERCRON_ADDR"].startswith("https:") for pod in pods.pods.values())
+    assert [release.pods()[name]["metadata"]["uid"] for name in ("peercron-0", "peercron-1")] == others
+
+    cluster.enter("helm uninstall peercron")
+    cluster.until(lambda: not release.pods(), "the end of the pods")
+    cluster.apply()
+    cluster.wait_for_rollout(3)
     assert "kept" in cluster.run("-o", "name", "job", "list")
 
 
 @pytest.mark.exhaustive
-def test_the_cluster_grows_shrinks_and_replaces_a_lost_volume(release, cluster):
-    plane, pods = release.plane, cluster.kubelet
-    release.apply()
+@pytest.mark.parametrize("value", ["tls.existingSecret=certificate", "tls.auto=true"])
+def test_tls_is_turned_on_by_an_upgrade_and_deleting_all_pods(cluster, tmp_path, value):
+    release = cluster.release
+    cluster.apply("tls.auto=false")
     cluster.wait_for_rollout(3)
     cluster.run("job", "add", "kept", "--every", "1h", "--shell", "true")
-    release.apply("replicas=5")
+    release.create_certificate(tmp_path)
+    cluster.apply(value)
+    cluster.until(lambda: cluster.stopped() and len(release.pods()) == 3, "the first new pod")
+    _, *commands, pin = manual("kubectl delete pods").splitlines()
+    cluster.enter("\n".join([*commands, pin] if value == "tls.auto=true" else commands))
+    cluster.until(lambda: len(cluster.stopped()) >= 4, "all pods to stop")
+    cluster.wait_for_rollout(3)
+    assert all(cluster.variables(name)["PEERCRON_ADDR"].startswith("https:") for name in release.pods())
+    assert "kept" in cluster.run("-o", "name", "job", "list")
+
+
+@pytest.mark.exhaustive
+def test_the_cluster_grows_shrinks_and_replaces_a_lost_volume(cluster):
+    release, plane = cluster.release, cluster.release.plane
+    cluster.apply()
+    cluster.wait_for_rollout(3)
+    cluster.run("job", "add", "kept", "--every", "1h", "--shell", "true")
+    cluster.enter(manual("--replicas=5"))
     cluster.wait_for_rollout(5)
-    assert pods.stopped == []
+    assert cluster.stopped() == []
 
     def unreachable():
         findings = json.loads(cluster.run("-o", "json", "doctor", check=False))["findings"]
         return str([finding for finding in findings if finding["check"] == "member_unreachable"])
 
-    for last in (4, 3):
-        plane.call("PATCH", f"{release.statefulset}/scale", {"spec": {"replicas": last}})
-        cluster.until(lambda last=last: len(pods.pods) == last, "the pod to stop")
-        cluster.until(lambda last=last: f"peercron-{last}" in unreachable(), "the finding on the stopped voter")
-        cluster.run("member", "remove", "--yes", f"peercron-{last}")
-        plane.call("DELETE", f"{release.api}/persistentvolumeclaims/data-peercron-{last}")
-    release.apply("replicas=3")
+    # The first node goes as the manual says, and the second only after the cluster has missed it.
+    cluster.enter(manual("--replicas=4"))
+    cluster.wait_for_rollout(4)
+    scale, wait, *removal = manual("--replicas=4").replace("4", "3").splitlines()
+    cluster.enter(f"{scale}\n{wait}")
+    cluster.until(lambda: "peercron-3" in unreachable(), "the finding on the stopped voter")
+    cluster.enter("\n".join(removal))
     cluster.wait_for_rollout(3)
 
     def evict(name):
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
         return plane.request("POST", f"{release.api}/pods/{name}/eviction", eviction)[0]
 
-    plane.call("DELETE", f"{release.api}/persistentvolumeclaims/data-peercron-0")
+    claim = "persistentvolumeclaims/data-peercron-0"
+    lost = release.get(claim)["spec"]["volumeName"]
+    cluster.enter(f"kubectl delete {claim} --wait=false")
     cluster.until(lambda: evict("peercron-0") == 201, "the disruption budget to allow one eviction")
     assert evict("peercron-1") == 429
-    cluster.until(lambda: len(pods.stopped) == 3, "the evicted pod to stop")
-    cluster.until(lambda: "peercron-0" in pods.pods and pods.pods["peercron-0"].is_ready, "the new pod")
+    cluster.until(lambda: len(cluster.stopped()) == 3, "the evicted pod to stop")
+    cluster.until(lambda: "peercron-0" in cluster.ready(), "the new pod")
     cluster.wait_for_rollout(3)
+    assert release.get(claim)["spec"]["volumeName"] != lost
     assert "kept" in cluster.run("-o", "name", "job", "list")
 
 
@@ -567,48 +765,44 @@ def test_the_cluster_grows_shrinks_and_replaces_a_lost_volume(release, cluster):
 @pytest.mark.parametrize(
     "values", [["insecure=true"], ["tls.existingSecret=certificate"], []], ids=["insecure", "tls", "auto"]
 )
-def test_workers_join_and_a_rolling_update_loses_no_slot_and_leaves_no_row(release, cluster, tmp_path, values):
-    pods = cluster.kubelet
-    release.plane.request("POST", "/api/v1/nodes", {"metadata": {"name": kubelet.NODE}})
-    release.plane.call("PATCH", f"/api/v1/nodes/{kubelet.NODE}", {"spec": {"taints": None}})
+def test_workers_join_and_a_rolling_update_loses_no_slot_and_leaves_no_row(cluster, tmp_path, values):
+    release = cluster.release
     release.create_certificate(tmp_path)
-    release.apply(*values)
+    cluster.apply(*values)
     cluster.wait_for_rollout(3)
+    create_token = manual("token create").partition("helm upgrade")[0].replace("batch-token", "batch")
     for group in ("batch", "hosts"):
-        token = cluster.run("token", "create", group, "--scope", "worker", "--group", group)
-        release.create_secret(group, {"token": token})
+        cluster.enter(create_token.replace("batch", group))
+
+    def workers():
+        return {name: pod for name, pod in release.pods().items() if "-worker-" in name}
 
     def wait_for_workers(image):
         def are_online():
-            workers = {name: pod for name, pod in pods.pods.items() if "-worker-" in name}
-            if len(workers) != 3 or any(pod.container["image"] != image for pod in workers.values()):
+            pods = workers()
+            if [pod["spec"]["containers"][0]["image"] for pod in pods.values()] != [image] * 3:
                 return False
             rows = json.loads(cluster.run("-o", "json", "worker", "list"))
-            names = {pod.environ["PEERCRON_NAME"] for pod in workers.values()}
-            return sorted((row["name"], row["state"]) for row in rows) == sorted((name, "online") for name in names)
+            names = [kubelet.NODE if "-hosts-" in name else name for name in pods]
+            is_listed = sorted((row["name"], row["state"]) for row in rows) == sorted(
+                (name, "online") for name in names
+            )
+            return is_listed and set(pods) <= set(cluster.ready())
 
         cluster.until(are_online, "three workers, and no others")
 
-    release.apply(*values, WORKERS)
+    record = cluster.share_record("workers.batch.")
+    cluster.apply(*values, WORKERS)
     wait_for_workers("peercron:1")
-    assert all(
-        not list(tmp_path.glob(f"{pod.manifest['metadata']['uid']}-*/*.key"))
-        for name, pod in pods.pods.items()
-        if "-worker-" in name
-    )
-    record = tmp_path / "slots"
-    record.touch()
-    record.chmod(0o666)
-    policies = ("--every", "1s", "--misfire", "all", "--overlap", "allow", "--workers", "batch")
-    cluster.run("job", "add", "tick", *policies, "--shell", f'echo "$PEERCRON_SLOT" >> {record}')
+    assert [cluster.shell(name, "find /etc/peercron -name '*.key'") for name in workers()] == [""] * 3
+    cluster.run("job", "add", *TICK, "--workers", "batch")
     cluster.until(record.read_text, "the first slot")
+    assert cluster.warnings_of_settings() == []
 
-    release.apply(*values, WORKERS, "workers.batch.image.tag=2,workers.hosts.image.tag=2")
+    cluster.apply(*values, WORKERS, "workers.batch.image.tag=2,workers.hosts.image.tag=2")
     wait_for_workers("peercron:2")
-    count = len(record.read_text().split())
-    cluster.until(lambda: len(record.read_text().split()) >= count + 3, "three more slots")
-    assert (pods.stopped, pods.restarted) == ([0, 0, 0], [])
-    slots = sorted(map(datetime.fromisoformat, record.read_text().split()))
-    assert {(later - earlier).total_seconds() for earlier, later in pairwise(slots[:-1])} == {1}
+    cluster.wait_for_more_slots(record)
+    assert (cluster.stopped(), cluster.restarted()) == ([0, 0, 0], [])
+    assert_each_slot_ran_once(record)
     assert json.loads(cluster.run("-o", "json", "status"))["healthy"]
-    assert [line for name in pods.pods for line in pods.log(name).splitlines() if '"settings"' in line] == []
+    assert cluster.warnings_of_settings() == []

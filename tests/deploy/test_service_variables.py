@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from peercron.cli.root import cli
 from peercron.system.config.settings import load
-from tests.deploy.kubelet import service_variables
+from tests.deploy.service_variables import service_variables
 
 FLAGS = {"peers": "127.0.0.1:7400"}
 
