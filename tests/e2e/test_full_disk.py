@@ -152,6 +152,18 @@ def test_a_run_that_has_filled_its_disk_does_not_fill_the_next(disks: Path, writ
 
 
 @pytest.mark.root
+def test_the_run_also_stays_if_no_majority_has_heard_of_the_halt(disks: Path) -> None:
+    with running(Cluster(disks, size=2)) as cluster:
+        fills = "trap 'echo ended > go; exit' TERM; cat /dev/zero > $PEERCRON_NODE/job.log; sleep 60 & wait"
+        host = start_job(cluster, f"[ -e go ] || {{ {fills}; }}", lost_after="5s")
+        write_until_halt(host)
+        wait_for(lambda: lines(disks / "go"), "the end of the attempt")
+        (host.data_dir / "job.log").unlink()
+        cluster.start()
+        assert [attempt["node"] for attempt in run_in(cluster, "succeeded")["attempts"]] == [host.name] * 2
+
+
+@pytest.mark.root
 def test_a_healthy_run_outlives_the_full_disk_of_its_node(disks: Path) -> None:
     with running(Cluster(disks)) as cluster:
         host = start_job(cluster, UNTIL_GO)

@@ -484,6 +484,16 @@ async def test_an_attempt_waits_until_the_one_before_it_is_dead_on_this_node() -
     assert stage.launched == [second]
 
 
+@pytest.mark.parametrize("level", [6, 7])
+async def test_a_filled_disk_is_reported_from_level_7_on(level: int) -> None:
+    stage = Stage(1)
+    stage.state.level = level
+    key, _ = stage.running.popitem()
+    stage.reconciler.finished(AttemptResult(*key, AttemptState.FAILED, 1, NOW, NOW, "", has_filled_disk=True))
+    await asyncio.sleep(0)
+    assert stage.reports[0].has_filled_disk == (level == 7)
+
+
 @pytest.mark.parametrize(("level", "reported_ms"), [(6, 0), (7, 90_000)])
 async def test_the_retry_after_of_an_http_job_is_reported_from_level_7_on(level: int, reported_ms: int) -> None:
     stage = Stage(1, task=HttpTask("GET", "http://shop/"))

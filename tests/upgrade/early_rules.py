@@ -56,6 +56,7 @@ TESTS: Final = {
     6: (
         "daemon/background/test_problem_watcher.py::test_a_full_disk_has_a_problem_of_its_own_from_level_7_on",
         "node/test_health_checks.py::test_a_report_names_its_file_from_level_7_on",
+        "node/test_reconciler_reports.py::test_a_filled_disk_is_reported_from_level_7_on",
         "node/test_reconciler_reports.py::test_the_retry_after_of_an_http_job_is_reported_from_level_7_on",
     ),
 }
