@@ -21,6 +21,7 @@ from peercron.core.commands.runs import Backfill, CancelRun, RunJob
 from peercron.core.model.application_jobs import Timing
 from peercron.core.model.jobs import Definition
 from peercron.core.model.policies import Notify, Retry
+from peercron.core.model.repairs import work_key
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask
 from peercron.core.model.triggers import EveryTrigger, ManualTrigger
@@ -199,3 +200,10 @@ def test_a_slot_that_the_replaced_job_ran_early_is_taken():
     session, declared = scheduler(state), Definition("job", ManualTrigger(), ApplicationTask("shop:report", "hourly"))
     done(state, DeclareJob(declared, session, NOW + HOUR, Timing.KEEP, replaces_owner="old"))
     assert claim(state, session, NOW + HOUR) == "taken"
+
+
+def test_a_slot_that_has_succeeded_in_the_lost_time_is_taken(state):
+    session, uid = next(iter(state.schedulers)), job(state).uid
+    state.lost_successes[work_key(uid, NOW)] = f"{uid}/{NOW}"
+    assert (claim(state, session), outcomes(state)) == ("taken", {NOW: "skipped"})
+    assert claim(state, session, NOW + 1_000) == f"{uid}/{NOW + 1_000}"
