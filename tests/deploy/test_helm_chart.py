@@ -794,7 +794,8 @@ def test_workers_join_and_a_rolling_update_loses_no_slot_and_leaves_no_row(clust
     record = cluster.share_record("workers.batch.")
     cluster.apply(*values, WORKERS)
     wait_for_workers("peercron:1")
-    assert [cluster.shell(name, "find /etc/peercron -name '*.key'") for name in workers()] == [""] * 3
+    keys = "find /etc/peercron/* /data /tmp -maxdepth 1 -name '*.key'"
+    assert [cluster.shell(name, keys) for name in workers()] == [""] * 3
     cluster.run("job", "add", *TICK, "--workers", "batch")
     cluster.until(record.read_text, "the first slot")
     assert cluster.warnings_of_settings() == []
