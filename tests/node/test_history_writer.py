@@ -37,6 +37,8 @@ pytestmark = pytest.mark.usefixtures("idle_time")
 
 #: Timeout of a query. Only a query that would never end takes so long.
 ANSWER_S = 20.0
+#: The further fields of `statvfs`, for a file system that counts no inodes.
+NO_INODES = {"f_files": 0, "f_favail": 0, "f_flag": 0}
 
 
 @pytest.fixture(autouse=True)
@@ -277,7 +279,7 @@ async def test_the_last_free_space_on_the_disk_is_left_for_the_log(
 ) -> None:
     await member.rows()
     with monkeypatch.context() as nearly_full:
-        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_bfree=0, f_files=0)
+        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_bfree=0, **NO_INODES)
         nearly_full.setattr(os, "statvfs", lambda _: values)
         member.run(1)
         await until(lambda: member.history.problem)
@@ -292,7 +294,7 @@ async def test_the_last_free_space_on_the_disk_is_left_for_the_log(
 def test_the_history_needs_some_free_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, disk_bytes: int, free_bytes_min: int
 ) -> None:
-    disk = SimpleNamespace(f_frsize=1, f_blocks=disk_bytes, f_bavail=free_bytes_min, f_bfree=0, f_files=0)
+    disk = SimpleNamespace(f_frsize=1, f_blocks=disk_bytes, f_bavail=free_bytes_min, f_bfree=0, **NO_INODES)
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
     history._check_room(tmp_path)
     disk.f_bavail -= 1
@@ -441,7 +443,7 @@ async def test_rows_from_another_node_fill_a_part_of_a_gap(member: Member, monke
     (gap,) = await member.gaps()
     left = [Gap(gap.from_ms, gap.from_ms + 5)]
     with monkeypatch.context() as full:
-        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_bfree=0, f_files=0)
+        values = SimpleNamespace(f_frsize=4_096, f_bavail=10_000, f_blocks=10_000_000, f_bfree=0, **NO_INODES)
         full.setattr(os, "statvfs", lambda _: values)
         with pytest.raises(OSError, match="no room for the history"):
             await member.history.fill(lambda file: file.fill_gap([row(NOW)], gap, left))
@@ -688,7 +690,7 @@ async def test_a_lower_limit_frees_a_disk_that_has_no_room_for_new_rows(tmp_path
 
     def disk(_: object) -> SimpleNamespace:
         free = 0 if file.is_too_large() else 1 << 30
-        return SimpleNamespace(f_frsize=1, f_bavail=free, f_blocks=1 << 40, f_bfree=0, f_files=0)
+        return SimpleNamespace(f_frsize=1, f_bavail=free, f_blocks=1 << 40, f_bfree=0, **NO_INODES)
 
     monkeypatch.setattr(os, "statvfs", disk)
     member = Member(cluster("n1"), file)

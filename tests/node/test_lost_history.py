@@ -21,7 +21,7 @@ from peercron.node.history.history_file import Gap, HistoryFile, Retention
 from peercron.node.history.limits import FREE_BYTES_MIN
 from tests.core.builders import NOW, cluster, put
 from tests.node.history.rows import open_file, row
-from tests.node.test_history_writer import Member, _no_pauses  # noqa: F401
+from tests.node.test_history_writer import NO_INODES, Member, _no_pauses  # noqa: F401
 from tests.polling import until
 
 PAGE = 4_096
@@ -121,7 +121,7 @@ async def test_only_the_last_damaged_file_is_kept_and_only_while_there_is_room(
 
     def disk(_: Path) -> SimpleNamespace:
         return SimpleNamespace(
-            f_frsize=1, f_blocks=1 << 40, f_bavail=FREE_BYTES_MIN - aside.exists(), f_bfree=0, f_files=0
+            f_frsize=1, f_blocks=1 << 40, f_bavail=FREE_BYTES_MIN - aside.exists(), f_bfree=0, **NO_INODES
         )
 
     monkeypatch.setattr(os, "statvfs", disk)

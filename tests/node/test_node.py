@@ -216,7 +216,7 @@ async def test_only_a_member_hands_over_and_reports_before_it_closes_its_parts(e
 
 @pytest.mark.parametrize("error", [None, TimeoutError])
 async def test_a_restarting_node_ends_its_session_only_after_its_unextended_attempts(error) -> None:
-    node = MagicMock(_tasks=Tasks())
+    node = MagicMock(_tasks=Tasks(), failed=asyncio.Event())
     node.settings.timers.kill_ms, node.membership.own.expelled = 1, ""
     steps = ("sessions.mark_stopping", "_reconciler.prepare_restart", "supervisor.detach", "sessions.leave")
     others = ("leadership.hand_over", "_wait_for_attempts", "_reconciler.settle", "slices.settle")
