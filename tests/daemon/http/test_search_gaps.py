@@ -118,18 +118,27 @@ async def test_a_node_without_a_history_vouches_only_for_the_runs_in_the_state(m
 
 
 @pytest.mark.parametrize(("before", "call"), [(b"", "_create"), (b"fine\n", "_write_all")])
-async def test_a_live_run_that_has_met_a_full_disk_is_named_when_there_is_room_again(members, before, call):
+@pytest.mark.parametrize("ends_with_room", [False, True])
+async def test_a_run_that_has_met_a_full_disk_is_named_until_its_output_has_caught_up(
+    members, before, call, ends_with_room
+):
     def fail(*_):
         raise OSError(28, "No space left on device")
 
-    (output := Output(str(await live_output(members)))).write(before)
+    (output := Output(str(path := await live_output(members)))).write(before)
     assert await gaps(members) == ""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(segments, call, fail)
         output.write(b"disk full\n")
     assert "could not write" in await gaps(members)
-    output.finish()
-    assert "could not write" in await gaps(members)
+    with pytest.MonkeyPatch.context() as patch:
+        if not ends_with_room:
+            patch.setattr(segments, call, fail)
+        output.finish()
+    if ends_with_room:
+        assert (await gaps(members), path.read_bytes()) == ("", before + b"disk full\n")
+    else:
+        assert "could not write" in await gaps(members)
 
 
 async def test_a_live_run_whose_file_was_deleted_is_named(members):
