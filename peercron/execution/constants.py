@@ -46,6 +46,8 @@ PROCESS_NAMES_MAX = 5
 SWEEP_ROUNDS_MAX = 8
 #: Maximum number of ended attempts whose tokens are remembered, so that no attempt is started twice.
 ENDED_REMEMBERED_MAX = 4 * RUNNING_MAX_MAX
+#: Of this many outputs that the disk has refused, a node keeps the end in memory, until it can mail them.
+UNWRITTEN_KEPT_MAX = 1_000
 #: Maximum number of results that a guardian keeps until the log has them. Beyond it, the oldest one is dropped.
 RESULTS_KEPT_MAX = RUNNING_MAX_MAX
 #: A guardian without a node keeps results this much longer than their `lost_after`, because the log does not expire

@@ -15,12 +15,18 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
 from peercron.execution.attached.application import Application
-from peercron.execution.constants import ENDED_REMEMBERED_MAX, HALTED_CALLS_WAIT_S, LEAST_LOST_AFTER_S
+from peercron.execution.constants import (
+    ENDED_REMEMBERED_MAX,
+    HALTED_CALLS_WAIT_S,
+    LEAST_LOST_AFTER_S,
+    UNWRITTEN_KEPT_MAX,
+)
 from peercron.execution.http_and_tcp_attempts import HttpAttempts
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, Executor, ImportedModule
 from peercron.execution.outputs.forwarder import OutputForwarder
 from peercron.execution.outputs.pruner import OutputPruner
 from peercron.execution.outputs.syncer import OutputSyncer
+from peercron.execution.outputs.unwritten_outputs import text_in_place_of_file
 from peercron.execution.process_attempts import CommandAttempts, file_stem
 from peercron.execution.task_notes import with_task_notes
 from peercron.system.host.file_status import is_file
@@ -96,6 +102,8 @@ class Supervisor:
         self._early_results: list[AttemptResult] | None = []
         #: The results that are not forgotten, and that no earlier guardian keeps. A halt leaves them to the guardian.
         self._results: dict[tuple[str, int], tuple[AttemptSpec, AttemptResult, float]] = {}
+        #: Name of an output that the disk has refused -> `text_in_place_of_file`. The oldest comes first.
+        self.unwritten_outputs: dict[str, bytes] = {}
         self._is_lease_endless = False
         #: When the node has halted, in monotonic seconds. None: it has not.
         self._halted_s: float | None = None
@@ -499,6 +507,10 @@ class Supervisor:
             oldest = next(iter(self._ended))
             del self._ended[oldest]
             self.forget(*oldest)
+        if text := text_in_place_of_file(result):
+            self.unwritten_outputs[_output_name(*key)] = text
+            if len(self.unwritten_outputs) > UNWRITTEN_KEPT_MAX:
+                del self.unwritten_outputs[next(iter(self.unwritten_outputs))]
         self._attempt_ended.set()
         try:
             self._on_finished(result)

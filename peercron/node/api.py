@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -265,6 +265,9 @@ class NodeApi:
 
     def runs_here(self, run_id: str, token: int) -> bool:
         return (run_id, token) in self._node.supervisor.running
+
+    def unwritten_outputs(self) -> Mapping[str, bytes]:
+        return self._node.supervisor.unwritten_outputs
 
     def run_log_path(self, run_id: str, token: int) -> Path | None:
         return self._node.supervisor.log_path(run_id, token)

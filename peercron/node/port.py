@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol
 
@@ -183,6 +183,10 @@ class NodePort(Protocol):
 
     def live_attempts(self) -> Sequence[tuple[str, int]]:
         """Return run id and token of each attempt that `runs_here`."""
+        ...
+
+    def unwritten_outputs(self) -> Mapping[str, bytes]:
+        """Return what is left of the last outputs that this node's disk has refused, by the names of their files."""
         ...
 
     def runs_here(self, run_id: str, token: int) -> bool:

@@ -19,6 +19,7 @@ from peercron.errors import ProposalError
 from peercron.execution.interfaces import AttemptResult, Executor
 from peercron.execution.outputs.checksums import add_checksums, lacks_checksum, text_to_mail
 from peercron.execution.outputs.copies import make_copy
+from peercron.execution.outputs.unwritten_outputs import text_in_place_of_file
 from peercron.execution.reconciler.interfaces import Key
 from peercron.formats.outputs.losses import Incomplete
 from peercron.formats.outputs.packing import for_release_0_4
@@ -112,6 +113,8 @@ class OutputDeliveries:
         self.loops = (self._uploads.run, self._mails.run, self.unsent.keep_syncing)
         #: The attempts of earlier starts, unless this one has adopted them.
         self._earlier: set[Key] = set()
+        #: The texts to mail for the outputs that the disk has refused.
+        self._unwritten: dict[Key, bytes] = {}
 
     def load(self) -> None:
         """Take over the duties of earlier starts."""
@@ -132,12 +135,20 @@ class OutputDeliveries:
         if result.outcome is not AttemptState.LOST:
             self._earlier.discard(unsent.key)
         if self._executor.log_path(*unsent.key) is None:
-            self.unsent.drop(unsent.key)
+            self._keep_only_mail(unsent, text_in_place_of_file(result))
         elif result.outcome is AttemptState.SUCCEEDED and not unsent.upload_success:
             unsent.upload = False
             self.unsent.save(unsent)
         self._mails.changed.set()
         self._uploads.changed.set()
+
+    def _keep_only_mail(self, unsent: Unsent, text: bytes) -> None:
+        """Drop the duties of an output without a file. If there is a `text` in its place, its mail is still sent."""
+        unsent.upload, unsent.mailto = False, unsent.mailto if text else ""
+        self.unsent.save(unsent)
+        if unsent.mailto:
+            self._unwritten = {key: each for key, each in self._unwritten.items() if key in self.unsent.all}
+            self._unwritten[unsent.key] = text
 
     def assignments_changed(self) -> None:
         if self.unsent.all:
@@ -223,7 +234,7 @@ class OutputDeliveries:
         return verdict
 
     async def _mail(self, unsent: Unsent, tried_s: float) -> bool:
-        if (output := await self._read(unsent, text_to_mail)) is None:
+        if (output := self._unwritten.get(unsent.key) or await self._read(unsent, text_to_mail)) is None:
             return True
         # Most workers never send mail, and these modules would add to the memory of each.
         from peercron.alerts import output_mail

@@ -160,3 +160,19 @@ def test_an_application_starts_its_node_on_a_full_disk(tmp_path, lack):
         for _ in range(2):
             disk.fill(lack)
             run_application()
+
+
+@pytest.mark.parametrize("lack", ["bytes", "inodes"])
+def test_an_output_is_mailed_although_the_disk_has_refused_it(tmp_path, monkeypatch, lack):
+    mails, sendmail = tmp_path / "mails", tmp_path / "bin" / "sendmail"
+    sendmail.parent.mkdir()
+    sendmail.write_text(f"#!/bin/sh\ncat >> {mails}\n")
+    sendmail.chmod(0o755)
+    monkeypatch.setenv("PATH", str(sendmail.parent), prepend=":")
+    with small_disk(tmp_path / "n1", "tmpfs") as disk, closing(Cluster(tmp_path, size=1, forked=False)) as cluster:
+        cluster.start()
+        cluster.add_job({"name": "check", "shell": "echo $((50 + 50)) percent used", "mailto": "ops@example.org"})
+        disk.fill(lack)
+        cluster.request("POST", "/v1/jobs/check:run")
+        wait_for(lambda: mails.exists() and "100 percent used" in mails.read_text(), "the mail", 30)
+        assert "the host could not write the output" in mails.read_text()

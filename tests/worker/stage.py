@@ -81,9 +81,9 @@ class Executor:
         self.launched.append(spec)
         asyncio.get_running_loop().call_soon(self._on_started, spec.run_id, spec.token, 1)
 
-    def finish(self, key, outcome=AttemptState.SUCCEEDED):
+    def finish(self, key, outcome=AttemptState.SUCCEEDED, *, tail="", reason=""):
         if self.running.pop(key, None):
-            self._on_finished(AttemptResult(*key, outcome, 0, 1, 2, ""))
+            self._on_finished(AttemptResult(*key, outcome, 0, 1, 2, reason, tail))
 
     def stop(self, run_id, token, reason):
         asyncio.get_running_loop().call_soon(self.finish, (run_id, token), AttemptState.CANCELLED)

@@ -193,6 +193,17 @@ async def test_a_deferred_address_gets_its_mail_later_and_the_others_only_once(t
     await stage.worker.stop()
 
 
+@in_manual_time
+async def test_the_end_of_an_output_that_the_disk_has_refused_is_mailed(tmp_path, monkeypatch):
+    mailed = []
+    monkeypatch.setattr(output_mail, "send_mail", lambda *given: mailed.append(given[2].text) or Receipt("250"))
+    stage = await Keeping(tmp_path, {"mailto": "a@x"}).started()
+    stage.processes.finish(await stage.assign("job/1"), tail="3 files", reason="output lost: No space left on device")
+    await asyncio.sleep(100)
+    assert mailed == ["... the host could not write the output; this is its end ...\n3 files"]
+    await stage.worker.stop()
+
+
 @pytest.mark.processes
 def test_a_worker_imports_no_mail_code_until_it_needs_it():
     code = "import sys, peercron.daemon.run_worker; sys.exit('smtplib' in sys.modules)"

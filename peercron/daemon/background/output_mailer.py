@@ -68,7 +68,8 @@ class OutputMailer:
         with suppress(FileNotFoundError):  # a power cut can leave zeros in place of the last lines
             lines = self._path.read_text(encoding="ascii", errors="replace").replace("\0", "\n").split()
             self._lines = {line[1:]: line[:1] for line in lines}
-            self._forget_all_but(names)
+            with suppress(OSError):  # on a full disk, the file keeps its old lines
+                self._forget_all_but(names)
         return {name: mark == MAILED for name, mark in self._lines.items()}
 
     def _forget_all_but(self, names: Collection[str]) -> None:

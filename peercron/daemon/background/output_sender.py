@@ -23,6 +23,7 @@ from peercron.execution.outputs.checksums import text_to_mail
 from peercron.execution.outputs.copies import NAME, archive_path, check_copy, store_copy
 from peercron.execution.outputs.holdings import Holdings
 from peercron.execution.outputs.search import attempt_of
+from peercron.execution.outputs.unwritten_outputs import UNWRITTEN_LINE
 from peercron.formats.outputs.losses import Incomplete
 from peercron.node.port import NodePort
 from peercron.system.host.atomic_files import make_folders
@@ -51,6 +52,8 @@ class Unsent:
     last_s: float = 0.0
     #: True: the output is from long before this start, so the archive probably has it.
     is_old: bool = False
+    #: The text to mail, because the output has no file. Empty: it has one.
+    text: bytes = b""
 
 
 class OutputSender:
@@ -69,6 +72,8 @@ class OutputSender:
         #: Names of the outputs at the last check. None: there was no check yet.
         self._known: frozenset[str] | None = None
         self._unsent: dict[str, Unsent] = {}
+        #: Names of the outputs that the disk had refused at the last check.
+        self._unwritten: frozenset[str] = frozenset()
         self.requests = KeeperRequests(node, clock, peers, certificates)
         self.replicator = OutputReplicator(node, clock, self.requests)
         self.mailer = OutputMailer(node, clock, relay)
@@ -101,7 +106,12 @@ class OutputSender:
         await self.replicator.close()
 
     async def _archive_and_mail(self) -> None:
+        unwritten = dict(self._node.unwritten_outputs())  # first, so that the listing has their files, if any
         await asyncio.to_thread(self._look)
+        for name, text in unwritten.items():
+            if name not in self._unwritten and name not in (self._known or ()):
+                self._unsent[name] = Unsent({Copy.MAIL}, text=text)
+        self._unwritten = frozenset(unwritten)
         self.mailer.server_is_down = False
         for name, unsent in tuple(self._unsent.items()):
             token, run_id = attempt_of(name)
@@ -135,8 +145,7 @@ class OutputSender:
             if Copy.ARCHIVE in left and await self._archive_own(name, run_id, token):
                 left.discard(Copy.ARCHIVE)
             if Copy.MAIL in left:
-                path = self._holdings.own.folder / name
-                output = await asyncio.to_thread(text_to_mail, path) if self.mailer.is_wanted(run_id) else b""
+                output = await self._text_to_mail(name) if self.mailer.is_wanted(run_id) else b""
                 if await self.mailer.mail(name, run_id, token, output, tried_s):
                     left.discard(Copy.MAIL)
             if left:
@@ -144,6 +153,11 @@ class OutputSender:
         if Copy.MAIL in left:
             self.mailer.give_up(run_id, OUTPUT_REMOVED)
         del self._unsent[name]
+
+    async def _text_to_mail(self, name: str) -> bytes:
+        """Raises OSError. Only an output that the disk has refused has an empty file."""
+        text = self._unsent[name].text or await asyncio.to_thread(text_to_mail, self._holdings.own.folder / name)
+        return text or self._node.unwritten_outputs().get(name, UNWRITTEN_LINE)
 
     async def _archive_own(self, name: str, run_id: str, token: int) -> bool:
         unsent, path = self._unsent[name], self._archive_path(run_id, token)

@@ -86,6 +86,7 @@ class FakeNode:
         state.statistics = state.statistics or Statistics()
         #: (run id, token) of attempts that only this node knows. In mode slice, a node starts such attempts.
         self.running: list[tuple[str, int]] = []
+        self.unwritten: dict[str, bytes] = {}
         #: The access tokens in the log, if the state does not have them yet. None: the state has them all.
         self.logged_tokens: KnownTokens | None = None
         self._counters, self.at = Counters(), Gauges(leads=True)
@@ -100,6 +101,9 @@ class FakeNode:
 
     def live_attempts(self) -> list[tuple[str, int]]:
         return list(self.running)
+
+    def unwritten_outputs(self) -> dict[str, bytes]:
+        return self.unwritten
 
     def runs_here(self, run_id: str, token: int) -> bool:
         return (run_id, token) in self.running

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gzip
 import io
 import os
@@ -243,6 +244,33 @@ async def test_mails_that_wait_for_the_mail_server_are_sent_after_a_restart(
     monkeypatch.setattr(output_mail, "send_mail", lambda *given: tried.append(given[2].text) or Receipt("ok"))
     await sender_of(owner).send_new()  # a new sender, as after a restart of the node
     assert sorted(tried[1:]) == ["first", "second"]
+
+
+async def test_a_node_that_starts_on_a_full_disk_mails_each_output_once(
+    start_site: StartSite, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    mailed: list[str] = []
+    monkeypatch.setattr(output_mail, "send_mail", lambda *given: mailed.append(given[2].text) or Receipt("ok"))
+    owner, _ = await two_sites(start_site, tmp_path)
+    await ended_attempt(owner, b"before", mailto="ops")
+    await sender_of(owner).send_new()
+    monkeypatch.setattr("peercron.daemon.background.output_mailer.write_atomically", refuse)
+    await ended_attempt(owner, b"after", mailto="ops")
+    sender = sender_of(owner)
+    await sender.send_new()
+    assert mailed == ["before", "after"]
+    for output in (b"", None):  # the disk has refused the bytes, or the file
+        await ended_attempt(owner, b"", mailto="ops")
+        path = max((tmp_path / "data1" / "output").iterdir(), key=lambda each: int(each.name.partition("-")[0]))
+        if output is None:
+            path.unlink()
+            owner.node.unwritten[path.name] = b"its end"
+        await sender.send_new()
+        await sender.send_new()
+    assert mailed[2:] == ["... the host could not write the output ...\n", "its end"]
 
 
 async def test_zeros_in_the_list_of_mailed_outputs_hide_no_line(start_site: StartSite, tmp_path: Path) -> None:
