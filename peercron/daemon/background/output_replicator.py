@@ -363,7 +363,8 @@ class OutputReplicator:
         except FileNotFoundError:
             return False  # the next listing drops it, unless only one of its segments was removed
         except OSError as error:
-            log.warning("output_damaged", extra={"run": attempt_of(name)[1], "reason": str(error)})
+            if name not in self._node.unwritten_outputs():  # otherwise its run says what it lacks
+                log.warning("output_damaged", extra={"run": attempt_of(name)[1], "reason": str(error)})
             if isinstance(error, Incomplete):
                 self._unusable.add(name)
                 self.note_damage(name)

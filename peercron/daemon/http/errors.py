@@ -18,6 +18,7 @@ from peercron.errors import Compacted, ConfigError, PeercronError, Problem, Refu
 from peercron.formats.json_encoding import encode_json
 from peercron.formats.service_steps import step_views
 from peercron.node.disconnects import ClientDisconnected
+from peercron.system.host.full_disk_errors import disk_full
 
 log = logging.getLogger(__name__)
 
@@ -98,6 +99,8 @@ async def handle_errors(
     except Exception as error:
         if isinstance(error, UnicodeEncodeError) and (header := _undecodable_header(request)):
             return response_to(BadRequest(f"header.{header}", "must be UTF-8"), request)
+        if isinstance(error, OSError) and (full := disk_full(error, node_of(request).settings.data_dir)):
+            return response_to(full, request)
         log.exception("handler crashed: %s %s", request.method, request.path)
         detail = advised(f"internal error; see the log of node {node_of(request).name}", SEE_LOG)
         return problem_response(request, 500, "internal", detail)

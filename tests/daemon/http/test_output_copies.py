@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import gzip
 import io
+import logging
 import os
 import re
 from collections import Counter
@@ -271,6 +272,25 @@ async def test_a_node_that_starts_on_a_full_disk_mails_each_output_once(
         await sender.send_new()
         await sender.send_new()
     assert mailed[2:] == ["... the host could not write the output ...\n", "its end"]
+
+
+async def test_a_full_disk_is_logged_neither_as_a_crash_nor_as_damage(
+    start_site: StartSite, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    owner, _ = await two_sites(start_site, tmp_path)
+    await ended_attempt(owner, b"")
+    owner.node.unwritten = dict.fromkeys(os.listdir(tmp_path / "data1" / "output"), b"its end")
+    await ended_attempt(owner, OUTPUT)
+    sender = sender_of(owner)
+    with monkeypatch.context() as full:
+        full.setattr("peercron.execution.outputs.copies.make_folders", refuse)
+        await sender.send_new()
+    assert [each.message for each in caplog.records if each.levelno >= logging.WARNING] == []
+    await sender.send_new()
+    assert copies(tmp_path) == [OUTPUT]
 
 
 async def test_zeros_in_the_list_of_mailed_outputs_hide_no_line(start_site: StartSite, tmp_path: Path) -> None:
