@@ -55,6 +55,7 @@ class InProcessExecutor:
         self._attempts.keeps_records = False
         self.running: dict[Key, AttemptSpec] = {}
         self.ready: dict[Key, AttemptSpec] = {}
+        self.unwritten_outputs: dict[str, bytes] = {}
         self.on_ready: Callable[[str, int], None] = lambda _run_id, _token: None
         self._unforgotten: set[Key] = set()
         self._pruner = OutputPruner(self._outputs, config.output_bytes_max)
