@@ -39,7 +39,7 @@ from peercron.views.shard_summaries import (
     shard_summary,
     with_late_result,
 )
-from peercron.views.waiting_runs import Wait, wait_of
+from peercron.views.waiting_runs import Wait, coded_reason, wait_of
 
 if TYPE_CHECKING:
     from peercron.formats.api import jobs as jobs_api
@@ -81,7 +81,7 @@ def run_view(state: ClusterState, run: Run, now_ms: int = 0) -> RunView:
         "state": run.state.value,
         "params": dict(run.params),
         "reason": _reason(state, run, wait),
-        "reason_code": wait.code if wait else outcome_code(run.state, run.reason),
+        "reason_code": wait.code if wait else outcome_code(run.state, coded_reason(state, run)),
         "cause": words(run.cause),
         "cancel_requested": run.cancel_requested,
         "created_at": instant(run.created_ms),
@@ -126,7 +126,7 @@ def add_wait(view: RunView | ShardView | QueuedRun, wait: Wait | None) -> None:
 def _reason(state: ClusterState, run: Run, wait: Wait | None) -> str:
     """Return the run's reason. It also names a disconnected attempt that holds the run up, and a late result."""
     cause = disconnection(state, run) if run.state in LIVE_RUN_STATES else ""
-    reason = words(run.reason) if wait is None else wait.sentence
+    reason = words(coded_reason(state, run)) if wait is None else wait.sentence
     return with_late_result("; ".join(filter(None, (reason, cause))), run.attempts)
 
 
@@ -196,7 +196,9 @@ def shard_view(state: ClusterState, run: Run, row: ShardRow, now_ms: int = 0) ->
         "node": name_of(state, row.member),
         "state": row.state.value,
         "reason": _reason(state, live, wait) if live else with_late_result(words(row.reason), row.attempts),
-        "reason_code": wait.code if wait else outcome_code(row.state, row.reason),
+        "reason_code": wait.code
+        if wait
+        else outcome_code(row.state, coded_reason(state, live) if live else row.reason),
         "attempt": _attempt_view(state, last) if last is not None else None,
     }
     if run.elements:

@@ -1,4 +1,4 @@
-"""Why a run waits for its pool or its lock, and when it can start at the earliest.
+"""Why a run waits for its pool, its lock or its node, and when it can start at the earliest.
 
 The stored reason of a run tells how things were when it began to wait. Queues move on without changing it.
 """
@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import Final, NamedTuple
 
+from peercron.core import placement
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import INSTANT_MS_MAX
 from peercron.core.model.jobs import Job
@@ -69,13 +70,19 @@ def obstacle_of(state: ClusterState, job: Job, run: Run) -> str:
     return lock_of(state, job, run) if code_of(run.reason) in LOCK_CODES or waiter_id_of(state, job, run) else ""
 
 
+def coded_reason(state: ClusterState, run: Run) -> str:
+    """Return the run's stored reason, unless the run now waits for the node whose disk it has filled."""
+    job = state.jobs.get(run.job_uid) if run.stays_on and run.state is RunState.QUEUED else None
+    return (job is not None and placement.wait_for_filled_disk(state, job, run)) or run.reason
+
+
 def present_reason(state: ClusterState, run: Run, now_ms: int = 0) -> str:
-    """Return the sentence of `wait_of`, or else that of the run's stored reason."""
+    """Return the sentence of `wait_of`, or else that of `coded_reason`."""
     if (wait := wait_of(state, run, now_ms)) is not None:
         return wait.sentence
     if code_of(run.reason) == "pool_unknown" and (job := state.jobs.get(run.job_uid)) is not None:
         return words(run.reason) + whom_to_ask(state, job.key, job.definition.pool)
-    return words(run.reason)
+    return words(coded_reason(state, run))
 
 
 def _wait_for_pool(state: ClusterState, name: str, run: Run, now_ms: int) -> Wait:

@@ -43,6 +43,7 @@ __all__ = [
     "members_to_wait_for",
     "no_node",
     "placeable",
+    "wait_for_filled_disk",
     "why_never",
 ]
 
@@ -69,9 +70,21 @@ def _node_with_filled_disk(state: ClusterState, job: Job, run: Run) -> Member | 
     return node if node is not None and is_candidate(state, job.definition, node) else None
 
 
+def wait_for_filled_disk(state: ClusterState, job: Job, run: Run) -> str:
+    """Return why the node that the run must not leave cannot take it now, or "" if it can, or the run may leave."""
+    return _why_not_back(state, _job_for_placement(state, job, run) if run.definition is not None else job, run)
+
+
+def _why_not_back(state: ClusterState, job: Job, run: Run) -> str:
+    node = _node_with_filled_disk(state, job, run)
+    if node is None or not (reason := ineligibility(state, job.definition, node)):
+        return ""
+    return coded("waits_for_filled_disk", node.info.name, reason)
+
+
 def _stay(state: ClusterState, job: Job, run: Run, node: Member) -> Choice:
-    if reason := ineligibility(state, job.definition, node):
-        return Choice(None, coded("waits_for_filled_disk", node.info.name, reason))
+    if why := _why_not_back(state, job, run):
+        return Choice(None, why)
     choice = _choose(state, job, replace(run, member=node.info.id))
     return choice if choice.member is None else Choice(choice.member, coded("stays_with_filled_disk"))
 

@@ -13,6 +13,8 @@ from peercron.core.model.runs import AttemptState, RunState
 from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.reasons import code_of
+from peercron.views.json_rows import run_view
+from peercron.views.waiting_runs import present_reason
 from tests.core.apply import test_call_retries as calls
 from tests.core.apply.modes.test_contend import contend, contended
 from tests.core.builders import (
@@ -91,6 +93,18 @@ def test_all_retries_stay_and_a_late_pin_is_refused():
         place(state)
         assert node_of(state, only_run(state)) == node_of(state, first)
     assert refused(state, PinRun(first.id, attempt_of(first).token)) is Refusal.STALE_TOKEN
+
+
+def test_a_retry_says_that_it_waits_for_its_node():
+    state, first = running(retry=Retry(max=3, base_ms=60_000, cap_ms=60_000))
+    name = node_of(state, first)
+    done(state, finished(first, FAILED, has_filled_disk=True))
+    assert "attempt 2 follows" in present_reason(state, only_run(state))
+    done(state, ExpireSession(f"id-{name}", 1))
+    view = run_view(state, only_run(state))
+    assert view["reason_code"] == "waits_for_filled_disk"
+    assert view["reason"].startswith(f"waits for node {name} ")
+    assert present_reason(state, only_run(state)) == view["reason"]
 
 
 def test_a_run_on_a_worker_stays_there():
