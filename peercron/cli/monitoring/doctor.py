@@ -29,6 +29,8 @@ ANSWER_S = 30.0
 CONNECT_S = 2.0
 #: States of nodes that appear in the member list although they are not members: not joined yet, or removed.
 _NOT_MEMBERS = ("invited", "removed")
+#: Checks of which a member's own answer is newer than the cluster's list of problems.
+_OF_HOSTS = ("disk_full", "backup_failed", "clock_off", "certificate_expires")
 SEVERITIES = ("critical", "warning", "note")
 _COLORS = {"critical": "red", "warning": "yellow"}
 
@@ -52,6 +54,8 @@ def doctor() -> int:
     findings = [finding for answer in answers[1:] for finding in answer["findings"]]
     # The first node may report the same problem as another node. Show such a problem once.
     known = {(finding["check"], finding["where"]) for finding in findings}
+    others = {answer["node"] for answer in answers} - {first["node"]}
+    known |= {(check, f"node {name}") for name in others for check in _OF_HOSTS}
     findings += [finding for finding in first["findings"] if (finding["check"], finding["where"]) not in known]
     own = [*(finding for _, found in checked for finding in found), *_differences(answers, members)]
     findings += [_with_service_steps(finding, answers) for finding in own]

@@ -6,11 +6,13 @@ import json
 import os
 import socket
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from peercron.client import Connection
+from peercron.core.model.alerts import OpenAlert, ProblemKind, problem_id
 from peercron.errors import Refused
 from tests.cli.conftest import Shell
 from tests.client.refused_addresses import REFUSING
@@ -124,6 +126,21 @@ def test_a_member_that_cannot_report_is_a_note(
         ("not_asked", "node n2"),
         ("not_asked", "node n3"),
     ]
+
+
+@pytest.mark.parametrize("kind", [ProblemKind.DISK_FULL, ProblemKind.BACKUP])
+def test_a_member_that_answers_knows_best_that_its_disk_has_room_again(shell, members, monkeypatch, kind) -> None:
+    state, request = shell.node.state, Connection.request
+    state.problems[problem_id(kind, "n2")] = OpenAlert(kind, "n2", state.now_ms, state.now_ms, 1, reason="is full")
+    assert "node n2: is full" in shell("doctor").stdout
+
+    def as_n2(connection: Connection, method: str, path: str, *args: Any, **more: Any) -> Any:
+        answer = request(connection, method, path, *args, **more)
+        is_of_member = more.get("params") == {"scope": "node"}
+        return SimpleNamespace(json=answer.json | {"node": "n2"}) if is_of_member else answer
+
+    monkeypatch.setattr(Connection, "request", as_n2)
+    assert "is full" not in shell("doctor").stdout
 
 
 def test_nodes_that_name_different_leaders_are_a_finding(shell: Shell) -> None:

@@ -70,6 +70,7 @@ async def test_a_full_disk_is_one_critical_problem_with_the_time_that_is_left(si
         answer = (await site.get("/v1/problems")).json
         (problem,) = answer["problems"]
         assert (problem["kind"], answer["verdict"]) == ("disk_full", "degraded")
+        assert problem["repair"]["note"] == "make space on this disk"
         return problem["reason"].partition("; ")[2], site.node.state.index
 
     set_disk(monkeypatch, free_blocks=0)

@@ -111,7 +111,8 @@ def _summary(answer: Report, now: datetime) -> str:
     text = f"Since {local_text(answer['since'], now)} {zone_of_host().name}: {runs} of {jobs}" + f": {parts}" * bool(
         parts
     )
-    return text + f"; {counted(running, 'still runs', 'still run')}" * bool(running) + "."
+    text += f"; {counted(running, 'still runs', 'still run')}" * bool(running)
+    return text + "; other runs may be missing" * bool(answer.get("missing")) + "."
 
 
 def _why(row: ReportTrouble) -> str:

@@ -95,3 +95,11 @@ def test_all_counts_have_one_format() -> None:
     assert activity_report._summary(answer, datetime(2027, 1, 15, tzinfo=UTC)).endswith(
         "1,555 runs of 1 job: 1,555 skipped."
     )
+
+
+def test_the_first_line_does_not_pass_an_incomplete_history_off_as_whole() -> None:
+    answer = {"counts": {"running": 0, "succeeded": 2}, "jobs": 1, "since": "2027-01-15T00:00:00.000Z"}
+    gap = {"from": None, "to": "2027-01-15T01:00:00.000Z", "why": "this node cannot write its history"}
+    assert activity_report._summary(answer | {"missing": [gap]}, datetime(2027, 1, 15, tzinfo=UTC)).endswith(
+        "2 runs of 1 job: 2 succeeded; other runs may be missing."
+    )
