@@ -37,10 +37,10 @@ def _lines(zone: Zone, preview: RestorePreview, *, paused: bool) -> list[tuple[s
     succeeded, not_started = preview["succeeded"]["count"], _listed(zone, preview["not_started"])
     why = "at_most_once: they may have started; `peercron run retry RUN` starts one"
     return [
-        ("runs", _listed(zone, preview["starting"]) or "no slot since the snapshot"),
-        ("not started", not_started and f"{not_started}\n{why}"),
-        ("not repeated", f"{counted(succeeded, 'slot')} with a known success" if succeeded else ""),
-        ("skipped", "all other slots since the snapshot, because of the pause" if paused else ""),
+        ("will run", _listed(zone, preview["starting"]) or "no past slot"),
+        ("will not start", not_started and f"{not_started}\n{why}"),
+        ("will not repeat", f"{counted(succeeded, 'slot')} with a known success" if succeeded else ""),
+        ("will skip", "the slots from the snapshot until `peercron resume`" if paused else ""),
         ("secrets go back", "\n".join(map(_short, preview["secrets_going_back"]))),
         ("secrets vanish", "\n".join(map(_short, preview["secrets_vanishing"]))),
         *(("note", note) for note in preview["notes"]),

@@ -181,7 +181,7 @@ def _restore(
 
 
 def _question(options: Options, header: Header, *, has_preview: bool) -> str:
-    again = "the slots under `runs`" if has_preview else "slots that have run since then"
+    again = "the slots under `will run`" if has_preview else "slots that have run since then"
     return (
         f"the snapshot was taken at {options.zone.phrase(format_instant(header.created_ms))}\n"
         f"it has {printable(_summary(header))}\n"

@@ -291,7 +291,7 @@ def test_a_dry_run_shows_the_slots_and_changes_nothing(shell: Shell, tmp_path: P
     shell.node.state.now_ms += 3_601_000
     before, dry_run = digest(shell.node.state), ("snapshot", "restore", path, "--dry-run")
     runs, not_started, _ = (line.split() for line in shell.ok(*dry_run).splitlines())
-    assert (runs[:2], not_started[:3]) == (["runs", "a"], ["not", "started", "once"])
+    assert (runs[:3], not_started[:4]) == (["will", "run", "a"], ["will", "not", "start", "once"])
     assert shell.ok(*dry_run, "-o", "name").split() == runs[-1:]
     assert shell.json(*dry_run, "--paused")["starting"] == {"count": 0, "slots": []}
     assert digest(shell.node.state) == before
