@@ -74,6 +74,13 @@ groups:
           summary: The data directory of {{ $labels.instance }} has less than 1 GB left. On a full disk the node lives on a reserve, and then halts.
           action: Free disk space.
 
+      - alert: PeercronDiskFull # also without inodes, or at the end of a quota
+        expr: max by (job) (peercron_problems{problem="disk_full"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A member of {{ $labels.job }} has a full disk. It lives on a reserve, and then halts.
+          action: Make space there. peercron status names the member and the time that is left.
+
       - alert: PeercronCertificateExpires
         expr: peercron_certificate_days_left < 14
         for: 1h

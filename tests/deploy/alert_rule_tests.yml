@@ -81,3 +81,22 @@ tests:
             exp_annotations:
               summary: The clock of a differs from the other clocks by more than 0.5 s.
               action: Check its time service (chronyc tracking).
+
+  - name: a disk without inodes causes one alert, although it has free bytes
+    interval: 15s
+    input_series:
+      - series: peercron_data_dir_free_bytes{job="peercron", instance="a"}
+        values: 50000000000x20
+      - series: peercron_problems{job="peercron", instance="a", problem="disk_full"}
+        values: 0x4 1x20
+      - series: peercron_problems{job="peercron", instance="b", problem="disk_full"}
+        values: 0x4 1x20
+    alert_rule_test:
+      - {eval_time: 1m, alertname: PeercronDiskFull, exp_alerts: []}
+      - eval_time: 2m
+        alertname: PeercronDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: peercron}
+            exp_annotations:
+              summary: A member of peercron has a full disk. It lives on a reserve, and then halts.
+              action: Make space there. peercron status names the member and the time that is left.
