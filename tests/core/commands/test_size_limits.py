@@ -96,7 +96,7 @@ CUT = {
     "SetFaults", "ReviewBackfill",
     "SetProcesses", "PairEnds", "OpenWorkerSession", "RemoveWorker", "RemoveOfflineWorkers", "WorkerReport",
     "RecordDelivery", "RecordPing", "RecordSlices", "ReportHealth", "ReportProblems", "StageSnapshot", "TakeItem",
-    "StageSuccesses",
+    "StageSuccesses", "PinRun",
 }  # fmt: skip
 
 

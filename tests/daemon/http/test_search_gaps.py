@@ -133,7 +133,7 @@ async def test_a_run_that_has_met_a_full_disk_is_named_until_its_output_has_caug
     assert "could not write" in await gaps(members)
     with pytest.MonkeyPatch.context() as patch:
         if not ends_with_room:
-            patch.setattr(segments, call, fail)
+            patch.setattr(segments, "_write_all", fail)
         output.finish()
     if ends_with_room:
         assert (await gaps(members), path.read_bytes()) == ("", before + b"disk full\n")
