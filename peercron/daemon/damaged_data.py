@@ -314,6 +314,8 @@ class DamagedMember:
                     search.add(uid, Found(run.id, run.slot_ms, run.flow))
                 elif name.isdecimal():
                     search.add(uid, Found(command.run_id, int(name)))
+        for key, run_id in state.lost_successes.items():
+            search.inherit(state, key, run_id)
         # These fields need feature level 7. The node reaches it with its first session, before it has any peer.
         state.lost_successes, state.lost_through_ms = search.successes, through_ms
         if state.level in rules.REPAIRS:

@@ -41,7 +41,7 @@ from peercron.node.port import NodePort
 #: The tables of a state that the search reads.
 TABLES: Final = frozenset(
     {"level", "now_ms", "jobs", "job_uids", "cursors", "calendars", "runs", "live_runs", "flows", "live_flows"}
-    | {"members", "recoveries"}
+    | {"members", "recoveries", "generation", "lost_successes", "lost_flows"}
 )
 #: More slots than this cannot be due or live.
 SUCCESSES_PER_JOB_MAX: Final = GAP_SLOTS_MAX + LIVE_RUNS_PER_JOB_MAX
@@ -49,7 +49,8 @@ SUCCESSES_PER_JOB_MAX: Final = GAP_SLOTS_MAX + LIVE_RUNS_PER_JOB_MAX
 OtherRows = Callable[[list[Range]], AsyncIterator[Sequence[HistoryRow]]]
 
 _SUCCESSES: Final = (
-    "SELECT uid, slot_ms, name, flow FROM jobs CROSS JOIN runs ON job = jobs.id WHERE key = ? AND outcome = 0 AND "
+    "SELECT uid, slot_ms, name, flow, ended_ms FROM jobs CROSS JOIN runs ON job = jobs.id "
+    "WHERE key = ? AND outcome = 0 AND "
 )
 
 
@@ -59,12 +60,15 @@ class Found(NamedTuple):
     run_id: str
     slot_ms: int
     flow: str = ""
+    #: None: it has ended after the older state.
+    ended_ms: int | None = None
 
 
 class Search:
     """Collects rows for `ClusterState.lost_successes`. Call `want` for each job first.
 
     A success counts for the job with its name, even if that job was deleted and created again in the lost time.
+    That of a job which the older state has too counts only for that job.
 
     Args:
         older: the state that comes back. It needs only the TABLES.
@@ -80,6 +84,8 @@ class Search:
         self.unknown: list[Range] = []
         #: True: there are more successes than LOST_SUCCESSES_MAX.
         self.is_cut = False
+        #: The uids of the older state that may mean another job here, because each cluster counts its own.
+        self.foreign: set[str] = set()
         self._due: dict[str, frozenset[int]] = {}
         #: Job uid -> number of its slots in `successes`.
         self._counts = Counter[str]()
@@ -100,10 +106,14 @@ class Search:
 
     def add(self, uid: str, found: Found) -> None:
         """Take a success of the job with this uid in the older state, if it could be repeated."""
-        slots, older = self.slots.get(uid, ()), self.older
+        slots, older, owner = self.slots.get(uid, ()), self.older, found.run_id.partition("/")[0]
         if slots is not None and found.slot_ms not in slots:
             return
-        origins = [found.run_id] * (found.run_id in older.runs) + [found.flow] * (found.flow in older.flows)
+        if owner != uid and owner in older.jobs and owner not in self.foreign:
+            return
+        # A retry keeps the id of its flow, and repeats the successes that this had before.
+        is_of_live_flow = found.flow in older.flows and (found.ended_ms is None or found.ended_ms >= older.now_ms)
+        origins = [found.run_id] * (found.run_id in older.runs) + [found.flow] * is_of_live_flow
         if work_key(uid, found.slot_ms) not in self.successes and self._counts[uid] < SUCCESSES_PER_JOB_MAX:
             self._counts[uid] += 1
             origins.append("")
@@ -112,6 +122,12 @@ class Search:
                 self.successes.setdefault(work_key(uid, found.slot_ms, origin), found.run_id)
             else:
                 self.is_cut = True
+
+    def inherit(self, state: ClusterState, key: str, run_id: str) -> None:
+        """Take a row of `lost_successes` from the older or the present state, if that has been restored before."""
+        uid, slot_ms, origin = key.split(" ", 2)
+        if state is self.older or uid not in self.foreign:
+            self.add(uid, Found(run_id, int(slot_ms), origin if origin in self.older.lost_flows else ""))
 
     def read(self, connection: sqlite3.Connection, names: Iterable[tuple[str, str]]) -> list[tuple[str, Found]]:
         """Return (uid, success) from a history file. `names`: (uid, key under which the file has the job's rows)."""
@@ -123,29 +139,41 @@ class Search:
             else:
                 query = _SUCCESSES + "slot_ms IN (SELECT value FROM json_each(?))"  # noqa: S608
                 rows = connection.execute(query, (key, json.dumps([*slots])))
-            for its_uid, slot_ms, name, flow in rows:
+            for its_uid, slot_ms, name, flow, ended_ms in rows:
                 run_id = f"{its_uid}/{name or slot_ms}"
                 if its_uid == uid or key == self.older.jobs[uid].key:
-                    found.append((uid, Found(run_id, slot_ms, run_id if flow == OWN_FLOW else flow)))
+                    found.append((uid, Found(run_id, slot_ms, run_id if flow == OWN_FLOW else flow, ended_ms)))
         return found
 
 
 async def find_successes(node: NodePort, older: ClusterState, now_ms: int, others: OtherRows | None) -> Search:
     """Search the ledger and the history of this node. `others` supplies the periods that this history lacks."""
     search, names = Search(older, now_ms), list[tuple[str, str]]()
-    is_own = is_same_cluster(node.state, older)
-    async for job in iterate_cooperatively(tuple(older.jobs.values())):
+    is_own, jobs = is_same_cluster(node.state, older), tuple(older.jobs.values())
+    async for job in iterate_cooperatively(jobs):
+        if not _has_same_uid(node.state, older, job, is_own=is_own):
+            search.foreign.add(job.uid)
+    async for job in iterate_cooperatively(jobs):
         search.want(job)
         if job.uid in search.slots:
-            keys = dict.fromkeys([job.key, _present_key(node.state, job, is_own=is_own)])
-            names += [(job.uid, key) for key in keys]
-            own_uid = job.uid if is_own or len(keys) > 1 else ""
+            own_uid = "" if job.uid in search.foreign else job.uid
+            names += [(job.uid, key) for key in dict.fromkeys([job.key, _present_key(node.state, own_uid) or job.key])]
             for present_uid in dict.fromkeys([own_uid, node.state.job_uids.get(job.key, "")]):
                 for found in _in_ledger(node.state, present_uid, older.now_ms, search.slots[job.uid]):
                     search.add(job.uid, found)
-    if not names:
-        return search
-    lost: Range = older.now_ms, now_ms
+    if names:
+        await _search_histories(node, search, names, others)
+    for state in (node.state, older):
+        async for key, run_id in iterate_cooperatively(tuple(state.lost_successes.items())):
+            search.inherit(state, key, run_id)
+    return search
+
+
+async def _search_histories(
+    node: NodePort, search: Search, names: list[tuple[str, str]], others: OtherRows | None
+) -> None:
+    older = search.older
+    lost: Range = older.now_ms, search.now_ms
     search.unknown = [lost]
     with suppress(Refused):  # the other members may have a history that can be read
         is_written = await node.history.flush()
@@ -161,15 +189,19 @@ async def find_successes(node: NodePort, older: ClusterState, now_ms: int, other
                 uid = uids.get(row.job_key, "")
                 is_of_job = uid and (uid == row.job_uid or older.jobs[uid].key == row.job_key)
                 if is_of_job and row.outcome == RunState.SUCCEEDED:
-                    search.add(uid, Found(row.run_id, row.slot_ms, row.flow))
-    return search
+                    search.add(uid, Found(row.run_id, row.slot_ms, row.flow, row.ended_ms))
 
 
-def _present_key(state: ClusterState, job: Job, *, is_own: bool) -> str:
-    """Return the key that a job of an older state has now, or had at its deletion. Other clusters use the same uids."""
+def _has_same_uid(state: ClusterState, older: ClusterState, job: Job, *, is_own: bool) -> bool:
+    """Return whether the uid of a job of an older state means that job. A restore can bring another cluster's uids."""
     if (present := state.jobs.get(job.uid)) is not None:
-        return present.key if present.created_ms == job.created_ms else job.key
-    return state.deleted_jobs.get(job.uid, job.key) if is_own else job.key
+        return present.created_ms == job.created_ms
+    return is_own and state.generation == older.generation
+
+
+def _present_key(state: ClusterState, uid: str) -> str:
+    """Return the key that a job has now, or had at its deletion, or ""."""
+    return state.jobs[uid].key if uid in state.jobs else state.deleted_jobs.get(uid, "")
 
 
 def _in_ledger(state: ClusterState, uid: str, since_ms: int, slots: frozenset[int] | None) -> Iterator[Found]:

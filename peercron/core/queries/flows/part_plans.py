@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULT_BYTES_MAX
 from peercron.core.model.jobs import Definition, Job
@@ -62,6 +63,8 @@ def _plan(state: ClusterState, for_each: ForEach, run: Run) -> PartPlan:
         is_same = before is not None and before.elements == (element,)
         return _continued(state, before) if before and is_same else _fresh((element,), (), ())
     results = earlier_results(state, run) or EarlierResults("")
+    if state.level not in rules.LOST_TIME:
+        results.missing = [why for why in results.missing if why not in results.lost]
     source = _source(for_each, results)
     before = _run_before(state, run, source) if run.is_repair else None
     if before is not None:

@@ -44,6 +44,8 @@ class EarlierResults:
     found: dict[str, str] = field(default_factory=dict)
     #: One sentence for each result that the run does not get.
     missing: list[str] = field(default_factory=list)
+    #: Those of `missing` that only a restore or a recovery causes. `apply` ignores them below `rules.LOST_TIME`.
+    lost: list[str] = field(default_factory=list)
     #: Job key -> id of the successful run to which its result belongs, also if that result is missing.
     run_ids: dict[str, str] = field(default_factory=dict)
 
@@ -186,9 +188,15 @@ def _too_old(results: EarlierResults, key: str) -> str:
 
 
 def _note_old_success(results: EarlierResults, state: ClusterState, key: str, reason: str) -> None:
-    """If a repair has not repeated a step's success, and that run is no longer kept, note that its result is gone."""
-    if (run_id := done_by(reason)) and key not in results.found and find_run(state, run_id) is None:
-        results.missing.append(_too_old(results, key))
+    """If a repair has not repeated a step's success, and that run is no longer kept, note that its result is gone.
+
+    After a restore, the skipped run may have the id of the success.
+    """
+    if (run_id := done_by(reason)) and key not in results.found:
+        run = find_run(state, run_id)
+        if run is None or run.state is not RunState.SUCCEEDED:
+            results.missing.append(_too_old(results, key))
+            results.lost += [_too_old(results, key)] * (run is not None)
 
 
 def _add_join_slot(results: EarlierResults, state: ClusterState, join_uid: str, join_slot: JoinSlot) -> None:

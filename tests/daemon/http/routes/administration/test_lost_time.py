@@ -6,6 +6,7 @@ import pytest
 
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.planner.planner import Planner
+from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.queries.runs.lookups import entries_of
 from peercron.core.row_copies import replace
 from peercron.errors import Refused
@@ -126,6 +127,84 @@ async def test_a_success_counts_whatever_became_of_its_job(site: Site, edit: str
         assert (await site.ask("DELETE", "/v1/jobs/" + ("b" if "move" in edit else "a"))).status == 200
     await restore(site, file)
     assert work(site, 1) == []
+
+
+async def test_a_second_restore_repeats_no_success_of_a_renamed_job(site: Site) -> None:
+    await hourly(site, "a")
+    file = await save(site)
+    await site.ask("POST", "/v1/jobs/a:move", {"name": "b"})
+    assert work(site, 1) == ["b@1"]
+    for _ in range(2):
+        await restore(site, file)
+        assert work(site, 1) == []
+
+
+async def test_a_snapshot_from_after_a_restore_keeps_the_successes_of_that(site: Site) -> None:
+    for name in "ab":
+        await hourly(site, name)
+    await step(site, "join", "a", "b")
+    file = await save(site)
+    assert work(site, 1) == ["a@1", "b@1", "join@1"]
+    await restore(site, file)
+    await restore(site, await save(site))
+    assert work(site, 1) == []
+
+
+async def test_a_job_that_has_taken_the_name_of_another_does_not_do_its_work(site: Site) -> None:
+    for name in "ab":
+        await hourly(site, name)
+    file = await save(site)
+    await site.ask("DELETE", "/v1/jobs/a")
+    await site.ask("POST", "/v1/jobs/b:move", {"name": "a"})
+    assert work(site, 1) == ["a@1"]
+    await restore(site, file)
+    assert work(site, 1) == ["a@1"]
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_job_of_a_wrong_file_does_not_do_the_work_of_one_with_its_uid(site: Site, is_deleted: bool) -> None:
+    await hourly(site, "a")
+    state, file = site.node.state, await save(site)
+    ((uid, job),) = state.jobs.items()
+    state.jobs[uid] = replace(job, created_ms=job.created_ms - 1)  # as if another cluster had created it
+    await site.ask("POST", "/v1/jobs/a:move", {"name": "foreign"})
+    await restore(site, await save(site))
+    assert work(site, 1) == ["foreign@1"]
+    if is_deleted:
+        await site.ask("DELETE", "/v1/jobs/foreign")
+    await restore(site, file)
+    assert work(site, 1) == ["a@1"]
+
+
+async def test_a_success_from_before_the_snapshot_does_not_count_for_its_repetition(site: Site) -> None:
+    await hourly(site, "a")
+    await step(site, "b", "a")
+    await step(site, "c", "b")
+    work(site, 1)
+    site.node.state.now_ms += 1
+    (entry,) = entries_of(site.node.state, site.node.state.job_uids["default/a"])
+    assert (await site.ask("POST", f"/v1/runs/{entry.run_id.replace('/', '%2F')}:retry")).status == 202
+    assert work(site, 1.1, hanging=("b",)) == ["a@1"]
+    file = await save(site)
+    assert work(site, 1.2, failing=("b",)) == ["b@1"]
+    await restore(site, file)
+    assert work(site, 1.3) == ["b@1", "c@1"]
+
+
+@pytest.mark.parametrize("was_live", [False, True])
+@pytest.mark.parametrize("before", [("a",), ("a", "b")], ids=["step", "join"])
+async def test_a_step_is_told_that_it_lacks_the_result_of_a_success(site: Site, before, was_live: bool) -> None:
+    for name in before:
+        await hourly(site, name)
+    await step(site, "next", *before)
+    work(site, was_live, hanging=before)
+    file = await save(site)
+    work(site, 1.1, failing=("next",))
+    await restore(site, file)
+    work(site, 1.2, hanging=("next",))
+    (run,) = site.node.state.runs.values()
+    told = earlier_results(site.node.state, run).variables().get("PEERCRON_RESULTS_MISSING", "")
+    assert [name for name in before if f"{name} had already succeeded" in told] == [*before]
 
 
 async def test_a_flow_goes_on_with_the_steps_that_have_not_succeeded(site: Site) -> None:
