@@ -14,7 +14,7 @@ from peercron.cli.service.host import Host
 from peercron.cli.service.plans import Plan, data_folder
 from peercron.cli.service.unit_files import MEMBER, Service
 from peercron.errors import ConfigError, Problem
-from peercron.system.host.file_status import exists
+from peercron.system.host.file_status import exists, is_dir
 
 #: The sandbox makes these folders read-only for all users but root.
 _READ_ONLY: Final = re.compile(r"/(usr|boot|etc|home|root)(/|$)")
@@ -38,7 +38,7 @@ def check_data_move(host: Host, plan: Plan, given: Given, user: str) -> list[str
     if host.path(old).resolve() == host.path(new).resolve():
         return []
     if host.is_root() and new != service.state_folder:
-        _require_access(host, new, user)
+        _require_access(host, new, user, old)
     warnings = [f"a boot may empty {new}, and the {service.noun} then loses its data"] * bool(_VOLATILE.match(new))
     present, found = _identity(host, service, old), _identity(host, service, new)
     if present is None:
@@ -84,7 +84,7 @@ def _move(service: Service, old: str, new: str, *before: str) -> str:
     return " && ".join([f"sudo systemctl stop {service.name}", *before, *map(shlex.join, commands)])
 
 
-def _require_access(host: Host, folder: str, user: str) -> None:
+def _require_access(host: Host, folder: str, user: str, old: str) -> None:
     """Check the way to the folder, and its content. `changes.require_access` checks the folder itself."""
     real = os.path.realpath(folder)
     if user != "root" and _READ_ONLY.match(real):
@@ -92,7 +92,10 @@ def _require_access(host: Host, folder: str, user: str) -> None:
     parent = next((str(each) for each in Path(real).parents if exists(each)), "/")
     if not host.may_use(parent, "-x", user=user):
         _refuse(f"the user {user} cannot enter {parent}; choose another folder, or let that user enter it")
-    files = [each for each in Path(real).glob("*.json") if not host.may_use(str(each), "-w", user=user)]
+    # The `cp -a` of some releases of uutils leaves the folders of a copy to root.
+    copied = [Path(real, each.name) for each in host.path(old).glob("*/") if each.name != "lost+found"]
+    content = [*Path(real).glob("*.json"), *filter(is_dir, copied)]
+    files = [each for each in content if not host.may_use(str(each), "-w", user=user)]
     if files:
         _refuse(f"the user {user} cannot use {files[0]}; run: sudo chown -R {user}: {shlex.quote(real)}")
 

@@ -76,3 +76,21 @@ def test_a_folder_that_the_service_cannot_use_is_refused(host, tmp_path):
     assert "read-only" in host.refusal("--peers", "a", "--data-dir", tmp_path / "link" / "peercron-data")
     host.failing.add('sh -c test "$0" "$1" -x')
     assert "cannot enter /srv" in host.refusal("--peers", "a", "--data-dir", NEW)
+
+
+def test_a_copy_whose_folders_belong_to_root_is_refused(host, tmp_path):
+    """The `cp -a` of some releases of uutils keeps only the owners of files."""
+    host.install("--peers", "a")
+    new = tmp_path / "new"
+    for folder in (
+        new / "log",
+        new / "lost+found",
+        new / ".zfs",
+        host.path(OLD) / "log",
+        host.path(OLD) / "lost+found",
+    ):
+        folder.mkdir(parents=True)
+    host.failing.update(f'sh -c test "$0" "$1" -w {new / name}' for name in ("lost+found", ".zfs", "log"))
+    assert "sudo chown -R peercron:" in " ".join(host.refusal("--data-dir", new).split())
+    host.failing.remove(f'sh -c test "$0" "$1" -w {new / "log"}')
+    host.install("--data-dir", new)
