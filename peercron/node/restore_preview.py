@@ -34,6 +34,7 @@ FIRES_PER_GAP_MAX: Final = GAP_SLOTS_MAX // SLOTS_PER_FIRE_MAX + 2
 class Slot(NamedTuple):
     job_key: str
     slot_ms: int
+    #: Empty: a step, whose id depends on its place in the log.
     run_id: str
 
 
@@ -71,7 +72,15 @@ async def preview_restore(search: Search, level: int, *, paused: bool) -> Previe
     async for run in iterate_cooperatively(state.runs[each] for ids in state.live_runs.values() for each in ids):
         if not run.cancel_requested:
             _list_of(preview, state, run).append(Slot(run.job_key, run.slot_ms, run.id))
+    known = {run.id for run in live}
+    for slots in preview:
+        slots[:] = [_with_true_id(each, known) async for each in iterate_cooperatively(slots)]
     return preview
+
+
+def _with_true_id(slot: Slot, known: set[str]) -> Slot:
+    is_true = slot.run_id in known or slot.run_id.partition("/")[2] == str(slot.slot_ms)
+    return slot if is_true else slot._replace(run_id="")
 
 
 def _fire_all(state: ClusterState) -> Iterator[None]:

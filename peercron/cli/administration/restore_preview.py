@@ -19,8 +19,8 @@ SLOTS_SHOWN_MAX: Final = 50
 def print_dry_run(options: Options, preview: RestorePreview, *, paused: bool) -> None:
     """Print the preview as the result of the command. With -o name, that is the ids of the runs that would start."""
     if options.output == "name":
-        for slot in preview["starting"]["slots"]:
-            print_data_line(slot["run"])
+        for run_id in filter(None, [slot["run"] for slot in preview["starting"]["slots"]]):
+            print_data_line(run_id)
     else:
         print_record(options, preview, _lines(options.zone, preview, paused=paused))
 
@@ -50,7 +50,10 @@ def _lines(zone: Zone, preview: RestorePreview, *, paused: bool) -> list[tuple[s
 def _listed(zone: Zone, found: LostSlots) -> str:
     slots = found["slots"][:SLOTS_SHOWN_MAX]
     width = max((len(_short(each["job"])) for each in slots), default=0)
-    lines = [f"{_short(each['job']):<{width}}  {zone.phrase(each['scheduled_for'])}  {each['run']}" for each in slots]
+    lines = [
+        f"{_short(each['job']):<{width}}  {zone.phrase(each['scheduled_for'])}  {each['run'] or '(a step, no ID yet)'}"
+        for each in slots
+    ]
     if more := found["count"] - len(slots):
         lines.append(f"and {more} more; `--dry-run -o json` lists more")
     return "\n".join(lines)

@@ -61,11 +61,12 @@ class LostSlot(TypedDict):
     """A slot that came due after the snapshot, or whose run was live in it.
 
     job: "namespace/name"
+    run: null for a step that gets its id only after the restore
     """
 
     job: str
     scheduled_for: Instant
-    run: str
+    run: str | None
 
 
 class LostSlots(TypedDict):

@@ -188,7 +188,7 @@ async def preview(request: web.Request, query: api.PreviewQuery) -> api.RestoreP
 
 def _slots_view(slots: list[Slot]) -> api.LostSlots:
     listed = nsmallest(SLOTS_LISTED_MAX, slots)
-    rows: list[api.LostSlot] = [{"job": key, "scheduled_for": instant(at_ms), "run": id_} for key, at_ms, id_ in listed]
+    rows = [api.LostSlot(job=key, scheduled_for=instant(at_ms), run=id_ or None) for key, at_ms, id_ in listed]
     return {"count": len(slots), "slots": rows}
 
 

@@ -216,6 +216,8 @@ async def test_a_flow_goes_on_with_the_steps_that_have_not_succeeded(site: Site)
     work(site, 1, failing=("failed", "once"))
     shown = await preview(site, file)
     assert [jobs_in(shown[kind]) for kind in ("starting", "not_started")] == [["failed"], ["once"]]
+    # The id of a step comes from its place in the log, so no preview can know it.
+    assert [slot["run"] for kind in ("starting", "not_started") for slot in shown[kind]["slots"]] == [None, None]
     await restore(site, file)
     assert (work(site, 1), outcomes(site, "once")) == (["failed@1", "last@1"], ["missed"])
     missed = (await site.get("/v1/jobs/once/ledger")).json["ledger"]
