@@ -107,6 +107,7 @@ from peercron.core.queries.slots.admission import (
 )
 from peercron.core.queries.slots.lost_time import (
     MAY_HAVE_STARTED,
+    follows_later_slot,
     is_of_lost_time,
     starts_at_most_once,
     success_of_new_run,
@@ -280,7 +281,7 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
     if state.lost_through_ms and request.repair is None and is_of_lost_time(state, job, run):
         if success := run.done_by or success_of_new_run(state, run, is_rerun=request.is_rerun):
             run = replace(run, is_repair=True, is_forced=False, done_by=success)
-        elif starts_at_most_once(job, run):
+        elif starts_at_most_once(job, run) and not follows_later_slot(state, run):
             _leave_unstarted(state, run, request)
             return
     if waits_for_flow(state, run):

@@ -59,6 +59,7 @@ from peercron.core.limits import (
 from peercron.core.model.alerts import OF_JOBS, OpenAlert
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.queries.attempts.disconnected_attempts import attempts_before_restore, inherited_tokens
+from peercron.core.queries.runs.history_rows import moves_of_restore
 from peercron.core.queries.runs.lookups import live_runs
 from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
@@ -258,6 +259,8 @@ def adopt(state: ClusterState, restored: ClusterState) -> None:
     of_jobs = {name: problem for name, problem in restored.problems.items() if problem.kind in OF_JOBS}
     restored.problems = of_jobs | _problems_of_cluster(state)
     end_replaced_problems(state, restored)
+    if state.unwritten is not None:
+        state.unwritten += moves_of_restore(state, restored)
     for name in (*taken(), *KEPT):
         setattr(state, name, getattr(restored, name))
     state.occupied = state.worker_index = None

@@ -117,6 +117,13 @@ def known_moves(state: ClusterState, job_uid: str) -> list[JobMove]:
     return [JobMove(job.changed_ms, job_uid, key, job.key) for key in keys if key != job.key]
 
 
+def moves_of_restore(state: ClusterState, restored: ClusterState) -> list[JobMove]:
+    """Return a move for each job that a restore gives another key. Other clusters use the same uids."""
+    pairs = [(job, restored.jobs[uid]) for uid, job in state.jobs.items() if uid in restored.jobs]
+    moved = [(old, new) for old, new in pairs if old.key != new.key and old.created_ms == new.created_ms]
+    return [JobMove(state.now_ms, old.uid, old.key, new.key) for old, new in moved]
+
+
 def _nodes_text(state: ClusterState, tries: Sequence[Attempt]) -> str:
     """Return `HistoryRow.nodes`. Of too many nodes, those with an unsuccessful attempt are named first."""
     if len(tries) == 1:

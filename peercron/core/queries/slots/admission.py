@@ -32,6 +32,8 @@ def success_of(state: ClusterState, run: Run) -> str:
     """Return the id of a run that has done the work of this new run, or "" if none has."""
     if state.merged_successes and (found := state.merged_successes.get(work_key(run.job_uid, run.slot_ms, run.origin))):
         return found
+    if run.is_repair and not run.origin and (found := state.lost_successes.get(work_key(run.job_uid, run.slot_ms))):
+        return found
     if run.origin:
         successes = _successes_of_slot(state.ended_runs.get(run.job_uid, ()), run.slot_ms)
         alike = (unpack_run(run.job_uid, run.job_key, each) for each in successes)

@@ -10,11 +10,12 @@ from typing import Final
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.jobs import Job
-from peercron.core.model.policies import Guarantee
+from peercron.core.model.policies import Guarantee, Require
 from peercron.core.model.repairs import work_key
 from peercron.core.model.runs import Run
 from peercron.core.model.triggers import AtTrigger
 from peercron.core.placement.shard_actions import live_shards
+from peercron.core.queries.flows.joins import find_join_slot
 from peercron.core.queries.slots.admission import is_scheduled
 from peercron.core.reasons import coded
 
@@ -30,6 +31,15 @@ def is_of_lost_time(state: ClusterState, job: Job, run: Run) -> bool:
         return True
     defined_ms = job.updated_ms if isinstance(job.definition.trigger, AtTrigger) else job.created_ms
     return run.slot_ms <= state.lost_through_ms > defined_ms and run.flow not in state.repair_flows
+
+
+def follows_later_slot(state: ClusterState, run: Run) -> bool:
+    """Return whether a run is a join, or a step after one, that had to wait for a slot from after the lost time."""
+    join = state.jobs.get(state.flows[run.flow].job_uid if run.flow in state.flows else run.job_uid)
+    if join is None or join.definition.require in (Require.ANY_SUCCEEDED, Require.ANY_FAILED):
+        return False
+    join_slot = find_join_slot(state, join.uid, run.slot_ms) if run.flow not in state.lost_flows else None
+    return join_slot is not None and any(end.slot_ms > state.lost_through_ms for end in join_slot.ends)
 
 
 def success_of_new_run(state: ClusterState, run: Run, *, is_rerun: bool) -> str:

@@ -284,6 +284,38 @@ async def test_a_paused_restore_starts_no_slot_until_the_resume(site: Site) -> N
     assert work(site, 3) == ["a@3"]
 
 
+@pytest.mark.parametrize(("edit", "table"), [("none", {}), ("move", {}), ("recreate", ALL)])
+async def test_a_backfill_after_a_paused_restore_repeats_no_success(site: Site, edit: str, table) -> None:
+    await hourly(site, "a", **table)
+    file = await save(site)
+    if edit == "move":
+        await site.ask("POST", "/v1/jobs/a:move", {"name": "b"})
+    elif edit == "recreate":
+        await site.ask("DELETE", "/v1/jobs/a")
+        await hourly(site, "a", **table)
+    assert [len(work(site, 1)), len(work(site, 2, failing=("a", "b")))] == [1, 1]
+    await restore(site, file, "&paused=1")
+    await site.ask("POST", "/v1/cluster:resume")
+    assert work(site, 2.1) == []
+    site.clock.advance(2.1 * 3_600)
+    period = {"from": "2027-01-15T08:30:00Z", "to": "2027-01-15T10:00:01Z"}
+    assert (await site.ask("POST", "/v1/jobs/a:backfill", period)).status == 202
+    assert work(site, 2.2) == ["a@2"]
+
+
+@pytest.mark.parametrize(("hours", "expected"), [(1.1, ["b@1", "join@1", "last@1"]), (1.35, ["b@1"])])
+async def test_a_join_with_at_most_once_starts_if_its_partner_is_after_the_restore(site: Site, hours, expected) -> None:
+    await hourly(site, "a")
+    await site.put_job("b", every=None, schedule="20 * * * *", timezone="UTC")
+    await step(site, "join", "a", "b", **ONCE)
+    await step(site, "last", "join", **ONCE)
+    assert [work(site, 0.4), work(site, 1)] == [["b@0"], ["a@1"]]
+    file = await save(site)
+    site.node.state.now_ms = NOW_MS + int(hours * HOUR)
+    await restore(site, file)
+    assert work(site, 1.4) == expected
+
+
 @pytest.mark.parametrize("lack", ["a gap", "no file"])
 @pytest.mark.parametrize("other_knows", [True, False])
 async def test_a_member_asks_the_others_for_what_its_history_lacks(start_site: StartSite, lack, other_knows) -> None:
