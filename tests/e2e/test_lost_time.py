@@ -68,7 +68,7 @@ def test_a_restore_repeats_no_success_and_says_first_what_it_does(tmp_path: Path
         wait_until_decided(cluster, *jobs)
         assert starts(tmp_path) == sorted([*jobs, "retried"])
         shown = [line.split()[:4] for line in output.partition("\n\nrestored")[0].splitlines()]
-        assert (shown[0][:2], shown[1][:3]) == (["runs", "retried"], ["not", "started", "unsure"])
+        assert (shown[0][:3], shown[1]) == (["will", "run", "retried"], ["will", "not", "start", "unsure"])
         assert shown[-2:] == [["secrets", "go", "back", "changed"], ["secrets", "vanish", "new"]]
         assert "-value" not in output
         assert all("succeeded" in [run["state"] for run in cluster.runs(name)] for name in ("bill", "mail", "plain"))
