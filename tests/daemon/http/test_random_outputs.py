@@ -237,7 +237,7 @@ def loses_a_byte_at_the_start_of_a_segment(patch):
     write = SegmentWriter.write
 
     def lossy(self, chunk, now_ms):
-        room = -self._size % SEGMENT or SEGMENT
+        room = -self.size % SEGMENT or SEGMENT
         write(self, chunk[:room] + chunk[room + 1 :], now_ms)
 
     patch.setattr(SegmentWriter, "write", lossy)
