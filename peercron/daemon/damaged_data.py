@@ -270,6 +270,7 @@ class DamagedMember:
         alone = Configuration((replace(seat, role=Role.VOTER),), state.recoveries)
         recoveries = max(state.recoveries, self.remains.configuration.recoveries) + 1
         at_ms = now_ms if state.level in rules.DATED_CONFIGURATIONS else 0
+        generation = state.generation
         state.generation = self._last_generation(offer) + SKIPPED_GENERATIONS  # the recovery begins the next one
         # A node reads the audit log from its history file only up to the index of its snapshot.
         state.index = max(state.index, int(self._about.get("audit_through", 0)))
@@ -278,7 +279,7 @@ class DamagedMember:
             state.index = max(state.index, (state.generation - 1) << GENERATION_SHIFT)
             state.now_ms = max(state.now_ms, at_ms)
         if offer.backup is not None or offer.lost_entries or not offer.is_loss_known or not self.remains.was_alone:
-            self._begin_lost_time(state, max(now_ms, state.now_ms, self.last_change_ms or 0))
+            self._begin_lost_time(state, generation, max(now_ms, state.now_ms, self.last_change_ms or 0))
         index, term = max(log.last_index, 1) + 1, log.term + 1
         with replacement(self._data_dir.path, now_ms) as new, closing(FolderDisk(new / "log")) as disk:
             writer = SnapshotStore(disk).writer(index, term)
@@ -294,8 +295,11 @@ class DamagedMember:
             self._write_identity(new, replace(identity, cluster=next_cluster(identity, recoveries)))
         return new.parent
 
-    def _begin_lost_time(self, state: ClusterState, through_ms: int) -> None:
-        """Tell the state of the successes that the history or a readable entry of the log has after it."""
+    def _begin_lost_time(self, state: ClusterState, generation: int, through_ms: int) -> None:
+        """Tell the state of the successes that the history or a readable entry of the log has after it.
+
+        `generation` is the one that the state had. In a later one, a uid may mean a job of another cluster.
+        """
         search, history = Search(state, through_ms), self._data_dir.path / HISTORY
         for job in state.jobs.values():
             search.want(job)
@@ -303,12 +307,16 @@ class DamagedMember:
         if exists(history):
             with suppress(sqlite3.Error), closing(connect_for_reading(history)) as connection:
                 names = connection.execute("SELECT uid, key FROM jobs").fetchall()  # a job may have been renamed
+                if int(self._about.get("generation", 0)) > generation:
+                    names, search.foreign = [], set(state.jobs)
                 names += [(uid, state.jobs[uid].key) for uid in search.slots]
                 for name in dict.fromkeys([name for name in names if name[0] in search.slots]):
                     for uid, found in search.read(connection, [name]):
                         search.add(uid, found)
         for command in reversed(commands):  # the history may lack the last half second, or be damaged too
-            if isinstance(command, AttemptFinished) and command.outcome is AttemptState.SUCCEEDED:
+            if not isinstance(command, AttemptFinished) or command.token >> GENERATION_SHIFT >= generation:
+                continue
+            if command.outcome is AttemptState.SUCCEEDED:
                 uid, _, name = command.run_id.partition("/")
                 if (run := state.runs.get(command.run_id)) is not None and not run.parent:
                     search.add(uid, Found(run.id, run.slot_ms, run.flow))

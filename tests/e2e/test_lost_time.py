@@ -123,3 +123,29 @@ def test_the_only_node_repeats_no_success_after_its_log_was_damaged(tmp_path: Pa
         cluster.wait_ready()
         wait_until_decided(cluster, *jobs)
         assert starts(tmp_path) == sorted([*jobs, "retried"])
+
+
+def test_a_recovery_takes_no_success_of_another_cluster_s_job_for_its_own(tmp_path: Path) -> None:
+    """Both jobs are the first of their clusters, so they have one uid."""
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    with running(Cluster(tmp_path / "a", size=1)) as cluster, running(Cluster(tmp_path / "b", size=1)) as other:
+        (node,) = cluster.nodes
+        slot = add_jobs(cluster, tmp_path, own={})
+        add_jobs(other, tmp_path, foreign={"at": slot})
+        own, foreign = save(cluster, tmp_path / "a"), save(other, tmp_path / "b")
+        other.close()
+        newest = max(wait_for(lambda: files_in(node.data_dir), "a backup"))
+        run(*at(node), "snapshot", "restore", foreign, "--force")
+        cluster.request("PUT", "/v1/state/default/mark", b"damage this")
+        wait_until_decided(cluster, "foreign")
+        cluster.request("GET", "/v1/history")  # waits for the file
+        node.kill()
+        shutil.copyfile(own, newest)
+        log = max((node.data_dir / "log").glob("wal-*.log"))
+        log.write_bytes(log.read_bytes().replace(b"damage this", b"damage that"))
+        run("recover", "--from-backup", "--data-dir", node.data_dir, "--confirm", "peercron")
+        node.spawn()
+        cluster.wait_ready()
+        wait_until_decided(cluster, "own")
+        assert starts(tmp_path) == ["foreign", "own"]
