@@ -18,6 +18,7 @@ from peercron.client import application
 from tests.idle_time import idle_time, loop_of_test  # noqa: F401 - fixtures
 from tests.old_click import separate_the_streams
 from tests.open_resources import AFTER_TEST
+from tests.without_scrypt import lose_scrypt  # noqa: F401 - a fixture
 
 TESTS = Path(__file__).parent
 #: The folder of a node's log is at most this far below that of its test.

@@ -7,18 +7,37 @@ from random import Random
 import pytest
 
 from peercron.core.apply import apply
+from peercron.core.apply.lost_time import go_on_after_lost_time
 from peercron.core.apply.raft_configuration import configure
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refusal
+from peercron.core.commands.jobs import PutJob
+from peercron.core.commands.merged_histories import RecordSuccesses
+from peercron.core.commands.runs import RunJob
 from peercron.core.commands.snapshot_restore import AbandonRestore, StageSuccesses
 from peercron.core.limits import OLD_SUCCESSES_MAX
 from peercron.core.model.members import Configuration, Role, Seat
 from peercron.core.model.policies import Guarantee
+from peercron.core.model.repairs import Success, work_key
 from peercron.core.queries.slots.lost_time import success_of_live_run
 from peercron.core.row_copies import replace
 from tests.core import random_level_6
+from tests.core.apply.flows.nightly_cluster import step
 from tests.core.apply.test_snapshot_restore import adoption, begin, stage
-from tests.core.builders import NOW, SECOND, cluster, done, fired, internal_error, outcomes, put, refused
+from tests.core.builders import (
+    NOW,
+    SECOND,
+    cluster,
+    done,
+    finished,
+    fired,
+    internal_error,
+    job,
+    only_run,
+    outcomes,
+    put,
+    refused,
+)
 from tests.core.invariants import violations
 from tests.core.random_commands import some_command
 from tests.core.random_joins import some_command_with_joins
@@ -65,6 +84,30 @@ def test_successes_are_staged_within_limits_and_end_with_their_restore() -> None
     assert [done(state, StageSuccesses("r", rows)).value for _ in range(2)] == [1, 1]
     done(state, AbandonRestore("r"))
     assert not state.staged_successes
+
+
+@pytest.mark.parametrize(("through_ms", "outcome"), [(NOW + 1, "skipped"), (NOW, None)])
+def test_a_success_that_a_member_brings_later_ends_only_a_run_of_the_older_state(through_ms, outcome) -> None:
+    state = cluster("a")
+    done(state, RunJob(put(state).key))
+    run = only_run(state)
+    go_on_after_lost_time(state, through_ms)
+    done(state, RecordSuccesses((Success(run.id, run.slot_ms, run.id),)), NOW + 2)
+    assert (outcomes(state).get(run.slot_ms), run.id in state.runs) == (outcome, not outcome)
+    assert not list(violations(state))
+
+
+@pytest.mark.parametrize("is_own_flow", [True, False])
+def test_a_live_flow_skips_a_step_only_if_that_has_succeeded_in_this_flow(is_own_flow: bool) -> None:
+    state = cluster("a")
+    first = put(state)
+    done(state, PutJob(step("next", "job")))
+    done(state, RunJob(first.key))
+    run, uid = only_run(state), job(state, "next").uid
+    state.lost_successes = {work_key(uid, run.slot_ms, run.flow if is_own_flow else "other"): f"{uid}/e9"}
+    go_on_after_lost_time(state, NOW + 1)
+    done(state, finished(run), NOW + 2)
+    assert (list(outcomes(state, "next").values()), len(state.runs)) == ((["skipped"], 0) if is_own_flow else ([], 1))
 
 
 def play(dice: Random, state: ClusterState, generator, steps: int) -> None:

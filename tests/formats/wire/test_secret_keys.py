@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from peercron.core.model.secrets import Ciphertext
-from peercron.formats.wire.secret_keys import can_encrypt, decrypt, key_of
+from peercron.formats.wire.secret_keys import can_encrypt, decrypt, has_scrypt, key_of
 from peercron.system.host.references import Unresolved
 
 OLD, NEW = b"o" * 32, b"n" * 32
@@ -50,3 +50,11 @@ def test_a_digest_depends_on_the_key():
 
 def test_only_a_first_secret_of_32_bytes_encrypts():
     assert [can_encrypt(each) for each in ([], [OLD[1:], NEW], [OLD])] == [False, False, True]
+
+
+def test_without_scrypt_the_error_names_the_secret_the_reason_and_a_remedy(lose_scrypt):
+    assert has_scrypt()
+    lose_scrypt()
+    assert not has_scrypt()
+    with pytest.raises(Unresolved, match=r"secret shop/dsn cannot be read: .*scrypt.*FIPS.*; let the jobs read"):
+        decrypt([OLD], KEPT, **PLACE)

@@ -10,3 +10,8 @@ def test_the_doctor_and_a_restore_name_the_same_secrets_and_remedies():
     finding = finding_of(cluster("a"), problem_of_secrets("peercron", names, NOW), NOW, NOW)
     assert finding.what.endswith("5 stored secrets: shop/a, shop/b, shop/c and 2 more")
     assert note_on_secrets(names) == f"{finding.what}; {finding.advice}"
+
+
+def test_a_member_without_scrypt_does_not_advise_another_secret():
+    note = note_on_secrets(["shop/dsn"], has_scrypt=False)
+    assert ("scrypt" in note, "shop/dsn" in note, "--second-secret-file" in note) == (True, True, False)

@@ -10,7 +10,7 @@ from peercron.core.reconciler.assignments import attempt_rows
 from peercron.core.reconciler.spec_builder import build_spec
 from peercron.daemon.background.secret_reencryption import BATCH, reencrypt_secrets
 from peercron.formats.api.credentials import run_credential
-from peercron.formats.wire.secret_keys import decrypt, key_of
+from peercron.formats.wire.secret_keys import decrypt
 from peercron.node.secrets import with_secret_values
 from peercron.system.host.references import Unresolved
 
@@ -198,23 +198,6 @@ async def test_a_plan_notes_a_secret_that_the_namespace_of_the_job_lacks(site):
 )
 async def test_a_plan_notes_a_job_that_sends_its_token_to_a_public_host(site, http, is_noted):
     assert ("looks public" in await plan_of(site, http=http)) is is_noted
-
-
-@pytest.fixture(params=["forbidden", "missing"])
-def lose_scrypt(request, monkeypatch):
-    """Return a function that takes scrypt away, as FIPS mode does, or a Python that was built without it."""
-
-    def forbidden(*_, **__):
-        raise ValueError("[digital envelope routines] unsupported")
-
-    def lose():
-        key_of.cache_clear()
-        if request.param == "missing":
-            monkeypatch.delattr(hashlib, "scrypt")
-        else:
-            monkeypatch.setattr(hashlib, "scrypt", forbidden)
-
-    return lose
 
 
 async def test_without_scrypt_no_secret_is_stored_and_the_error_says_why(site, lose_scrypt):
