@@ -6,11 +6,13 @@ from dataclasses import fields, is_dataclass, replace
 from functools import lru_cache
 from typing import Any, Final
 
+import msgpack
+
 from peercron.core.commands.snapshot_restore import AbandonRestore, BeginRestore
 from peercron.core.feature_level import default_of, level_of
-from peercron.core.model.members import MemberInfo
+from peercron.core.model.members import Configuration, MemberInfo
 from peercron.core.stored_format import level_of_field
-from peercron.formats.wire.codec import pack_proposal, unpack_proposal
+from peercron.formats.wire.codec import from_plain, pack_proposal, to_plain, unpack_proposal
 from tests.core.recording import Step
 
 #: Stands in for a newer command. It is refused but takes an index, so the tokens in later commands still fit.
@@ -28,6 +30,9 @@ def _step(step: Step, level: int) -> Step:
         return kind, _proposal(what, level), *more
     if kind in ("stage", "adopt"):
         return kind, reduced(what, level)
+    if kind == "configure":
+        plain = to_plain(Configuration, _without_newer_fields(from_plain(Configuration, what), level))
+        return kind, msgpack.unpackb(msgpack.packb(plain), use_list=False)  # rows are decoded from tuples only
     return (kind, what, min(more[0], level)) if what == "level" else step
 
 
