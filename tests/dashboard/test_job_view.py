@@ -19,8 +19,9 @@ PATH = f"/v1/jobs/{quote(KEY, safe='')}"
 ADDRESS = f"#/job/{quote(KEY, safe='')}"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def scene(tmp_path_factory):
+    """Each test has its own cluster, because a restore changes the revisions that the others expect."""
     with scene_in(tmp_path_factory.mktemp("scene"), members=1, workers=35) as scene:
         yield scene
 
