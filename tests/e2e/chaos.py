@@ -127,7 +127,11 @@ class Chaos:
         report.ledgers = soak.check()
         report.problems += [f"unexpected response: {each}" for each in load.history.unexpected_responses[:20]]
         for log, model in MODELS.items():
-            report.problems += check_history(load.history.operations(log), model)
+            operations = load.history.operations(log)
+            if problems := check_history(operations, model):
+                path = self.folder / f"{log}-history.txt"
+                path.write_text("".join(f"{each!r}\n" for each in operations))
+                report.problems += [*problems, f"the whole history is in {path}"]
         return report
 
     def _inject_faults(self, injector: FaultInjector, seconds: float, report: Report) -> None:

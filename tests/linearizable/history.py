@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Any
 
 #: A violation shows at most this many operations without a response.
@@ -27,6 +28,8 @@ class Operation:
     #: The meaning of `argument` and `result` depends on the model of the key. Both must be hashable.
     argument: Any = None
     result: Any = None
+    #: Operations of one kind that have no response are interchangeable from this time on, whatever their arguments.
+    interchangeable_from: float = inf
 
     def __str__(self) -> str:
         end = f"{self.ret:>10}" if self.ret is not None else "         ?"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
+from dataclasses import replace
 from math import inf
 from typing import NamedTuple
 
@@ -83,11 +84,17 @@ class Fifo:
     def refine(self, history: Sequence[Operation]) -> list[Operation]:
         """Remove operations that got no response and left no trace.
 
-        These are each `extend`, and each `put` of a value that no receiver got.
+        These are each `extend`, and each `put` of a value that no receiver got. Receives without a response differ
+        only in when they may expire, so those that may expire already are interchangeable.
         """
         delivered = {o.result[1] for o in history if o.kind == "receive" and o.result is not None}
         invisible = {id(o) for o in history if o.kind == "extend" or (o.kind == "put" and o.argument not in delivered)}
-        return [o for o in history if o.ret is not None or id(o) not in invisible]
+        ends = {o.argument: o.call for o in history if o.kind == "expire"}
+        return [
+            replace(o, interchangeable_from=ends.get(o.argument, inf)) if o.kind == "receive" else o
+            for o in history
+            if o.ret is not None or id(o) not in invisible
+        ]
 
 
 def _receive(state: QueueState, operation: Operation, last: int) -> QueueState | None:

@@ -222,12 +222,17 @@ class Search:
         yield from changing
         low, high = self._model.numbers_of(progress.state)
         needed = self._at_need[bisect_left(self._needs, low) : bisect_right(self._needs, high)]
+        tried_kinds = set()
         for group in chain(self._at_rank.get(lowest_rank, ()), needed, self._at_any_time):
             unused = next((i for i in group if not progress.used >> i & 1), None)
-            if unused is not None and self._lost[unused].call <= end:
-                after = self._step(progress.state, self._lost[unused])
-                if after is not None:
-                    yield after, False, unused
+            if unused is None or (lost := self._lost[unused]).call > end:
+                continue
+            if lost.interchangeable_from <= end:
+                if lost.kind in tried_kinds:
+                    continue
+                tried_kinds.add(lost.kind)
+            if (after := self._step(progress.state, lost)) is not None:
+                yield after, False, unused
 
     def _next_answered(self, progress: Progress) -> tuple[list[int], float]:
         """Find the answered operations that can be the next one in the order.

@@ -179,6 +179,22 @@ def test_a_wrong_history_is_rejected(name: str) -> None:
     assert check(BAD[name], FIFO) is not None
 
 
+@pytest.mark.parametrize(("items", "is_correct"), [(5, True), (6, False)])
+def test_lost_receives_are_not_tried_in_every_order(items: int, is_correct: bool) -> None:
+    puts = [op("a", i, i + 0.5, "put", f"v{i}", i + 1) for i in range(items)]
+    receives = [op("b", 20, None, "receive", f"r{i}") for i in range(5)]
+    history = [*puts, *receives, *(expiration(each, 0) for each in receives), op("c", 21, 22, "receive")]
+    assert (check(history, FIFO, steps_max=3_000) is None) is is_correct
+
+
+@pytest.mark.parametrize("early", ["r1", "r2"])
+def test_lost_receives_differ_until_both_may_expire(early: str) -> None:
+    receives = [op("b", 4, None, "receive", name) for name in ("r1", "r2")]
+    ends = [end for each in receives for end in expirations("q", each.argument, 4 if each.argument == early else 30)]
+    answered = [op("c", 5, 6, "receive"), op("c", 7, 8, "receive", None, (9, "x"))]
+    assert check([*TWO[:1], *receives, *ends, *answered], FIFO) is None
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_histories_of_the_core_are_linearizable(seed: int) -> None:
     assert check(history_of_the_core(Random(seed)), FIFO) is None
