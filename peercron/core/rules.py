@@ -253,6 +253,10 @@ UNNAMED_HOLDERS: Final = from_level(6)
 
 #: A node says which file has appeared or disappeared, so that a file in a shared folder starts its job once.
 FILE_IDENTITIES: Final = from_level(7)
+#: A step does not inherit a default of its flow's first job that it would refuse.
+FITTING_DEFAULTS: Final = from_level(7)
+#: A step does not inherit a secret from a signature that a process of an older release has reported.
+SECRET_DEFAULTS: Final = from_level(7)
 #: A member whose disk is full reports that as a critical problem, and a report renews the reason of a disk's problem.
 FULL_DISK_PROBLEMS: Final = from_level(7)
 #: The `Retry-After` of an HTTP job's answer can lengthen the pause before a retry, but adds no retry.

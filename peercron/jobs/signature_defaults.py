@@ -1,7 +1,7 @@
 """Tells the cluster the defaults in a function's signature; see `core.queries.flows.signature_defaults`.
 
 Params are readable for all who can read runs. So text is passed on only if it stands in the function's source file:
-any other text may be a secret from the environment or from a file.
+any other text may be a secret from the environment or from a file. Nor is a default that looks like a secret.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple
 
 from peercron.core.limits import NAME_LENGTH_MAX, PARAMS_MAX
 from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
+from peercron.core.secret_defaults import is_secret_default
 from peercron.errors import PeercronError
 from peercron.jobs.context import RunContext
 from peercron.system.serialization.json_conversion import to_param
@@ -57,11 +58,19 @@ async def report_defaults(context: RunContext, read: Callable[[], Defaults]) -> 
     reach = context.reach
     if not isinstance(reach, TakesDefaults) or KNOWN_DEFAULTS not in reach.variables:
         return
-    (params, left_out, other_names), has_steps = read(), HAS_LATER_STEPS in reach.variables
+    found, has_steps = read(), HAS_LATER_STEPS in reach.variables
+    params, left_out, other_names = _without_secrets(found)
     for name, why in left_out.items():
         if has_steps and name not in context.params:
             advice = "to pass it on, give it in params="
             context.log.info("later steps do not get the default of %s: %s; %s", name, why, advice)
+    secrets = [name for name in found.params if name not in params and name not in context.params]
+    if secrets and digest_of(tuple(found.params.items()), found.other_names) == reach.variables[KNOWN_DEFAULTS]:
+        context.log.warning(
+            "release 0.6.0 has stored the default of %s for later steps, which no longer get it; "
+            "if it is a secret, change it; if a step needs it, give it in params=",
+            ", ".join(secrets),
+        )
     if digest_of(tuple(params.items()), other_names) != reach.variables[KNOWN_DEFAULTS]:
         try:
             await reach.report_defaults(params, other_names)
@@ -98,6 +107,16 @@ def defaults_of(function: Callable[..., Any], parameters: Collection[inspect.Par
     named = [each.name for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
     others = {name.upper(): name for name in named if _can_name_param(name) and name not in found.params}
     return found._replace(other_names=tuple(others.values())[:PARAMS_MAX])
+
+
+def _without_secrets(found: Defaults) -> Defaults:
+    secrets = [name for name, text in found.params.items() if is_secret_default(name, text)]
+    others = {name.upper(): name for name in (*secrets, *found.other_names)}
+    return Defaults(
+        {name: text for name, text in found.params.items() if name not in secrets},
+        found.left_out | dict.fromkeys(secrets, "its name or its form is that of a secret"),
+        tuple(others.values())[:PARAMS_MAX],
+    )
 
 
 def _can_name_param(name: str) -> bool:

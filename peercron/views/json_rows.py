@@ -23,6 +23,7 @@ from peercron.core.queries.queues.item_runs import item_of
 from peercron.core.queries.runs.incoming_payloads import payload_of
 from peercron.core.queries.runs.lookups import find_entry, find_run, last_entry
 from peercron.core.queries.runs.notes import notes_of
+from peercron.core.queries.runs.params import shown_params
 from peercron.core.reasons import code_of, words
 from peercron.core.reasons.outcomes import attempt_code, outcome_code
 from peercron.core.schedule.moved_slots import upcoming_slot_of
@@ -79,7 +80,7 @@ def run_view(state: ClusterState, run: Run, now_ms: int = 0) -> RunView:
         "scheduled_for": instant(run.slot_ms),
         "manual": run.manual,
         "state": run.state.value,
-        "params": dict(run.params),
+        "params": dict(shown_params(state, run)),
         "reason": _reason(state, run, wait),
         "reason_code": wait.code if wait else outcome_code(run.state, coded_reason(state, run)),
         "cause": words(run.cause),

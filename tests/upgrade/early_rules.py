@@ -54,6 +54,8 @@ TESTS: Final = {
         "node/test_state_comparison.py::test_members_compare_nothing_at_level_5",
     ),
     6: (
+        "core/apply/test_refused_defaults.py::test_at_level_6_the_step_fails_and_its_retry_succeeds_after_the_upgrade",
+        "core/apply/test_signature_defaults.py::test_a_reported_secret_is_not_inherited_from_level_7_on",
         "daemon/background/test_problem_watcher.py::test_a_full_disk_has_a_problem_of_its_own_from_level_7_on",
         "node/test_health_checks.py::test_a_report_names_its_file_from_level_7_on",
         "node/test_reconciler_reports.py::test_a_filled_disk_is_reported_from_level_7_on",

@@ -391,7 +391,7 @@ def run_job(state: ClusterState, command: RunJob) -> Verdict:
         return before
     slot_ms, (given, inherited) = before
     given = command.params or given
-    problem = flaw_of_run(job.definition, RunParams(given, inherited).passed_to(job.definition), state.level)
+    problem = flaw_of_run(job.definition, RunParams(given, inherited).passed_to(state, job.definition), state.level)
     if problem := problem or ("" if command.again else flaw_of_request(job.definition, given)):
         return Refused(state.index, Refusal.INVALID, problem)
     payload = payload_to_repeat(state, command.again)

@@ -106,7 +106,7 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
             settle_item(state, token, "", done=True)
             run = replace(run, delivery=0, done_by=done_by)
     mismatch = callee_mismatch(job, item)
-    if passed := params.passed_to(job.definition):
+    if passed := params.passed_to(state, job.definition):
         mismatch = mismatch or flaw_in_command(state, job, passed)
     begin(state, job, run, granting=not mismatch)
     if mismatch and run_id in state.runs:  # the call returns to its queue: its function may yet become the job's

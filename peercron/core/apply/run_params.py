@@ -29,7 +29,8 @@ def follow_default_params(state: ClusterState, job: Job, before: Definition) -> 
         params = kept_params(state, job, run, state.flows.get(run.flow))
         edited = state.runs[run.id] = with_params(state, run, now, params)
         _update_item(state, edited)
-        if now.declared_params and not run.done_by and (problem := flaw_in_command(state, job, params.passed_to(now))):
+        is_checked = now.declared_params and not run.done_by
+        if is_checked and (problem := flaw_in_command(state, job, params.passed_to(state, now))):
             end(state, edited, RunState.FAILED, problem)
             has_failures = True
     if has_failures:

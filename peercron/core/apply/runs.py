@@ -289,7 +289,9 @@ def enqueue(state: ClusterState, job: Job, request: RunRequest, *, granting: boo
     if is_application_job(job):  # for example, a flow is retried from its first step
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.CANCELLED, coded("runs_in_application", job.key))
-    elif job.definition.declared_params and (problem := flaw_in_command(state, job, params.passed_to(job.definition))):
+    elif job.definition.declared_params and (
+        problem := flaw_in_command(state, job, params.passed_to(state, job.definition))
+    ):
         # A step or a probe has no caller whom a refusal could reach. A failed run causes an alert, and fails its flow.
         begin(state, job, replace(run, is_repair=False, done_by=""), granting=False)
         end(state, state.runs[run.id], RunState.FAILED, problem)

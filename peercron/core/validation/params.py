@@ -49,6 +49,15 @@ def flaw_of_run(
     return ""
 
 
+def is_refused(definition: Definition, name: str, value: str, matcher: Matcher) -> bool:
+    """Return whether the job's declarations refuse a param. False if the matcher has no steps left to tell."""
+    declared = next((each for each in definition.declared_params if each.name == name), None)
+    if declared is None:
+        return bool(definition.declared_params) and name not in names_of(definition)
+    problem = flaw_of_value(declared, value, matcher)
+    return problem not in ("", coded("param_patterns_too_many", name))
+
+
 def names_of(definition: Definition) -> list[str]:
     """Return the names of the job's params: its declared or default ones, and those of its trigger or `for_each`."""
     trigger = definition.trigger

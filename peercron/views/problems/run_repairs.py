@@ -16,6 +16,7 @@ from peercron.core.apply.shards import has_host_for_repeat, shards_to_repeat
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused
 from peercron.core.commands import runs as commands
+from peercron.core.expressions.patterns import Matcher
 from peercron.core.limits import QUEUED_SLOTS_MAX
 from peercron.core.model.flows import ALONE, Step
 from peercron.core.model.jobs import Job
@@ -279,7 +280,7 @@ def _has_refused_params(state: ClusterState, job: Job, run_id: str) -> bool:
         return False
     known = find_flow(state, flow_to_repeat(state, job, run_id))
     flow = known.flow if known is not None else None
-    passed = kept_params(state, job, find_run(state, run_id), flow, run_id).passed_to(job.definition)
+    passed = kept_params(state, job, find_run(state, run_id), flow, run_id).passed_to(state, job.definition, Matcher())
     return lacks_given_params(state, run_id, flow) or bool(flaw_of_run(job.definition, passed))
 
 

@@ -16,7 +16,9 @@ from peercron.core.model.task_kinds import ClassTask, CommandTask
 from peercron.core.model.triggers import ManualTrigger
 from peercron.core.param_digests import KNOWN_DEFAULTS, digest_of
 from peercron.core.queries.flows.signature_defaults import variables_for_report
+from peercron.core.queries.runs.lookups import find_run
 from peercron.core.row_copies import replace
+from peercron.views.json_rows import run_view
 from tests.core.apply.flows.nightly_cluster import MONDAY, NightlyCluster, scheduled, step
 from tests.core.builders import HOUR, job
 
@@ -144,3 +146,45 @@ def test_level_5_asks_for_no_defaults():
 def test_a_step_that_declares_other_params_runs_without_those_of_the_signature(typed, dbs):
     cluster = Cluster(FIRST, replace(LATER, declared_params=(DeclaredParam("day"),)))
     assert cluster.after(RunJob(FIRST.key, typed)) == dbs
+
+
+DSN = (("db", "postgres://ann:tiger@db/shop"),)
+
+
+@pytest.mark.parametrize(("level", "db"), [(6, DSN[0][1]), (7, None)])
+def test_a_reported_secret_is_not_inherited_from_level_7_on(level, db):
+    cluster = Cluster(FIRST, LATER, level=level)
+    cluster.signature = DSN
+    assert (cluster.after(RunJob(FIRST.key)), cluster.reports) == ([db], 1)
+
+
+def with_stored_secret(first=FIRST):
+    """Return a cluster at level 7 in which a step has inherited a password at level 6."""
+    cluster = Cluster(first, LATER, level=6)
+    cluster.signature = (*DSN, ("day", "mon"))
+    cluster.run_until(MONDAY + 2 * HOUR)
+    assert cluster.after(RunJob(FIRST.key)) == [DSN[0][1]] * 2
+    cluster.state.level, cluster.signature = 7, None
+    return cluster
+
+
+@pytest.mark.parametrize("alone", [False, True])
+@pytest.mark.parametrize("later_flows", [0, 1, FLOWS_KEPT_PER_JOB + 1])
+def test_the_retry_of_a_step_loses_a_secret_that_level_6_has_stored(alone, later_flows):
+    cluster = with_stored_secret()
+    for _ in range(later_flows):
+        run = cluster.state.runs[cluster.must(RunJob(FIRST.key))]
+        cluster.after(ReportDefaults(run.id, run.live_attempt.token, (("day", "mon"),), ("db",)))
+    cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs)), alone=alone))
+    assert find_run(cluster.state, list(cluster.dbs)[-1]).params == (("day", "mon"),)
+
+
+def test_readers_do_not_see_a_secret_that_a_step_has_inherited_at_level_6():
+    cluster = with_stored_secret()
+    assert run_view(cluster.state, find_run(cluster.state, next(iter(cluster.dbs))))["params"] == {"day": "mon"}
+
+
+def test_a_secret_in_the_params_of_the_first_job_is_inherited_even_after_an_edit():
+    cluster = with_stored_secret(replace(FIRST, params=DSN))
+    cluster.must(PutJob(FIRST))
+    assert cluster.after(RunJob(LATER.key, again=next(iter(cluster.dbs)))) == [DSN[0][1]] * 3

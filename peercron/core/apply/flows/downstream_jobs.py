@@ -249,8 +249,8 @@ def _obstacle(state: ClusterState, flow: Flow, job: Job) -> str:
         )
     if job.paused or state.paused:
         return ledger.PAUSED if job.paused else ledger.CLUSTER_PAUSED
-    together = params.merged(job.definition.params, params_of_step(state, flow, job).passed_to(job.definition))
-    return params.flaw(together, job.definition.task, state.level)
+    passed = params_of_step(state, flow, job).passed_to(state, job.definition)
+    return params.flaw(params.merged(job.definition.params, passed), job.definition.task, state.level)
 
 
 def _skip_later_steps(state: ClusterState, end: End, events: Counter[str], most: int) -> int:

@@ -16,14 +16,24 @@ from peercron.core.model.runs import Run
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.param_digests import HAS_LATER_STEPS, KNOWN_DEFAULTS, digest_of
 from peercron.core.queries.flows.jobs_of_flow import first_job
+from peercron.core.queries.jobs.revisions import revisions_of
 from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry
+from peercron.core.secret_defaults import is_secret_default
 
 
 def signature_defaults(state: ClusterState, job: Job, run: Run | None) -> Params:
     """Return the defaults that a run of the job passes on. None stands for a run that is gone."""
     own = job.signature_defaults if run is None or run.signature_defaults is None else run.signature_defaults
     return own if own and _passes_on(state, job, run) else ()
+
+
+def stored_secrets(state: ClusterState, first: Job, defaults: Params) -> Params:
+    """Return the secrets of the job's signature among its defaults. Only a process of release 0.6.0 reports these."""
+    names = {*dict(first.signature_defaults), *first.signature_names}
+    found = [pair for pair in defaults if pair[0] in names and is_secret_default(*pair)]
+    definitions = [first.definition, *[each.definition for each in revisions_of(state, first)]] if found else []
+    return tuple([pair for pair in found if not any(pair in each.params for each in definitions)])
 
 
 def defaults_for_old_step(state: ClusterState, first: Job, run_id: str) -> Params:

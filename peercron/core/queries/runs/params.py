@@ -13,15 +13,20 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.expressions.patterns import Matcher
 from peercron.core.model.flows import Flow
 from peercron.core.model.jobs import Definition, Job
-from peercron.core.model.params import Params, merged, variable
+from peercron.core.model.params import Params, flaw, merged, variable
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import Run
 from peercron.core.queries.flows.jobs_of_flow import first_job
-from peercron.core.queries.flows.signature_defaults import defaults_for_old_step, is_call, signature_defaults
+from peercron.core.queries.flows.signature_defaults import (
+    defaults_for_old_step,
+    is_call,
+    signature_defaults,
+    stored_secrets,
+)
 from peercron.core.queries.jobs.revisions import find_revision, revisions_of
 from peercron.core.queries.runs.lookups import find_entry, find_run
 from peercron.core.row_copies import replace
-from peercron.core.validation.params import flaw_of_run, names_of, only_declared
+from peercron.core.validation.params import flaw_of_run, is_refused, names_of, only_declared
 
 
 class RunParams(NamedTuple):
@@ -31,18 +36,37 @@ class RunParams(NamedTuple):
     #: As in `Run`.
     inherited: Params | None = None
 
-    def passed_to(self, definition: Definition) -> Params:
-        """Return the params that a run of this definition has besides its defaults, or in their place."""
+    def passed_to(self, state: ClusterState, definition: Definition, matcher: Matcher | None = None) -> Params:
+        """Return the params that a run of this definition has besides its defaults, or in their place.
+
+        A caller outside `apply` gives a `matcher` of its own.
+        """
         if not self.inherited:
             return self.given
         own = {variable(name) for name, _ in definition.params}
-        taken = [pair for pair in only_declared(definition, self.inherited) if variable(pair[0]) not in own]
-        return merged(tuple(taken), self.given)
+        taken = tuple([pair for pair in only_declared(definition, self.inherited) if variable(pair[0]) not in own])
+        if state.level in rules.FITTING_DEFAULTS:
+            matcher = matcher or _matcher_of_command(state)
+            taken = self._with_room(state, definition, [p for p in taken if not is_refused(definition, *p, matcher)])
+        return merged(taken, self.given)
+
+    def _with_room(self, state: ClusterState, definition: Definition, defaults: list[tuple[str, str]]) -> Params:
+        """Return the inherited defaults that the task can get beside the run's other params."""
+
+        def fit(some: Params) -> bool:
+            return not flaw(merged(definition.params, merged(some, self.given)), definition.task, state.level)
+
+        if fit(tuple(defaults)):
+            return tuple(defaults)
+        kept: Params = ()
+        for pair in defaults:
+            kept = (*kept, pair) if fit((*kept, pair)) else kept
+        return kept
 
 
 def with_params(state: ClusterState, run: Run, definition: Definition, params: RunParams) -> Run:
     """Return the run with these params and the defaults of this definition."""
-    together = merged(definition.params, params.passed_to(definition))
+    together = merged(definition.params, params.passed_to(state, definition))
     if not (together or run.params or params.inherited):
         return run
     if state.level not in rules.GIVEN_PARAMS:
@@ -74,6 +98,27 @@ def inherited_names(state: ClusterState, run: Run, definition: Definition) -> tu
     return tuple([name for name, value in defaults if (name, value) not in definition.params and name != element])
 
 
+def shown_params(state: ClusterState, run: Run) -> Params:
+    """Return the params of a run for its readers: without the secrets that it has inherited in release 0.6.0."""
+    whole = (find_run(state, run.parent) if run.parent and run.params else None) or run
+    if not whole.inherited or (job := state.jobs.get(run.job_uid)) is None:
+        return run.params
+    secrets = stored_secrets(state, _first_job_of(state, job), whole.inherited)
+    return tuple([pair for pair in run.params if pair not in secrets])
+
+
+def _first_job_of(state: ClusterState, job: Job) -> Job:
+    return state.jobs[state.job_uids[first_job(state, job.key)]]
+
+
+def _inheritable(state: ClusterState, job: Job, defaults: Params | None) -> Params | None:
+    """Return the defaults of a flow that its step `job` may inherit."""
+    if not defaults or state.level not in rules.SECRET_DEFAULTS:
+        return defaults
+    secrets = stored_secrets(state, _first_job_of(state, job), defaults)
+    return tuple([pair for pair in defaults if pair not in secrets])
+
+
 def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
     """Return the flow with the defaults of this ended run, if that is a run of its first job."""
     if state.level not in rules.GIVEN_PARAMS or run_id.partition("/")[0] != flow.job_uid:
@@ -97,9 +142,10 @@ def with_defaults_of_run(state: ClusterState, flow: Flow, run_id: str) -> Flow:
 def params_of_step(state: ClusterState, flow: Flow, job: Job) -> RunParams:
     """Return the params that a job gets from a flow."""
     if job.uid != flow.job_uid:
-        return RunParams(_given_to_step(state, flow, job), flow.defaults)
+        return RunParams(_given_to_step(state, flow, job), _inheritable(state, job, flow.defaults))
     first = find_run(state, flow.id) if job.definition.after else None
-    return RunParams(_given_to_step(state, flow, job), first.inherited if first is not None else None)
+    inherited = _inheritable(state, job, first.inherited) if first is not None else None
+    return RunParams(_given_to_step(state, flow, job), inherited)
 
 
 def _given_to_step(state: ClusterState, flow: Flow, job: Job) -> Params:
@@ -120,15 +166,19 @@ def flaw_of_step(state: ClusterState, flow: Flow, job: Job, matcher: Matcher) ->
     """Return why the job cannot run with the params of this flow, or "". Only its declared params count."""
     if not job.definition.declared_params:
         return ""
-    passed = params_of_step(state, flow, job).passed_to(job.definition)
+    passed = params_of_step(state, flow, job).passed_to(state, job.definition, matcher)
     return flaw_of_run(job.definition, passed, state.level, matcher)
 
 
 def flaw_in_command(state: ClusterState, job: Job, given: Params) -> str:
     """Return why the job cannot run with these params, or "". All jobs of the current command share one matcher."""
+    return flaw_of_run(job.definition, given, state.level, _matcher_of_command(state))
+
+
+def _matcher_of_command(state: ClusterState) -> Matcher:
     if state.matcher is None or state.matcher[0] != state.index:
         state.matcher = (state.index, Matcher())
-    return flaw_of_run(job.definition, given, state.level, state.matcher[1])
+    return state.matcher[1]
 
 
 def lacks_given_params(state: ClusterState, run_id: str, flow: Flow | None) -> bool:
@@ -149,9 +199,9 @@ def kept_params(state: ClusterState, job: Job, run: Run | None, flow: Flow | Non
         own = given_params(state, job, run) if run is not None and run.given_count > 0 else ()
         return of_flow._replace(given=merged(of_flow.given, tuple([pair for pair in own if pair not in flow.params])))
     if run is not None:
-        return RunParams(given_params(state, job, run), run.inherited)
-    first = state.jobs[state.job_uids[first_job(state, job.key)]]
-    defaults = defaults_for_old_step(state, first, run_id)
+        return RunParams(given_params(state, job, run), _inheritable(state, job, run.inherited))
+    first = _first_job_of(state, job)
+    defaults = _inheritable(state, job, defaults_for_old_step(state, first, run_id))
     return RunParams(inherited=defaults if first.uid != job.uid else None)
 
 
