@@ -195,7 +195,8 @@ def _result_for_flow(state: ClusterState, run: Run, command: AttemptFinished) ->
     """Return the result that the attempt keeps for later steps. A call also reports other values, and exceptions."""
     if command.outcome is not AttemptState.SUCCEEDED and element_of(state, run) is not None:
         return ""  # a Python part reports its exception as a call does
-    is_for_flow = bool(run.flow) and command.outcome is AttemptState.SUCCEEDED and command.result.startswith("{")
+    is_value = command.result.startswith("{") or (command.result != "null" and state.level in rules.STEP_VALUES)
+    is_for_flow = bool(run.flow) and command.outcome is AttemptState.SUCCEEDED and is_value
     if len(command.result) > RESULT_BYTES_MAX or (not is_for_flow and keep_result_ms(state, run)):
         return ""
     return command.result
