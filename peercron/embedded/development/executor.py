@@ -16,6 +16,7 @@ from peercron.execution.attached import messages
 from peercron.execution.attached.attempts import AttachedAttempts
 from peercron.execution.attached.failures import FailureReports
 from peercron.execution.attached.messages import Message
+from peercron.execution.attached.part_limits import with_part_limits
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 from peercron.execution.interfaces import AttemptResult, AttemptSpec, ExecutionConfig, ImportedModule
 from peercron.execution.outputs.pruner import OutputPruner
@@ -158,7 +159,7 @@ class InProcessExecutor:
 
     def _handle_message(self, _: AttachedProcess, message: Message) -> None:
         if isinstance(message, messages.Described):
-            self._described.put_nowait([ImportedModule(**each) for each in message.modules])
+            self._described.put_nowait([with_part_limits(ImportedModule(**each)) for each in message.modules])
 
     def _handle_end(self, result: AttemptResult, is_logged: bool) -> None:
         result = replace(result, reason=without_surrogates(result.reason))

@@ -11,6 +11,7 @@ from typing import Final
 from peercron.execution.attached import messages
 from peercron.execution.attached.declarations import Declaration
 from peercron.execution.attached.messages import Message
+from peercron.execution.attached.part_limits import with_part_limits
 from peercron.execution.attached.processes import AttachedProcess, AttachedProcesses
 from peercron.execution.constants import IMPORT_S_MAX
 from peercron.execution.interfaces import ExecutionConfig, ImportedModule
@@ -86,7 +87,7 @@ class DeclaredModules:
 
     def _store(self, found: ImportedModule, declaration: Declaration) -> None:
         before_s = self._scanned[found.module][0] if found.module in self._scanned else declaration["loaded_s"]
-        self._scanned[found.module] = max(before_s, declaration["loaded_s"]), found
+        self._scanned[found.module] = max(before_s, declaration["loaded_s"]), with_part_limits(found)
 
     def _modules(self) -> list[str]:
         return list(dict.fromkeys((*self._processes.modules, *self._config.modules)))
