@@ -44,6 +44,8 @@ class Location(NamedTuple):
     problem: str = ""
     #: The pin of the cluster's authority, for a client whose token has none.
     pin: str = ""
+    #: True: the addresses are the default ones, so the node of another application may answer; see `program_code`.
+    is_guess: bool = False
 
 
 class _Directory(Protocol):
@@ -108,7 +110,7 @@ class Application:
         if is_starting or self.is_attached:
             advice = "it has not started yet; the application's log says why"
         problem = f"the node of the application in {self.folder} does not run: {advice}"
-        return Location(urls, is_starting=is_starting, problem=problem)
+        return Location(urls, is_starting=is_starting, problem=problem, is_guess=not self._peers)
 
 
 class ApplicationUrls(list[str]):
@@ -156,7 +158,7 @@ def find_application() -> Application | None:
 def locate() -> Location:
     """Return where a program finds its cluster if it was given no address, not even in the environment."""
     application = find_application()
-    return application.locate() if application is not None else Location(default_addresses())
+    return application.locate() if application is not None else Location(default_addresses(), is_guess=True)
 
 
 def addresses_of_environment() -> str:

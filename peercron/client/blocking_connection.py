@@ -94,6 +94,8 @@ class Connection:
     to_error: Callable[[int, bytes, str, str], PeercronError] = error_of
     #: Keeps connections open for further requests. None: each request has its own.
     links: KeptLinks | None = None
+    #: Further headers of each request.
+    headers: Mapping[str, str] = field(default_factory=dict)
 
     def request(
         self,
@@ -304,6 +306,7 @@ class Connection:
             "User-Agent": f"peercron/{__version__}",
             **content_headers,
             **authorization(token),
+            **self.headers,
             **request.headers,
         }
         headers |= path_header(address, request.path)

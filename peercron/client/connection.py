@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import aiohttp
 from yarl import URL
 
-from peercron.client import pins
+from peercron.client import pins, program_code
 from peercron.client.application import KEPT_S, POLL_S, START_S, Location
 from peercron.client.blocking_connection import Answer, is_base_url
 from peercron.client.errors import (
@@ -210,6 +210,8 @@ class AsyncConnection:
             self.addresses, self._first = found, 0
         if self._is_root:
             self._headers = authorization(location.credential)
+        self._headers.pop(program_code.HEADER, None)
+        self._headers |= program_code.guess_headers() if location.is_guess else {}
         self._ca_file = self._ca_file or location.ca_file or None
         self._located_until_s = now_s() + KEPT_S
         return has_waited

@@ -14,6 +14,7 @@ from peercron.client.blocking_connection import Answer, Connection
 from peercron.client.idempotency import RepeatRule
 from peercron.client.kept_links import OWN_LINKS
 from peercron.client.launcher.node_enabled import VARIABLE, is_test_run
+from peercron.client.program_code import guess_headers
 from peercron.client.request_encoding import Request
 from peercron.clock import SystemClock
 from peercron.errors import ConfigError, Problem, Unreachable
@@ -102,6 +103,7 @@ def connect(location: Location, timeout_s: float) -> Connection:
     urls = [pins.found_url(url, pins.pin_in(token)) for url in location.addresses]
     # Another host may have died without closing its connections. A write would then have an unknown outcome.
     links = OWN_LINKS if urls[0].startswith("http://127.0.0.1:") and len(urls) == 1 else None
+    ca_file = os.environ.get("PEERCRON_CACERT") or location.ca_file or None
     return Connection(
-        urls, timeout_s, token, os.environ.get("PEERCRON_CACERT") or location.ca_file or None, links=links
+        urls, timeout_s, token, ca_file, links=links, headers=guess_headers() if location.is_guess else {}
     )

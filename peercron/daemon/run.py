@@ -49,6 +49,7 @@ from peercron.errors import (
     Refused,
     TooOld,
 )
+from peercron.execution.attached.own_code import OwnCode
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.execution.cpu_time_slice import SHORT_NS, set_time_slice
 from peercron.execution.guardian_client.restart import GuardianNotStarted
@@ -113,6 +114,7 @@ class Host(NamedTuple):
     attached: AttachedProcesses
     #: Runs from the start of the node until it begins to stop.
     serve: Callable[[RunningNode], Coroutine[Any, Any, None]]
+    code: OwnCode
 
 
 class _Process(NamedTuple):
@@ -269,7 +271,7 @@ async def _start(
     clock = SystemClock()
     background = BackgroundTasks(api, clock, certificates)
     try:
-        server = await serve(api, background, clock, certificates)
+        server = await serve(api, background, clock, certificates, host.code if host else None)
         await background.start()
         await _start_node(node)
     except BaseException:

@@ -21,6 +21,7 @@ from peercron.client.launcher.node_process import NodeStarter
 from peercron.client.launcher.node_spec import NodeSpec, node_spec, variable_of
 from peercron.client.launcher.server_processes import as_user_of_workers
 from peercron.client.node_directory import DEFAULT_FOLDER, read_record
+from peercron.client.program_code import program_code
 from peercron.client.release_folders import lasting_path
 from peercron.clock import SystemClock
 from peercron.core import rules
@@ -252,7 +253,9 @@ class Node:
             await self._client.close()
 
     def _spec(self) -> NodeSpec:
-        return node_spec(self._peers, self._options, leaves=self._leaves, is_worker=self._is_worker)
+        spec = node_spec(self._peers, self._options, leaves=self._leaves, is_worker=self._is_worker)
+        spec["code"] = program_code(self._modules)
+        return spec
 
     def _on_node(self, address: str, urls: list[str]) -> None:
         self._address = address or None

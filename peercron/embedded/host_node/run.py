@@ -27,6 +27,7 @@ from peercron.embedded.host_node.forwarded_log import forward_job_lines, forward
 from peercron.embedded.host_node.other_members import Claims, OtherMembers, has_ended, is_in_use, old_members
 from peercron.embedded.peers import HTTP_OFFSET, url_scheme
 from peercron.errors import ConfigError
+from peercron.execution.attached.own_code import OwnCode
 from peercron.execution.attached.processes import AttachedProcesses
 from peercron.system.config.settings import Settings, load
 from peercron.system.net.address import beside
@@ -83,6 +84,7 @@ class HostNode:
             self._attached.close()
         self._connections = Connections(spec, received, self._attached)
         follow_environment(self._attached)
+        self._code = OwnCode(folder, spec.get("code"), self._attached)
         self._claims, self._ports = Claims(), placement.Ports()
         self._others = OtherMembers(lambda line: log.warning("other_member", extra={"line": line}))
         #: The addresses of `peers` that belong to this host, and the node's own directory.
@@ -107,7 +109,8 @@ class HostNode:
             settings = preparing.result()
             from peercron.daemon.run import Host, run_until_stopped
 
-            return await run_until_stopped(settings, self._received, signals, Host(self._attached, self._serve))
+            host = Host(self._attached, self._serve, self._code)
+            return await run_until_stopped(settings, self._received, signals, host)
         finally:
             preparing.cancel()
             stopping.cancel()
