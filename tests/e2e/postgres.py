@@ -7,7 +7,7 @@ import pwd
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +17,7 @@ from tests.e2e.processes import wait_for
 
 STOP_S = 20.0
 INITDB = ("-U", "peercron", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync")
+SMALL = ("fsync=off", "max_connections=20")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,14 +51,14 @@ def missing() -> str:
 
 
 @contextmanager
-def database() -> Iterator[Database]:
+def database(settings: Sequence[str] = SMALL) -> Iterator[Database]:
+    """Run a server with these settings, each like "name=value". All others have their defaults."""
     # Not in pytest's temporary folder: the server's user cannot read it.
     folder = Path(tempfile.mkdtemp(prefix="peercron-pg-", dir="/tmp"))
     user = _unprivileged_user(folder)
     try:
         _run(binary("initdb"), "-D", str(folder / "data"), *INITDB, **user)
-        settings = ["listen_addresses=", "fsync=off", "max_connections=20"]
-        command = [binary("postgres"), "-D", str(folder / "data"), "-k", str(folder)]
+        command = [binary("postgres"), "-D", str(folder / "data"), "-k", str(folder), "-c", "listen_addresses="]
         with (folder / "log").open("wb") as log:
             server = subprocess.Popen(
                 [*command, *(part for setting in settings for part in ("-c", setting))],  # type: ignore[list-item]

@@ -1,0 +1,1 @@
+"""The Django project of `benchmarks.applications.orders`, which deploys a copy of it as the package `shop`."""
