@@ -333,7 +333,7 @@ class ConcurrencyTable(Table):
         Key(
             "attempts of the job at a time on one node",
             example="2",
-            default_text="0 (no limit), with `queue` 1",
+            default_text="0 (no limit), with `queue` 1, with `for_each` in an application 2",
             limits={"minimum": 0},
             within_team=True,
         ),
