@@ -96,7 +96,7 @@ class Client:
         new_hold = partial(LockHold, self._connection, self._sessions, self._background)
         self._locks = LockSource(new_hold, self._owner_name, self._connection.check_loop)
         self.state: State = State(self._connection)
-        self.jobs: Jobs = Jobs(self._connection)
+        self.jobs: Jobs = Jobs(self._connection, is_of_attempt=attempt is not None)
 
     async def __aenter__(self) -> Client:
         return self

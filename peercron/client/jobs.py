@@ -16,6 +16,7 @@ from peercron.client.connection import AsyncConnection
 from peercron.client.endpoints import arguments_of, call, path_of
 from peercron.client.errors import STREAM_SILENCE_S
 from peercron.client.json_types import Backfilled, BackfillView, FlowView, JobView, RunView
+from peercron.client.own_run import attempt_variables, meant_run_id
 from peercron.client.request_encoding import checked_name, format_duration, seconds
 from peercron.errors import Refused, Unreachable
 from peercron.formats.api import backfills as backfills_api
@@ -52,8 +53,13 @@ class Jobs:
     could answer, it raises NoLeader, Busy, Unreachable or OutcomeUnknown.
     """
 
-    def __init__(self, connection: AsyncConnection) -> None:
+    def __init__(self, connection: AsyncConnection, *, is_of_attempt: bool = False) -> None:
         self._connection = connection
+        #: The client of an attempt keeps its variables, because a thread that the job starts has another context.
+        self._variables = attempt_variables() if is_of_attempt else None
+
+    def _run(self, run_id: str) -> dict[str, str]:
+        return {"id": checked_name("run", meant_run_id(run_id, self._variables or attempt_variables()))}
 
     async def list(self, *, namespace: str | None = None, owner: str | None = None) -> JobViews:
         """Return the jobs in order of creation: all, or those of a namespace or owner."""
@@ -125,11 +131,11 @@ class Jobs:
 
     async def find_run(self, run_id: str) -> RunView:
         """Return one run."""
-        return await call(self._connection, runs_api.GET, NoQuery(), _run(run_id))
+        return await call(self._connection, runs_api.GET, NoQuery(), self._run(run_id))
 
     async def cancel(self, run_id: str) -> RunView:
         """Cancel a run. A running process gets SIGTERM, and SIGKILL after its grace period."""
-        return await call(self._connection, runs_api.CANCEL, NoFields(), _run(run_id))
+        return await call(self._connection, runs_api.CANCEL, NoFields(), self._run(run_id))
 
     async def retry(self, run_id: str, *, alone: bool = False, failed: bool = False) -> RunView:
         """Run the slot of a finished run again. Returns the new run.
@@ -138,7 +144,7 @@ class Jobs:
         parallel run that did not succeed run again.
         """
         body = runs_api.RunRetryBody(bool(alone), bool(failed))
-        return await call(self._connection, runs_api.RETRY, body, _run(run_id))
+        return await call(self._connection, runs_api.RETRY, body, self._run(run_id))
 
     async def flows(self, name: str, *, limit: int = 100) -> FlowViews:
         """Return the flows in which the job takes part, newest first. They look like those of `GET /v1/flows`."""
@@ -191,7 +197,7 @@ class Jobs:
 
     async def wait(self, run_id: str, wait: Duration) -> RunView:
         """Wait until the run has ended, but no longer than `wait`. Returns the run in its current state."""
-        return cast("RunView", await self._wait_for_end(path_of(runs_api.GET, _run(run_id)), wait))
+        return cast("RunView", await self._wait_for_end(path_of(runs_api.GET, self._run(run_id)), wait))
 
     async def output(self, run_id: str, *, follow: bool = False, attempt: int = 0) -> AsyncGenerator[bytes, None]:
         """Yield the output of an attempt (0: the newest), with a line for each gap. `follow`: until the attempt ends.
@@ -203,7 +209,7 @@ class Jobs:
         while follow and not run["attempts"] and run["finished_at"] is None:
             run = await self.wait(run_id, outputs.PAUSE_S)
         reader = outputs.OutputReader(attempt or (run["attempts"][-1]["n"] if run["attempts"] else 0), follow=follow)
-        patience, path = outputs.Patience(outputs.GIVE_UP_S), path_of(runs_api.READ_LOG, _run(run_id))
+        patience, path = outputs.Patience(outputs.GIVE_UP_S), path_of(runs_api.READ_LOG, self._run(run_id))
         while True:
             try:
                 items = self._connection.stream(
@@ -270,10 +276,6 @@ def _with_limit(query: jobs_api.JobsQuery | jobs_api.RunsOfJobQuery | flows_api.
 
 def _job(name: str) -> dict[str, str]:
     return {"name": checked_name("job", name)}
-
-
-def _run(run_id: str) -> dict[str, str]:
-    return {"id": checked_name("run", run_id)}
 
 
 def _backfill(backfill_id: str) -> dict[str, str]:

@@ -269,6 +269,8 @@ LOST_TIME: Final = from_level(7)
 STEP_VALUES: Final = from_level(7)
 #: An item whose run has no live attempt can be cancelled and rescheduled, whatever the run waits for.
 CANCELLABLE_WAITS: Final = from_level(7)
+#: The first run in the queue of a lock takes free room on a node, but not in a command that adds a waiter.
+LOCK_WAITERS_TAKE_ROOM: Final = from_level(7)
 #: A limit that was set for a queue also counts for the plain items of a Python job with `retry`.
 OWN_QUEUE_LIMITS: Final = from_level(7)
 #: A run that has waited starts with the most urgent item of its job.

@@ -104,6 +104,12 @@ def waits_in_lock_queue(state: ClusterState, run_id: str) -> bool:
     return False
 
 
+def is_first_in_lock_queue(state: ClusterState, run_id: str) -> bool:
+    """Return whether a queued run is the first waiter for its lock."""
+    firsts = (first_waiter(state, key) for key in state.lock_owners.get(f"run {run_id}", {}).values())
+    return any(first is not None and first[1].is_run and first[1].claim.run_id == run_id for first in firsts)
+
+
 def lock_taken(state: ClusterState, job: Job, run: Run) -> str:
     """Return why the run must wait for its job's lock, or "" if it need not wait."""
     if not job.definition.lock:

@@ -15,7 +15,7 @@ from peercron.core.model.policies import Guarantee
 from peercron.core.model.rates import format_rate
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import HttpTask, TcpTask
-from peercron.core.queries.locks import waiter_id_of
+from peercron.core.queries.locks import is_first_in_lock_queue, waiter_id_of
 from peercron.core.queries.nodes.member_names_and_sessions import find_node
 from peercron.core.queries.pools.queues import runs_ahead
 from peercron.core.queries.pools.rates import rate_use
@@ -81,12 +81,15 @@ def is_repeatable_call(run: Run) -> bool:
 def has_room_for(state: ClusterState, run_id: str, member_id: str) -> bool:
     """Return whether the member can take the run now.
 
-    If the member has a queue of runs that wait for room, it takes only runs from this queue.
+    If the member has a queue of runs that wait for room, it takes only runs from this queue, and the first waiter of a
+    lock. Otherwise runs with one lock could go from one queue to the other for ever, and none would start.
     """
     if not room_on(state, member_id):
         return False
     queue = state.room_queues.get(member_id)
-    return queue is None or run_id in queue
+    if queue is None or run_id in queue:
+        return True
+    return state.level in rules.LOCK_WAITERS_TAKE_ROOM and is_first_in_lock_queue(state, run_id)
 
 
 def awaited_members(state: ClusterState, run_id: str) -> set[str]:
