@@ -116,6 +116,9 @@ class SyncJobs(BlockingWrapper[Jobs]):
     @blocking(Jobs.cancel_flow)
     def cancel_flow(self) -> None: ...
 
+    @blocking(Jobs.dismiss_flow)
+    def dismiss_flow(self) -> None: ...
+
     @blocking(Jobs.backfill)
     def backfill(self) -> None: ...
 

@@ -40,6 +40,7 @@ from peercron.core.model.shared_state import Change, Key, KeyOrder
 from peercron.core.model.slice_mode import Slices
 from peercron.core.model.snapshot_restore import Stage
 from peercron.core.model.tokens import Token
+from peercron.core.model.unrepaired_flows import UnrepairedFlow
 from peercron.core.model.watched_files import SeenFile
 from peercron.core.model.workers import Worker, WorkerIndex, queue_of_group
 from peercron.core.stored_format import since
@@ -362,6 +363,12 @@ class ClusterState:
     lost_flows: dict[str, int] = since(7, default_factory=dict)
     #: The `lost_successes` for the restore under way.
     staged_successes: dict[str, str] = since(7, default_factory=dict)
+    #: Uid of a job -> `work_of` -> the work that a flow of the job has left undone, oldest first (absent: none).
+    unrepaired_flows: dict[str, dict[str, UnrepairedFlow]] = since(7, default_factory=dict)
+    #: Job uid -> run id -> packed run that an unrepaired flow needs, in order of their ends (absent: none).
+    unrepaired_runs: dict[str, dict[str, bytes]] = since(7, default_factory=dict)
+    #: Uid of a job -> sum of the weights of its unrepaired flows (absent: it has none).
+    unrepaired_weights: dict[str, int] = since(7, default_factory=dict)
 
     #: Transient: the client that has sent the current command, as in `Proposal.by`.
     actor: str = field(default="", compare=False, repr=False, metadata={"transient": True})

@@ -209,6 +209,12 @@ FOLLOWERS_MAX = 1_000
 #: share of this size.
 FLOWS_KEPT_PER_JOB = 50
 FLOWS_KEPT_BYTES = 64 << 20
+#: Unrepaired flows that are kept besides these: their maximum number per job, and their size with their runs over all
+#: jobs. Beyond that size, the job with the most bytes drops its oldest. At most FLOWS_KEPT_PER_JOB are flows of slots.
+UNREPAIRED_FLOWS_PER_JOB_MAX = 1_000
+UNREPAIRED_FLOWS_BYTES = 64 << 20
+#: Runs that an unrepaired flow keeps of each step.
+UNREPAIRED_RUNS_PER_STEP_MAX = 3
 #: Decided slots that a join keeps. All joins share JOIN_ENDS_KEPT, the number of upstream ends in these slots.
 NIGHTS_KEPT_PER_JOB = 128
 JOIN_ENDS_KEPT = 200_000

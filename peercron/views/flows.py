@@ -15,6 +15,7 @@ from peercron.core.names import short_name
 from peercron.core.queries.flows.jobs_of_flow import awaited, remaining_steps, steps_behind
 from peercron.core.queries.flows.next_steps import steps_to_retry, without_successes
 from peercron.core.queries.flows.packed_flows import KnownFlow, start_of_flow, start_of_run
+from peercron.core.queries.flows.unrepaired_flows import row_of_flow
 from peercron.core.queries.locks import lock_of
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.runs.history_rows import NODES_NAMED_MAX
@@ -51,6 +52,7 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
     flow, known = known.flow, KnownFlow(known.flow, dict(known.steps))
     job, started_ms, retry = state.jobs.get(flow.job_uid), start_of_flow(state, known), retried_now(state, known)
     repair = repair_view(repair_of_kept_flow(state, known)) if retry else None
+    is_unrepaired = bool(flow.ended_ms and retry) and row_of_flow(state, flow) is not None
     order = steps_in_order(state, known)
     after = {key: list(awaited(state, flow.job_key, key)) if key in state.job_uids else [] for key in order}
     then, steps = _with_runs_of_now(state, known), []
@@ -75,6 +77,7 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
         "steps": steps,
         "retry": retry,
         "repair": repair,
+        "unrepaired": is_unrepaired,
     }
 
 
@@ -93,6 +96,7 @@ def _with_runs_of_now(state: ClusterState, known: KnownFlow) -> ClusterState:
         sight.state,
         runs=_rows(state.runs, run_ids),
         ended_runs=_rows(state.ended_runs, uids),
+        unrepaired_runs={uid: dict(runs) for uid, runs in _rows(state.unrepaired_runs, uids).items()},
         ledger=_rows(state.ledger, uids),
         jobs=_rows(state.jobs, uids),
         deleted_jobs=_rows(state.deleted_jobs, uids),

@@ -106,7 +106,9 @@ SHARED: Final = _names(
 LISTED: Final[dict[str, Keys]] = {
     "jobs": _jobs,
     "job_uids": lambda state, _: [job.key for job in state.jobs.values()],
-    **dict.fromkeys(("live_runs", "ended_runs", "ledger", "live_flows", "ended_flows"), _with_deleted_jobs),
+    **dict.fromkeys(
+        ("live_runs", "ended_runs", "ledger", "live_flows", "ended_flows", "unrepaired_flows"), _with_deleted_jobs
+    ),
     "upstream_ends": _among("jobs"),
     "followers": _among("job_uids"),
     "runs": _runs,
@@ -132,7 +134,7 @@ BY_KEY: Final = _names(
     application_jobs claimed_runs contests payloads shard_counts shard_tokens flow_steps repair_flows merged_successes
     restored_attempts pool_lines pool_rates pool_starts pool_grants pool_ranks resource_owners deliveries done_keys
     call_results leases lock_requests lock_owners drained lacking removed removed_workers worker_queues
-    awaited_workers notices seen_files lost_successes lost_flows"""
+    awaited_workers notices seen_files lost_successes lost_flows unrepaired_runs"""
 )
 #: Values that are computed for the reader. Caches of the whole state must be built from the whole state.
 DERIVED: Final[dict[str, Callable[[ClusterState], object]]] = {
@@ -155,7 +157,7 @@ HIDDEN: Final = _names(
     last_recoveries drained_addresses returnable_jobs returnable_uids returnable_weight actor call_result_index
     changed_workers changed_groups changed_worker_queues changed_shards changed_queues changed_pools changed_jobs
     changed_leases changed_locks changed_resources changed_slices staged_state namespace_jobs key_orders client_waiters
-    rewired steps_at_risk event_log statistics unwritten internal_error"""
+    unrepaired_weights rewired steps_at_risk event_log statistics unwritten internal_error"""
 )
 
 

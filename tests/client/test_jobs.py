@@ -51,6 +51,7 @@ def call(node: Any, call: Call) -> Any:
         (lambda jobs: jobs.retry_flow("a/1", start=None), "flows/a%2F1:retry", {}),
         (lambda jobs: jobs.find_flow("a/1"), "flows/a%2F1", None),
         (lambda jobs: jobs.cancel_flow("a/1"), "flows/a%2F1:cancel", {}),
+        (lambda jobs: jobs.dismiss_flow("a/1"), "flows/a%2F1:dismiss", {}),
         (lambda jobs: jobs.retry_flow("a/1"), "flows/a%2F1:retry", {}),
         (lambda jobs: jobs.retry_flow("a/1", start="b"), "flows/a%2F1:retry", {"from": "b"}),
     ],

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from peercron.core.apply import apply
+from peercron.core.apply.flows.unrepaired import release_job
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict
 from peercron.core.commands import Command
@@ -153,3 +154,9 @@ def place(state: ClusterState) -> None:
     while commands := [command for command in planner.plan(state.now_ms) if isinstance(command, PlaceRun | PairEnds)]:
         for command in commands:
             planner.settle(command, apply(state, command, state.now_ms))
+
+
+def drop_unrepaired_flows(state: ClusterState) -> None:
+    """Drop the unrepaired flows with their runs, as later failures do at the limit."""
+    for uid in tuple(state.unrepaired_flows):
+        release_job(state, uid)

@@ -94,6 +94,7 @@ def violations(state: ClusterState) -> list[str]:
         _placement_history,
         _dependencies,
         _flows,
+        _unrepaired_flows,
         _pools,
         pool_violations,
         part_violations,
@@ -492,6 +493,21 @@ def _flows(state: ClusterState) -> Iterator[str]:
         yield "the new order of jobs was not applied to live flows"
 
 
+def _unrepaired_flows(state: ClusterState) -> Iterator[str]:
+    rows = [row for of_job in state.unrepaired_flows.values() for row in of_job.values()]
+    named = sorted(run_id for row in rows for run_id in row.runs)
+    if named != sorted(run_id for runs in state.unrepaired_runs.values() for run_id in runs):
+        yield f"`unrepaired_runs` has other runs than {named}"
+    weights = {uid: sum(row.weight for row in of_job.values()) for uid, of_job in state.unrepaired_flows.items()}
+    if weights != state.unrepaired_weights or not all(weights.values()) or not all(state.unrepaired_runs.values()):
+        yield f"`unrepaired_weights` is {state.unrepaired_weights} instead of {weights}, or a table is empty"
+    if gone := weights.keys() - state.jobs.keys() - state.returnable_jobs.keys():
+        yield f"the jobs {gone} are gone, but have unrepaired flows"
+    for row in rows:
+        if bool(row.packed) == (row.flow_id in state.flows):
+            yield f"the unrepaired flow {row.flow_id} must be either live or packed"
+
+
 def _may_wait_for_flows(state: ClusterState, run: Run) -> bool:
     """Return whether the run begins a flow that may wait for earlier flows, and has no attempt yet."""
     flow = state.flows.get(run.flow)
@@ -534,6 +550,8 @@ def _payloads(state: ClusterState) -> Iterator[str]:
     if state.payload_weight != weight or weight > PAYLOADS_BYTES_MAX:
         yield f"`payload_weight` is {state.payload_weight} instead of {weight}, or too large"
     runs = {run.id: run for run in _known_runs(state)}
+    for uid, needed in state.unrepaired_runs.items():
+        runs |= {run_id: unpack_run(uid, "", needed[run_id]) for run_id in needed.keys() & state.payloads.keys()}
     for run_id, payload in state.payloads.items():
         size = sum(map(len, payload.parts))
         if run_id not in runs:

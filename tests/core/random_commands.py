@@ -60,6 +60,7 @@ from peercron.core.commands.runs import (
     CancelRun,
     Checkpoint,
     Contend,
+    DismissFlow,
     PairEnds,
     PinRun,
     PlaceRun,
@@ -383,7 +384,7 @@ def _run(dice: Random, state: ClusterState) -> Command:
 
 
 def _flow(dice: Random, state: ClusterState) -> Command:
-    """Return a command that cancels or retries a flow, which may be live or ended."""
+    """Return a command that cancels, dismisses or retries a flow, which may be live or ended."""
     ended = [unpack_flow(packed).flow.id for kept in state.ended_flows.values() for packed in kept]
     flow_id = dice.choice([*state.flows, *ended, "1/1"])
     if dice.random() < 0.3:
@@ -392,7 +393,8 @@ def _flow(dice: Random, state: ClusterState) -> Command:
             if state.backfills and state.index % 2
             else CancelFlow(flow_id)
         )
-    return RetryFlow(flow_id, dice.choice(("", "", *[f"default/{name}" for name in JOBS])))
+    start = dice.choice(("", "", *[f"default/{name}" for name in JOBS]))
+    return DismissFlow(flow_id) if state.level >= 7 and state.index % 4 == 0 else RetryFlow(flow_id, start)
 
 
 def _run_id(dice: Random, state: ClusterState) -> str:

@@ -160,7 +160,7 @@ _add("ID", "findRunLogMatches", lambda t: {"id": t.run(outcome="failed")}, text=
 _add("ID", "getRunHosts listShards", lambda t: {"id": t.run(t.job(mode="parallel"))})
 _add("ID", "readRunPayload", lambda t: {"id": t.ok("callHook", {"ref": ["main"]}, name=t.job(webhook=True))["id"]})
 _add("ID", "getFlow cancelFlow", lambda t: {"id": t.flow()})
-_add("ID", "compareFlow retryFlow", lambda t: {"id": t.flow("failed")})
+_add("ID", "compareFlow retryFlow dismissFlow", lambda t: {"id": t.flow("failed")})
 _add("ID", "getBackfill cancelBackfill", backfill)
 _add("ID", "renewClient closeClient", lambda t: {"id": client(t)})
 

@@ -70,6 +70,7 @@ def test_a_live_flow_shows_each_step_and_what_it_waits_for() -> None:
         "duration_ms": None,
         "within_ms": 9_000,
         "repair": None,
+        "unrepaired": False,
         "steps": [
             {
                 "job": "default/load",

@@ -10,6 +10,7 @@ from peercron.views.json_rows import find_run_view
 from peercron.views.problems.advice import repair_of_ended_run
 from peercron.views.shard_lines import group_lines
 from tests.core.apply.flows.part_cluster import FILES, PartCluster
+from tests.core.builders import drop_unrepaired_flows
 
 
 def test_live_and_ended_parts_have_their_elements_and_a_summary_escapes_them():
@@ -32,6 +33,8 @@ def test_the_flow_is_retried_only_while_its_successes_are_known():
     for _ in range(RUNS_KEPT_PER_JOB):
         cluster.do(RunJob("default/convert", (("file", "x"),), alone=True))
         cluster.converts()
+    assert repair_of_ended_run(cluster.state, run_id).kind == "retry_flow"
+    drop_unrepaired_flows(cluster.state)
     assert repair_of_ended_run(cluster.state, run_id).kind == "look"
 
 

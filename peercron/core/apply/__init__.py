@@ -61,6 +61,7 @@ from peercron.core.apply.application_jobs import claims, declarations  # noqa: F
 from peercron.core.apply.audit import apply_for
 from peercron.core.apply.declaration import APPLY
 from peercron.core.apply.flows import (  # noqa: F401
+    dismissal,
     retry_and_cancel,
 )
 from peercron.core.apply.flows.downstream_jobs import notify_followers

@@ -278,8 +278,10 @@ def _store(state: ClusterState, run: Run) -> None:
         assert parent is not None, "an ended shard is stored in its parent"
         _store(state, with_attempts_of(parent, run))
     else:
-        ended = state.ended_runs[run.job_uid]
-        state.ended_runs[run.job_uid] = tuple([pack_run(run) if is_of(run.id, each) else each for each in ended])
+        ended, packed = state.ended_runs[run.job_uid], pack_run(run)
+        state.ended_runs[run.job_uid] = tuple([packed if is_of(run.id, each) else each for each in ended])
+        if run.id in state.unrepaired_runs.get(run.job_uid, ()):
+            state.unrepaired_runs[run.job_uid][run.id] = packed
 
 
 def _end_attempt(state: ClusterState, run: Run, ended: Attempt) -> Run:

@@ -7,6 +7,7 @@ from copy import copy
 
 from peercron.core import rules
 from peercron.core.apply.calendars import after_edit
+from peercron.core.apply.flows.unrepaired import release_job
 from peercron.core.apply.revisions import ROW_BYTES, weight
 from peercron.core.cluster_state import ClusterState
 from peercron.core.copy_on_write_table import Table
@@ -34,6 +35,7 @@ def keep_for_return(state: ClusterState, job: Job) -> None:
     if can_return(definition, is_applied=job.is_applied or any(each.is_applied for each in revisions)):
         if earlier := state.returnable_uids.get(return_key(definition)):
             _forget(state, earlier)
+            release_job(state, earlier)
         deleted = DeletedJob(
             job,
             state.cursors[uid],
@@ -47,8 +49,11 @@ def keep_for_return(state: ClusterState, job: Job) -> None:
         deleted = state.returnable_jobs[uid] = replace(deleted, weight=_weight(state, deleted))
         state.returnable_uids[return_key(definition)] = uid
         state.returnable_weight += deleted.weight
+    else:
+        release_job(state, uid)
     while (oldest := next(iter(state.returnable_jobs.values()), None)) is not None and _is_excess(state, oldest):
         _forget(state, oldest.job.uid)
+        release_job(state, oldest.job.uid)
 
 
 def _is_excess(state: ClusterState, oldest: DeletedJob) -> bool:

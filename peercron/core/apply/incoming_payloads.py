@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 
 from peercron.core.apply.declaration import applies
 from peercron.core.cluster_state import ClusterState
@@ -99,16 +100,22 @@ def payload_to_repeat(state: ClusterState, run_id: str) -> Payload | Refused | N
 
 
 def drop_payloads(state: ClusterState, job_uid: str, ended: Iterable[bytes]) -> None:
-    """Drop the payloads of these packed runs, because the runs themselves are dropped."""
+    """Drop the payloads of these packed runs, because the runs are dropped. An unrepaired flow keeps its own."""
     if state.payloads:
-        for packed in ended:
-            _drop(state, id_of_packed(job_uid, packed))
+        for run_id in [id_of_packed(job_uid, packed) for packed in ended]:
+            if not _is_unrepaired(state, run_id):
+                _drop(state, run_id)
+
+
+def _is_unrepaired(state: ClusterState, run_id: str) -> bool:
+    return run_id in state.unrepaired_runs.get(run_id.partition("/")[0], ())
 
 
 def _make_room(state: ClusterState, weight: int, *, keep_upload: int) -> Refused | None:
     """Make room for `weight` more bytes: drop abandoned uploads, then payloads of ended runs, the oldest first.
 
-    If there would still be too little room, drop nothing and return a refusal. Payloads of live runs always stay.
+    If there would still be too little room, drop nothing and return a refusal. Payloads of live runs always stay, and
+    those of unrepaired flows go last.
     """
     late = [
         upload_id
@@ -119,10 +126,13 @@ def _make_room(state: ClusterState, weight: int, *, keep_upload: int) -> Refused
     excess -= sum(state.payload_uploads[upload_id].weight for upload_id in late)
     ended: list[str] = []
     if excess > 0:
-        for run_id, payload in state.payloads.items():
+        in_order = (
+            sorted(state.payloads, key=partial(_is_unrepaired, state)) if state.unrepaired_runs else state.payloads
+        )
+        for run_id in in_order:
             if run_id not in state.runs:
                 ended.append(run_id)
-                excess -= payload.weight
+                excess -= state.payloads[run_id].weight
                 if excess <= 0:
                     break
     if excess > 0:

@@ -8,6 +8,7 @@ from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_run, note_skipped_slot
 from peercron.core.apply.alerts.problems import note_missed_slot
 from peercron.core.apply.backfill_rows import note_slot
+from peercron.core.apply.flows.unrepaired import keep_run
 from peercron.core.apply.incoming_payloads import drop_payloads
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import (
@@ -121,7 +122,8 @@ def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> No
     Besides the ledger entry, store the complete run. The job's oldest stored runs are dropped if they exceed
     RUNS_KEPT_PER_JOB or the job's share of RUNS_KEPT_BYTES.
     """
-    entry = entry_of_run(state, run)
+    entry, packed = entry_of_run(state, run), pack_run(run)
+    keep_run(state, run, packed)
     if not is_retried:
         note_run(state, run, entry)
     if not run.flow:
@@ -134,7 +136,7 @@ def record_run(state: ClusterState, run: Run, *, is_retried: bool = False) -> No
     before = state.ended_runs.get(run.job_uid, ())
     if len(before) >= RUNS_KEPT_PER_JOB and not has_outcome(before[0], RunState.SUCCEEDED):
         before = _without_an_unused_run(state, run, before)
-    ended = (*before[-(RUNS_KEPT_PER_JOB - 1) :], pack_run(run))
+    ended = (*before[-(RUNS_KEPT_PER_JOB - 1) :], packed)
     excess = sum(map(len, ended)) - RUNS_KEPT_BYTES // max(1, len(state.jobs))
     while excess > 0 and len(ended) > 1:
         excess -= len(ended[0])

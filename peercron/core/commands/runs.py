@@ -85,6 +85,13 @@ class CancelFlow(Command):
     flow_id: str
 
 
+@command("dismiss_flow", since=7)
+class DismissFlow(Command):
+    """Give up the undone steps of an ended flow, so that it is no problem any more."""
+
+    flow_id: str
+
+
 @command("cancel", since=1)
 class CancelRun(Command):
     run_id: str

@@ -36,6 +36,7 @@ TOO_SLOW: Final = "s"
     crashing_calls=6,
     backup=6,
     disk_full=7,
+    flow_limit=7,
 )
 class ProblemKind(StrEnum):
     """The kinds of problems that send alerts. `model.problem_kinds` declares the rest about them."""
@@ -75,6 +76,7 @@ class ProblemKind(StrEnum):
     CRASHING_CALLS = "crashing_calls"  # A call keeps losing its process. The leader reports this.
     BACKUP = "backup"  # A member cannot save its backups.
     DISK_FULL = "disk_full"  # A member lives on the reserve of its log. Its reason has the time that is left.
+    FLOW_LIMIT = "flow_limit"  # A job keeps as many unrepaired flows as it can, or has dropped some.
 
 
 #: Problems of a cluster that may be unable to write, or whose time stands still. Each node finds them by itself.
@@ -98,6 +100,7 @@ REPORTED: Final = frozenset(ProblemKind) - {
     *OUTAGES,
     ProblemKind.FLAPPING,
     ProblemKind.UNFINISHED,
+    ProblemKind.FLOW_LIMIT,
     *OF_GROUPS,
 }
 #: Problems whose `count` is the number of times that they happened. For the others it measures how bad they are.

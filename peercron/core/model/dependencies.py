@@ -22,6 +22,8 @@ from peercron.core.struct_rows import as_struct
 #: Reason code for a job that is skipped as unnecessary. Example: the job runs only after a failure, and all its
 #: upstream jobs have succeeded.
 NOT_NEEDED = coded("step_not_needed")
+#: The reason of a step whose flow a user has dismissed.
+DISMISSED = coded("flow_dismissed")
 #: A function that takes the key of a job, and returns the keys of the job's upstream jobs.
 After = Callable[[str], tuple[str, ...]]
 

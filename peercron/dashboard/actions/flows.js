@@ -1,4 +1,4 @@
-// Repeats steps of a flow, and cancels a flow. Both need the scope "run", and return whether the action was done.
+// Repeats steps of a flow, and cancels or dismisses a flow. All need the scope "run", and return whether the action was done.
 
 import { href } from "../lib/address.js";
 import { part, read, write } from "../lib/api.js";
@@ -108,5 +108,21 @@ export function cancelFlow(flow) {
     danger: true,
     command: `flow cancel ${quoted(flow.id)}`,
     submit: () => write(`/v1/flows/${part(flow.id)}:cancel`).then(() => "The flow is being cancelled"),
+  });
+}
+
+/** @param {Api.FlowView} flow */
+export function dismissFlow(flow) {
+  return ask({
+    title: `Dismiss this flow of ${short(flow.job)}?`,
+    text: "These steps stay undone, and the flow is no problem any more.",
+    content: listed(
+      flow,
+      flow.steps.filter(({ job }) => flow.retry.includes(job)),
+    ),
+    verb: "Dismiss the flow",
+    danger: true,
+    command: `flow dismiss ${quoted(flow.id)}`,
+    submit: () => write(`/v1/flows/${part(flow.id)}:dismiss`).then(() => "The flow is dismissed"),
   });
 }

@@ -1,7 +1,7 @@
 // One flow: its graph, the flows around it, and the log of the chosen step.
 
 import { backfill } from "../actions/backfill.js";
-import { cancelFlow, retryFlow, stepName } from "../actions/flows.js";
+import { cancelFlow, dismissFlow, retryFlow, stepName } from "../actions/flows.js";
 import { schedule } from "../jobs/row.js";
 import { go, href, hrefWith, param } from "../lib/address.js";
 import { orProblem, Problem, part, query, read } from "../lib/api.js";
@@ -228,6 +228,7 @@ function header({ flow, comparison, step, job }) {
     actions: [
       job && button({ label: "Backfill…", scope: "run", on: flow.job, onclick: () => backfill(flow.job) }),
       !flow.finished_at && button({ label: "Cancel…", ...toRunFlow(flow), onclick: () => cancelFlow(flow) }),
+      flow.unrepaired && button({ label: "Dismiss…", ...toRunFlow(flow), onclick: () => dismissFlow(flow) }),
       (flow.finished_at || flow.retry.length > 0) &&
         button({
           label: "Retry from step…",

@@ -59,6 +59,7 @@ class FlowView(TypedDict):
     steps: the steps in dependency order: each comes after the steps that it waits for
     retry: steps that a retry would run now
     repair: the next step towards the end of the flow, which is not always its retry; null: no step needs a retry
+    unrepaired: the flow has left work undone, and is kept until it is repaired or dismissed
     """
 
     id: str
@@ -77,10 +78,11 @@ class FlowView(TypedDict):
     steps: list[StepView]
     retry: list[Key]
     repair: NotRequired[RepairView | None]
+    unrepaired: NotRequired[bool]
 
 
 class FlowId(TypedDict):
-    """The id of a flow that no longer exists: its job was deleted, and this request has ended the flow."""
+    """The id of a flow that is no longer kept: this request has dismissed it, or its job was deleted."""
 
     id: str
 
@@ -211,4 +213,7 @@ RETRY: Final = Endpoint[FlowRetryBody, RetriedSteps | ChangedFlow](
 )
 CANCEL: Final = Endpoint[NoFields, ChangedFlow](
     "cancelFlow", "POST", f"{_FLOW}:cancel", Scope.RUN, Access.ID, status=202, path_parameters=_ID
+)
+DISMISS: Final = Endpoint[NoFields, ChangedFlow](
+    "dismissFlow", "POST", f"{_FLOW}:dismiss", Scope.RUN, Access.ID, status=202, path_parameters=_ID
 )

@@ -48,6 +48,7 @@ class RepairView(TypedDict):
     alone: true if the retry must not start the jobs after it; else missing
     flow: id of the flow to retry, or to look at
     other_namespaces: where the retry of the flow needs the scope `run`, besides the namespace of `job`
+    all: true if `command` also retries the other unrepaired flows of `job`; else missing
     first_slot: where a backfill begins
     last_slot: where it ends
     queue: the queue whose dead letters are replayed, whose calls are moved to `job`, or to look at
@@ -66,6 +67,7 @@ class RepairView(TypedDict):
     alone: NotRequired[bool]
     flow: NotRequired[str]
     other_namespaces: NotRequired[list[str]]
+    all: NotRequired[bool]
     first_slot: NotRequired[Instant]
     last_slot: NotRequired[Instant]
     queue: NotRequired[Key]

@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
-from peercron.core.model.dependencies import NOT_NEEDED
+from peercron.core.model.dependencies import DISMISSED, NOT_NEEDED
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
 from peercron.node.history.queries import find_run
@@ -21,10 +21,13 @@ _NUMBERS: Final = ", ".join(map(str, [*(OUTCOMES.index(outcome) for outcome in _
 DURATIONS_COMPARED: Final = 100
 DURATIONS_MIN: Final = 5
 #: Matches the rows `bad` of a period that have failed or were missed, and whose slot nothing has made up for since.
+#: Two events of one millisecond have the same slot, but each has its own work.
 _UNDONE: Final = (
     f"ended_ms BETWEEN ? AND ? AND outcome <> 0 AND outcome IN ({_NUMBERS}) AND NOT EXISTS"  # noqa: S608
     " (SELECT 1 FROM runs AS good WHERE good.job = bad.job AND good.slot_ms = bad.slot_ms"
-    " AND (good.outcome = 0 OR good.reason = ? AND good.ended_ms > bad.ended_ms))"
+    " AND NOT (good.name LIKE 'e%' AND bad.name LIKE 'e%' AND good.flow = '' AND bad.flow = '' AND good.outcome = 0)"
+    " AND (good.outcome = 0 OR good.reason = ? AND good.ended_ms > bad.ended_ms"
+    " OR good.reason = ? AND good.ended_ms >= bad.ended_ms))"
 )
 _IS_MISSED: Final = f"outcome IN ({', '.join(map(str, _MISSED))})"
 _IS_DUE: Final = (
@@ -66,7 +69,7 @@ def open_troubles(connection: sqlite3.Connection, since_ms: int, until_ms: int, 
     found = connection.execute(
         f"SELECT job, {_IS_MISSED} AS missed, COUNT(DISTINCT slot_ms), MIN(slot_ms), MAX(slot_ms), MAX({_IS_DUE})"  # noqa: S608
         f" FROM {source} AS bad WHERE {_UNDONE} GROUP BY job, missed ORDER BY MAX(slot_ms) DESC LIMIT ?",
-        (since_ms, until_ms, str(NOT_NEEDED), limit),
+        (since_ms, until_ms, str(NOT_NEEDED), str(DISMISSED), limit),
     ).fetchall()
     troubles = []
     for job, is_missed, count, first_ms, last_ms, is_due in found:

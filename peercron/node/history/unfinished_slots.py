@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Final, NamedTuple
 
+from peercron.core.model.dependencies import DISMISSED
 from peercron.core.model.flows import ALONE
 from peercron.core.model.history_rows import HistoryRow
 from peercron.core.model.runs import RunState
@@ -26,7 +27,8 @@ _ROWS: Final = (
     f" WHERE ended_ms BETWEEN ? AND ? AND outcome <> 0 AND {_COUNTS.format('bad')}"
     " AND (flow <> '' OR key IN (SELECT value FROM json_each(?)))"
     " AND NOT EXISTS (SELECT 1 FROM runs AS other WHERE other.job = bad.job AND other.slot_ms = bad.slot_ms"
-    f"  AND (other.outcome = 0 OR other.ended_ms > bad.ended_ms AND {_COUNTS.format('other')}))"
+    f"  AND (other.outcome = 0 OR other.reason = ? AND other.ended_ms >= bad.ended_ms"
+    f"  OR other.ended_ms > bad.ended_ms AND {_COUNTS.format('other')}))"
 )
 
 
@@ -72,7 +74,7 @@ def unfinished_slots(
 
     groups, failed = dict[tuple[int, Cause], tuple[int, int, bool]](), set[str]()
     source = runs_around(connection, since_ms, until_ms, "outcome <> 0")
-    rows = connection.execute(_ROWS.format(source), (since_ms, until_ms, json.dumps(keys)))
+    rows = connection.execute(_ROWS.format(source), (since_ms, until_ms, json.dumps(keys), str(DISMISSED)))
     for job, key, uid, slot_ms, name, outcome, reason, flow in rows:
         by_hand = is_by_hand(f"{uid}/{name}" if flow == OWN_FLOW else flow, slot_ms)
         if outcome not in (_SKIPPED, _CANCELLED):

@@ -13,6 +13,7 @@ from peercron.core.model.runs import LIVE_RUN_STATES, RunState
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.flows.joins import outcomes_by_slot
 from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow, flow_of_slot
+from peercron.core.queries.flows.unrepaired_flows import is_repeated_by_queue
 from peercron.core.queries.jobs.revisions import find_revision
 from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs
 from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry
@@ -37,7 +38,6 @@ from peercron.views.problems.repeating_nodes import repair_of_node
 from peercron.views.problems.run_repairs import (
     allows_backfill,
     dead_letters_of,
-    is_repeated_by_queue,
     repair_of_flow,
     repair_of_open_slots,
     repair_of_run,
@@ -46,6 +46,7 @@ from peercron.views.problems.run_repairs import (
 )
 from peercron.views.problems.stuck_calls import OF_CALLS, repair_of_calls
 from peercron.views.problems.team_repairs import within_sight
+from peercron.views.problems.unrepaired_flows import repair_of_limit, repair_of_unrepaired, unrepaired_flows_of
 
 #: The period of the list in all views that let the user choose none.
 PERIOD_MS: Final = 24 * 3_600_000
@@ -79,6 +80,11 @@ def _advice(state: ClusterState, problem: ListedProblem, since_ms: int) -> Advic
     job = _job(state, problem.subject)
     if job is None:
         return Advice()
+    unrepaired = unrepaired_flows_of(state, job, problem)
+    if problem.kind == ProblemKind.FLOW_LIMIT and problem.alert is not None:
+        return Advice(repair_of_limit(state, problem.alert, unrepaired))
+    if unrepaired:
+        return Advice(repair_of_unrepaired(state, unrepaired), len(unrepaired))
     if problem.kind in (ProblemKind.FAILED, ProblemKind.MISSED):
         return _advice_for_slots(state, job, problem, since_ms)
     if problem.kind in (ProblemKind.FLOW, ProblemKind.UNFINISHED, STOPPED):

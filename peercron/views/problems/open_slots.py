@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from peercron.core.cluster_state import ClusterState
-from peercron.core.model.dependencies import NOT_NEEDED
+from peercron.core.model.dependencies import DISMISSED, NOT_NEEDED
 from peercron.core.model.event_statistics import label_for
 from peercron.core.model.jobs import Job
 from peercron.core.model.repairs import backfill_of, work_key
@@ -38,7 +38,7 @@ class Slots:
 
     #: The newest first. A slot that runs again now is not among them.
     open: list[OpenSlot] = field(default_factory=list)
-    #: The slots that have succeeded, or whose step was not needed.
+    #: The slots that have succeeded, or whose step was not needed or was dismissed.
     done: set[int] = field(default_factory=set)
     live: set[int] = field(default_factory=set)
 
@@ -57,7 +57,7 @@ def recent_slots(state: ClusterState, job: Job, since_ms: int) -> Slots:
         slot_ms = entry.slot_ms
         if not entry.manual or backfill_of(entry.run_id):
             due.add(slot_ms)
-        if entry.outcome is RunState.SUCCEEDED or (entry.reason == NOT_NEEDED and slot_ms not in found):
+        if entry.outcome is RunState.SUCCEEDED or (entry.reason in (NOT_NEEDED, DISMISSED) and slot_ms not in found):
             slots.done.add(slot_ms)
             has_passed_success = has_passed_success or not entry.manual
         elif entry.outcome in FAILURES or _is_missed(entry):

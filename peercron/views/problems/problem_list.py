@@ -13,6 +13,7 @@ from peercron.core.model.one_off_jobs import is_one_off
 from peercron.core.model.runs import Run
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.flows.joins import has_schedule
+from peercron.core.queries.flows.unrepaired_flows import is_repeated_by_queue
 from peercron.core.queries.nodes.late_founders import joined_members
 from peercron.core.queries.nodes.member_names_and_sessions import node_of
 from peercron.core.queries.nodes.workers import workers_of
@@ -37,9 +38,10 @@ from peercron.views.problems.problem import (
 )
 from peercron.views.problems.repairs import ConfirmDown, Look, Rewind
 from peercron.views.problems.repeating_nodes import repeating_nodes
-from peercron.views.problems.run_repairs import dead_letters_of, is_repeated_by_queue, takes_requests
+from peercron.views.problems.run_repairs import dead_letters_of, takes_requests
 from peercron.views.problems.stuck_calls import stuck_calls
 from peercron.views.problems.unfinished_flows import Unfinished, lacking_partner, unfinished_problems
+from peercron.views.problems.unrepaired_flows import unrepaired_problems
 from peercron.views.worker_faults import fault_lines
 from peercron.views.workers import missed_workers
 
@@ -91,9 +93,16 @@ def list_problems(state: ClusterState, past: Past, now_ms: int, ahead_ms: int = 
     `ahead_ms`: how far `now_ms` is ahead of most clocks.
     """
     found: list[ListedProblem] = []
-    for problem in chain(
+    for problem in unrepaired_problems(state):
+        found += [problem] if problem is not None else []
+        yield problem
+    of_flows = {(problem.kind, problem.subject) for problem in found}
+    of_history = chain(
         (_problem_of_slots(state, trouble, past.failed_in_flows) for trouble in past.troubles),
         unfinished_problems(state, past.unfinished, found),
+    )
+    for problem in chain(
+        (None if each is None or (each.kind, each.subject) in of_flows else each for each in of_history),
         (lacking_partner(state, uid, now_ms) for uid in tuple(state.upstream_ends)),
         _waiting(state, now_ms),
         _slow(state, past.slow_runs),

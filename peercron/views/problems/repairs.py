@@ -61,10 +61,24 @@ class RetryFlow(_Noted):
     job: str
     flow: str
     other_namespaces: tuple[str, ...] = ()
+    #: True: the job has further unrepaired flows, and the command retries them too.
+    all: bool = False
 
     @property
     def command(self) -> str:
-        return _command("flow", "retry", self.flow)
+        return _command("flow", "retry", *([short_name(self.job), "--all"] if self.all else [self.flow]))
+
+
+@dataclass(frozen=True, slots=True)
+class DismissFlow(_Noted):
+    """Give up a flow. That does no work, so it has no button."""
+
+    kind: ClassVar[RepairKind] = "look"
+    flow: str
+
+    @property
+    def command(self) -> str:
+        return _command("flow", "dismiss", self.flow)
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,6 +233,7 @@ SuggestedRepair = (
     RetryRun
     | RetryFailedParts
     | RetryFlow
+    | DismissFlow
     | Backfill
     | RunJob
     | ReplayQueue

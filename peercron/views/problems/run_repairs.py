@@ -34,6 +34,7 @@ from peercron.core.queries.flows.next_steps import steps_to_retry
 from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow, flow_of_slot
 from peercron.core.queries.flows.part_plans import obstacle_to_retry
 from peercron.core.queries.flows.unfinished_flows import Cause, cause_of
+from peercron.core.queries.flows.unrepaired_flows import is_repeated_by_queue
 from peercron.core.queries.jobs.application_jobs import is_application_job
 from peercron.core.queries.jobs.revisions import find_revision
 from peercron.core.queries.namespaces import namespaces_of_flow
@@ -72,11 +73,6 @@ def allows_backfill(job: Job) -> bool:
     definition = job.definition
     is_timed = isinstance(definition.trigger, TIMED) and not definition.after
     return is_timed and takes_requests(job) and definition.overlap is not Overlap.REPLACE
-
-
-def is_repeated_by_queue(job: Job, *, manual: bool) -> bool:
-    """Return whether a failed run of this job leaves its work in a queue, or among the dead letters."""
-    return job.definition.mode is Mode.QUEUE or bool(queue_of_ended_run(job.definition, manual=manual))
 
 
 def dead_letters_of(state: ClusterState, queue_key: str) -> list[Item]:

@@ -82,7 +82,7 @@ SAMPLES: tuple[Any, ...] = (
 #: definitions and namespaces.
 ELSEWHERE = {
     "AdoptJobs", "ApplyJobs", "Backfill", "CancelFlow", "CancelRun", "DeleteCalendar", "DeleteChannel",
-    "DeleteJob", "DeleteKey", "DeletePool",
+    "DeleteJob", "DeleteKey", "DeletePool", "DismissFlow",
     "CancelBackfill", "DeclareJob", "MoveCalls", "MoveJob", "SetNamespace",
     "DeleteQueue", "FailBack", "ForsakeLock", "PurgeQueue", "PutJob", "ReleaseLock", "ReplayItems",
     "ResumeJob", "RetryFlow", "RevokeToken", "RollBackJob", "StageJobs", "Uninvite",

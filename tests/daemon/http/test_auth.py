@@ -87,6 +87,7 @@ ROUTES_BY_SCOPE = {
         | POST /v1/jobs/{name}:failback | POST /v1/jobs/{name}:backfill | POST /v1/runs/{id}:cancel
         | POST /v1/backfills/{id}:cancel | POST /v1/alerts:silence
         | POST /v1/runs/{id}:retry | POST /v1/flows/{id}:retry | POST /v1/flows/{id}:cancel
+        | POST /v1/flows/{id}:dismiss
     """,
     "jobs": """
         POST /v1/workers:import | POST /v1/modules:reload

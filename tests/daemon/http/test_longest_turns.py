@@ -178,6 +178,7 @@ async def use_flows(walk: Walk) -> None:
         (flow,) = (await walk.ask(f"GET /v1/jobs/{name}/runs"))["runs"]
         await walk.ask(f"GET /v1/flows/{flow['id']}")
         await walk.ask(f"POST /v1/flows/{flow['id']}:retry", {"dry_run": True})
+        await walk.ask(f"POST /v1/flows/{flow['id']}:dismiss")
         await walk.ask(f"POST /v1/flows/{flow['id']}:retry", {})
         await walk.ask(f"GET /v1/flows/{flow['id']}")
         await walk.ask(f"GET /v1/flows/{flow['id']}:compare")

@@ -89,6 +89,7 @@ from peercron.core.commands.runs import (
     CancelRun,
     Checkpoint,
     Contend,
+    DismissFlow,
     ExpireAttempt,
     ExtendAttempt,
     PairEnds,
@@ -475,4 +476,5 @@ COMMANDS: tuple[commands.Command, ...] = (
     ReportHealth("h:7400", 7, (HealthReport("12", "on:", "h:7400", True, "/in exists", FileIdentity((5, 6), 7)),)),
     AttemptFinished("12/2000", 77, AttemptState.FAILED, 2_500, 1, has_filled_disk=True),
     PinRun("12/2000", 77),
+    DismissFlow("12/e9"),
 )

@@ -38,6 +38,7 @@ from tests.core.builders import (
     attempt_of,
     cluster,
     done,
+    drop_unrepaired_flows,
     finished,
     fired,
     job,
@@ -195,6 +196,7 @@ def test_a_step_is_retried_by_itself_if_its_flow_is_no_longer_kept() -> None:
     fired(state, NOW + SECOND)
     end_attempts(state, lambda run: run.job_key == "default/load")
     state.ended_flows.clear()
+    drop_unrepaired_flows(state)
     assert repair(state) == RetryRun("default/load", state.problems["failed default/load"].run_id)
 
 
@@ -302,6 +304,7 @@ def test_the_note_of_a_backfill_names_the_successes_of_its_flows() -> None:
         end_attempts(state, lambda run: run.job_key == KEY)
     state.ended_flows.clear()
     state.ended_runs.clear()
+    drop_unrepaired_flows(state)
     done(state, PauseJob(KEY))
     assert (repair(state).kind, repair(state).note) == ("backfill", "first resume job")
     state.level = 4

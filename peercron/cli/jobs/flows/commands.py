@@ -1,4 +1,4 @@
-"""peercron flow: show, retry and cancel flows."""
+"""peercron flow: show, retry, cancel and dismiss flows."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ import click
 from peercron.cli.administration.completion import named
 from peercron.cli.errors import Conflict
 from peercron.cli.instant_options import GivenTime, Time, since_option
-from peercron.cli.jobs.flows.find import find_flow, find_live_flow, is_slot, slot_argument, slot_text
+from peercron.cli.jobs.flows.find import UNSUCCESSFUL, find_flow, find_live_flow, is_slot, slot_argument, slot_text
+from peercron.cli.jobs.flows.unrepaired import dismiss_flows, retry_all
 from peercron.cli.name_hints import name_of
 from peercron.cli.options import Options, common, options_of
 from peercron.cli.output import (
@@ -44,15 +45,14 @@ _slot = click.option(
     type=Time(),
     help="The flow of this slot, like 2026-12-18 or '2026-12-18 02:00' in the job's time zone.  [default: the newest]",
 )
-#: States of flows that can be retried without --from.
-UNSUCCESSFUL = "failed,cancelled,skipped"
+_all = click.option("--all", "is_all", is_flag=True, help="All unrepaired flows of the job, the oldest first.")
 #: `flow list` prints at most this many retry commands below the list.
 REPAIRS_NAMED = 3
 
 
 @click.group()
 def flow() -> None:
-    """Show, retry and cancel flows.
+    """Show, retry, cancel and dismiss flows.
 
     A flow is a run and all runs that it starts through `after`. A nightly chain of jobs makes one flow per night.
     NAME is the name of any job in the flow, or the id of the flow.
@@ -208,9 +208,10 @@ def _short(value: Any) -> str:
     callback=_not_empty,
     help="Start at this step. If it has succeeded, it and all steps after it run again.",
 )
+@_all
 @click.option("--dry-run", is_flag=True, help="Only show which steps would run.")
 @common()
-def retry(name: str, slot: GivenTime | None, start: str | None, dry_run: bool) -> None:
+def retry(name: str, slot: GivenTime | None, start: str | None, is_all: bool, dry_run: bool) -> None:
     """Run the unsuccessful steps again, and all steps after them.
 
     The runs have the same slot and parameters as before. All other steps keep their results.
@@ -218,6 +219,10 @@ def retry(name: str, slot: GivenTime | None, start: str | None, dry_run: bool) -
     from peercron.formats.api import flows as api
 
     options = options_of()
+    if is_all:
+        _refuse_beside_all(slot=slot, start=start)
+        retry_all(options, name, dry_run=dry_run)
+        return
     row = find_flow(options, name, slot)
     path, step = {"id": row["id"]}, _step_named(row, start) if start else ""
     try:
@@ -231,6 +236,11 @@ def retry(name: str, slot: GivenTime | None, start: str | None, dry_run: bool) -
     again, kept = (", ".join(map(short_name, keys)) for keys in (steps["again"], steps["kept"]))
     would = "would run" if dry_run else "runs"
     print_message(options, f"flow {_title(row)}: {would} {again or 'no step'}{'; keeps ' * bool(kept)}{kept}")
+
+
+def _refuse_beside_all(*, slot: GivenTime | None, start: str | None = None) -> None:
+    if slot or start:
+        raise click.UsageError(f"--all cannot be combined with {'--slot' if slot else '--from'}; leave out one of them")
 
 
 def _step_named(row: FlowView, name: str) -> str:
@@ -276,3 +286,18 @@ def cancel(name: str, slot: GivenTime | None) -> None:
         print_message(options, f"flow {_title(row)}: {'cancelling' if row['finished_at'] is None else 'cancelled'}")
     else:
         print_record(options, row, (), name="id")
+
+
+@flow.command()
+@named("name")
+@click.option("--slot", type=Time(), help="The flow of this slot, like '2026-12-18 02:00' in the job's time zone.")
+@_all
+@common()
+def dismiss(name: str, slot: GivenTime | None, is_all: bool) -> None:
+    """Give up the undone steps of a flow, so that it is no problem any more.
+
+    The steps are recorded as skipped. If the job has several unrepaired flows, name one by its id, or give --all.
+    """
+    if is_all:
+        _refuse_beside_all(slot=slot)
+    dismiss_flows(options_of(), name, slot, is_all=is_all)

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 #: A message lists at most this many slots.
 SLOTS_NAMED = 5
+#: States of flows that can be retried without --from.
+UNSUCCESSFUL = "failed,cancelled,skipped"
 
 
 def find_flow(options: Options, name: str, slot: GivenTime | None, *, state: str = "") -> FlowView:
@@ -70,6 +72,12 @@ def find_live_flow(options: Options, name: str, slot: GivenTime | None) -> FlowV
             message = f"job {name} has several live flows, with the slots {', '.join(slots)}"
             raise Conflict(message, 0, f'name one of them: --slot "{slots[-1]}"')
     return found
+
+
+def unrepaired_flows(options: Options, name: str) -> list[FlowView]:
+    """Return the unrepaired flows in which a job takes part, oldest first. Raises Refused if there is no such job."""
+    options.get(job_path(name))
+    return [row for row in _flows_of(options, name, UNSUCCESSFUL) if row.get("unrepaired")][::-1]
 
 
 def _flows_of(options: Options, name: str, state: str = "") -> Iterator[FlowView]:

@@ -8,6 +8,7 @@ from typing import Final
 from peercron.core import rules
 from peercron.core.apply.alerts.pings import note_end
 from peercron.core.apply.alerts.problems import FAILURES, close_problem, close_problems, open_problem
+from peercron.core.apply.alerts.unrepaired_flows import without_unrepaired
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import FAILURE, SUCCESS, TOO_SLOW, OpenAlert, ProblemKind, Streak
 from peercron.core.model.flows import ALONE, End, Flow, Step
@@ -27,6 +28,7 @@ from peercron.core.queries.alerts.streaks import FLAPPING_WINDOW, STABLE_OUTCOME
 from peercron.core.queries.flows.jobs_of_flow import has_left
 from peercron.core.queries.flows.packed_flows import KnownFlow
 from peercron.core.queries.flows.unfinished_flows import Cause, cause_of, is_cut_short
+from peercron.core.queries.flows.unrepaired_flows import is_by_hand
 from peercron.core.queries.runs.lookups import find_entry
 from peercron.core.queries.runs.packed_runs import id_of_packed
 from peercron.core.queries.slots.rewinds import is_of_false_future
@@ -127,7 +129,7 @@ def _note_run(state: ClusterState, job: Job, run: Run, entry: LedgerEntry) -> No
         _open_failure(state, job, ProblemKind.FAILED, run_id=run.id, reason=reason, slot_ms=run.slot_ms)
     elif run.state is RunState.SKIPPED:  # only a repetition of the slot's success can have failed
         failed = problem_of(state, ProblemKind.FAILED, job.key)
-        over = [failed] if failed is not None and failed.slot_ms == run.slot_ms else []
+        over = without_unrepaired(state, [failed] if failed is not None and failed.slot_ms == run.slot_ms else [])
         close_problems(
             state, over + _limits_kept_again(state, job), coded("over_succeeded", run.done_by), is_well=False
         )
@@ -205,7 +207,7 @@ def _close_after_success(state: ClusterState, job: Job, run: Run, *, is_newest: 
         # The job has begun a flow only by hand, or begins none any more. So no end of a flow would close these.
         kinds += [ProblemKind.FLOW, ProblemKind.UNFINISHED]
     found = [problem for kind in kinds if (problem := problem_of(state, kind, job.key)) is not None]
-    over = [problem for problem in found if _is_ended_by(state, problem, run)]
+    over = without_unrepaired(state, [problem for problem in found if _is_ended_by(state, problem, run)])
     over += _limits_kept_again(state, job)
     stable = _flapping_if_stable(state, job)
     if over or stable:
@@ -291,7 +293,7 @@ def note_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Ste
     if (unfinished := problem_of(state, ProblemKind.UNFINISHED, job.key)) and unfinished.slot_ms <= flow.slot_ms:
         over += [unfinished] if is_complete or _has_passed(steps, unfinished.step) else []
     why = why if is_complete else coded("over_flow_incomplete", flow.id)
-    close_problems(state, over, why, is_well=is_complete and is_newest)
+    close_problems(state, without_unrepaired(state, over), why, is_well=is_complete and is_newest)
     if is_complete:
         _drop_streak_if_plain(state, job, flow.slot_ms)
 
@@ -331,7 +333,7 @@ def _has_passed(steps: Mapping[str, Step], key: str) -> bool:
 def note_unfinished(state: ClusterState, job: Job, end: End) -> None:
     """Open the problem of a flow that this outcome cuts short. For flapping, such a flow counts as failed."""
     known, streak = problem_of(state, ProblemKind.UNFINISHED, job.key), streak_of(state, job)
-    if not _is_by_hand(end.flow) and end.slot_ms > max(streak.flow_slot_ms, known.slot_ms if known else 0):
+    if not is_by_hand(end.flow) and end.slot_ms > max(streak.flow_slot_ms, known.slot_ms if known else 0):
         flows = _with_outcome(streak.flows, failed=True)
         state.streaks[job.uid] = replace(streak, flows=flows)
         if is_flapping(flows) or problem_of(state, ProblemKind.FLAPPING, job.key):
@@ -349,15 +351,11 @@ def open_unfinished(state: ClusterState, job: Job, end: End) -> None:
     )
 
 
-def _is_by_hand(flow_id: str) -> bool:
-    return flow_id.partition("/")[2].startswith("m")
-
-
 def _with_flow(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, Step]) -> Streak:
     """Return the streak after the end of this flow."""
     streak = streak_of(state, job)
     failed = [key for key, step in steps.items() if step.state in FAILURES]
-    if _is_by_hand(flow.id) or flow.slot_ms <= streak.flow_slot_ms or job.key in failed:
+    if is_by_hand(flow.id) or flow.slot_ms <= streak.flow_slot_ms or job.key in failed:
         return streak
     is_late = 0 < job.definition.flow.within_ms < duration_of_flow(state, KnownFlow(flow, dict(steps)), state.now_ms)
     not_run = [step for step in steps.values() if step.state in (RunState.SKIPPED, RunState.CANCELLED)]

@@ -8,6 +8,7 @@ from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_flow
 from peercron.core.apply.backfill_rows import note_slot, outcome_of_flow
 from peercron.core.apply.flows.results import has_room_for_result
+from peercron.core.apply.flows.unrepaired import note_reopened, note_skipped_step, release_flow, settle_flow
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import FLOWS_KEPT_BYTES, FLOWS_KEPT_PER_JOB
 from peercron.core.model.flows import ALONE, End, Flow, Step
@@ -19,6 +20,7 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.flows.jobs_of_flow import steps_behind
 from peercron.core.queries.flows.joins import is_join
 from peercron.core.queries.flows.packed_flows import (
+    KnownFlow,
     find_flow,
     flow_of_slot,
     has_flow,
@@ -109,6 +111,8 @@ def record_end(state: ClusterState, end: End) -> None:
         failed=end.state is not RunState.SUCCEEDED if end.has_run else step.failed,
         result=result,
     )
+    if not end.has_run:
+        note_skipped_step(state, flow, steps[end.job_key])
 
 
 def close_flow(state: ClusterState, flow: Flow) -> None:
@@ -124,6 +128,8 @@ def close_flow(state: ClusterState, flow: Flow) -> None:
     job = state.jobs.get(flow.job_uid)
     if job is not None:
         state.ended_flows[job.uid] = _with_flow(state, state.ended_flows.get(job.uid, ()), flow, steps)
+    settle_flow(state, replace(flow, ended_ms=state.now_ms), steps)
+    if job is not None:
         note_flow(state, job, flow, steps)
         return
     if flow.job_uid not in state.live_flows:
@@ -145,6 +151,13 @@ def _with_flow(state: ClusterState, ended: tuple[bytes, ...], flow: Flow, steps:
     return kept
 
 
+def replace_ended_flow(state: ClusterState, new: KnownFlow) -> None:
+    """Change a flow where it is among the last ended ones of its job."""
+    if kept := state.ended_flows.get(new.flow.job_uid):
+        changed = [pack_flow(*new) if is_packed_flow(new.flow.id, each) else each for each in kept]
+        state.ended_flows[new.flow.job_uid] = tuple(changed)
+
+
 def withdraw_flow(state: ClusterState, run: Run) -> bool:
     """Forget the flow that a run has begun, because the next run of its call begins another. Returns whether it has."""
     flow = state.flows.get(run.id)
@@ -159,6 +172,7 @@ def forget_flow(state: ClusterState, flow: Flow) -> None:
     del state.flows[flow.id]
     state.flow_steps.pop(flow.id, None)
     state.repair_flows.pop(flow.id, None)
+    release_flow(state, flow)
     _drop_live(state, flow)
 
 
@@ -172,11 +186,12 @@ def reopen_flow(state: ClusterState, flow_id: str) -> Flow | None:
     flow = state.flows[flow_id] = replace(known.flow, ended_ms=0, cancelled=False)
     state.flow_steps[flow_id] = known.steps
     state.live_flows[flow.job_uid] = (*state.live_flows.get(flow.job_uid, ()), flow_id)
-    left = tuple([each for each in state.ended_flows[flow.job_uid] if not is_packed_flow(flow_id, each)])
+    left = tuple([each for each in state.ended_flows.get(flow.job_uid, ()) if not is_packed_flow(flow_id, each)])
     if left:
         state.ended_flows[flow.job_uid] = left
     else:
-        del state.ended_flows[flow.job_uid]
+        state.ended_flows.pop(flow.job_uid, None)
+    note_reopened(state, flow)
     return flow
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_flow, open_unfinished
-from peercron.core.apply.flows.lifecycle import flow_to_repeat
+from peercron.core.apply.flows.lifecycle import flow_to_repeat, replace_ended_flow
+from peercron.core.apply.flows.unrepaired import settle_flow
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, End, Step
@@ -12,7 +13,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.flows.joins import end_of_step, outcomes_by_slot
-from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow, is_packed_flow, pack_flow
+from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.runs.params import with_defaults_of_run
 from peercron.core.reasons import parts_of
@@ -53,10 +54,8 @@ def _store(state: ClusterState, new: KnownFlow) -> None:
     if flow.id in state.flows:
         state.flows[flow.id], state.flow_steps[flow.id] = new
         return
-    kept = state.ended_flows[flow.job_uid]
-    state.ended_flows[flow.job_uid] = tuple(
-        [pack_flow(*new) if is_packed_flow(flow.id, each) else each for each in kept]
-    )
+    replace_ended_flow(state, new)
+    settle_flow(state, *new)
     note_flow(state, state.jobs[flow.job_uid], *new)
 
 

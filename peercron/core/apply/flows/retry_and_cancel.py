@@ -9,13 +9,15 @@ from peercron.core.apply import ledger
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.downstream_jobs import start_step
 from peercron.core.apply.flows.lifecycle import close_flow, forget_steps, mark_as_repair, reopen_flow
+from peercron.core.apply.incoming_payloads import keep_payload, payload_to_repeat
 from peercron.core.apply.run_requests import RunRequest
 from peercron.core.apply.runs import cancel_flow, enqueue
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.runs import CancelFlow, RetryFlow
 from peercron.core.expressions.patterns import Matcher
-from peercron.core.model.repairs import Repair
+from peercron.core.limits import QUEUED_SLOTS_MAX
+from peercron.core.model.repairs import Repair, backfill_of
 from peercron.core.model.runs import RunState
 from peercron.core.names import short_name
 from peercron.core.queries.flows.next_steps import steps_to_retry, waits_for_repair
@@ -38,6 +40,9 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
     again = steps_of_retry(state, command)
     if isinstance(again, Refused):
         return again
+    payload = payload_to_repeat(state, _run_with_payload(state, command.flow_id, again))
+    if isinstance(payload, Refused):
+        return payload
     flow = reopen_flow(state, command.flow_id)
     assert flow is not None, "`steps_of_retry` refuses an unknown flow"
     repair = None
@@ -64,6 +69,8 @@ def retry_flow(state: ClusterState, command: RetryFlow) -> Verdict:
                 repair=repair if key == command.start else None,
             )
             enqueue(state, job, request)
+            if payload is not None and key == flow.job_key:
+                keep_payload(state, run_id, payload)
             state.touch(job.uid)
         elif key not in state.flow_steps[flow.id]:
             start_step(state, flow, job, events, is_retry=True)
@@ -93,11 +100,31 @@ def steps_of_retry(state: ClusterState, command: RetryFlow) -> list[str] | Refus
     live = next((key for key in again if key in known.steps and not known.steps[key].ended_ms), "")
     if live:
         return refuse(state.index, Refusal.CONFLICT, "flow_step_live", live, command.flow_id)
+    if (run_id := _run_with_payload(state, command.flow_id, again)) and run_id not in state.payloads:
+        return refuse(state.index, Refusal.NOT_FOUND, "payload_dropped", run_id)
+    if first is not None and _has_too_many_repairs(state, first.uid):
+        return refuse(state.index, Refusal.LIMIT, "flow_retry_busy", QUEUED_SLOTS_MAX, short_name(first.key))
     matcher = Matcher()
     for key in again:
         if problem := flaw_of_step(state, known.flow, state.jobs[state.job_uids[key]], matcher):
             return refuse(state.index, Refusal.INVALID, "problem_of_job", problem, key)
     return _refusal_of_parts(state, known, again, command.start) or again
+
+
+def _run_with_payload(state: ClusterState, flow_id: str, again: list[str]) -> str:
+    """Return the last run of the flow's first step if the retry repeats it, and it had a payload. Else return ""."""
+    known = find_flow(state, flow_id) if state.level in rules.WHOLE_FLOW_RETRIES else None
+    step = known.steps.get(known.flow.job_key) if known is not None and known.flow.job_key in again else None
+    run = (find_run(state, step.run_id) or find_run(state, flow_id)) if step is not None else None
+    return run.id if run is not None and run.payload_bytes else ""
+
+
+def _has_too_many_repairs(state: ClusterState, job_uid: str) -> bool:
+    """Return whether further retries could fill the steps with live runs, so that they would skip new flows."""
+    retried = [
+        each for each in state.live_flows.get(job_uid, ()) if each in state.repair_flows and not backfill_of(each)
+    ]
+    return state.level in rules.WHOLE_FLOW_RETRIES and len(retried) >= QUEUED_SLOTS_MAX
 
 
 def _refusal_of_parts(state: ClusterState, known: KnownFlow, again: list[str], start: str) -> Refused | None:
@@ -114,7 +141,7 @@ def _refusal_of_parts(state: ClusterState, known: KnownFlow, again: list[str], s
             continue  # it gets a new list
         is_known = step.state is RunState.SKIPPED or find_entry(state, step.run_id) or find_run(state, step.run_id)
         source_id = source.run_id if source is not None else ""
-        if forgotten_run(state, job.uid, known.flow.slot_ms, source_id) or not is_known:
+        if forgotten_run(state, job.uid, known.flow.slot_ms, source_id, known.flow.id) or not is_known:
             listing = short_name(for_each.step)
             how = f"run retry {step.run_id}" if is_known else f"flow retry {known.flow.id} --from {listing}"
             return refuse(state.index, Refusal.CONFLICT, "flow_retry_parts", short_name(key), how)

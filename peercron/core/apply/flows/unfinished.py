@@ -5,6 +5,7 @@ from __future__ import annotations
 from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_unfinished
 from peercron.core.apply.alerts.problems import close_problem
+from peercron.core.apply.alerts.unrepaired_flows import without_unrepaired
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.dependencies import NOT_NEEDED
@@ -25,7 +26,12 @@ def note_end(state: ClusterState, end: End) -> None:
     if state.level not in rules.JOINS_BY_SLOT or end.state not in (RunState.SKIPPED, RunState.CANCELLED):
         return
     failed = problem_of(state, ProblemKind.FAILED, end.job_key)
-    if failed is not None and failed.slot_ms == end.slot_ms and end.reason == NOT_NEEDED:
+    if (
+        failed is not None
+        and failed.slot_ms == end.slot_ms
+        and end.reason == NOT_NEEDED
+        and without_unrepaired(state, [failed])
+    ):
         close_problem(state, ProblemKind.FAILED, end.job_key, why=coded("over_not_needed"))
     first = state.flows[end.flow].job_key if end.flow in state.flows else end.job_key
     if first in state.job_uids and first_code(end.reason) != "no_leader" and is_cut_short(state, first, end.reason):

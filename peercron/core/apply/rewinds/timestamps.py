@@ -130,6 +130,11 @@ def rewind_timestamps(state: ClusterState, to_ms: int) -> None:
     for uid, flows in state.ended_flows.items():
         if unpack_flow(flows[-1]).flow.ended_ms > to_ms:
             state.ended_flows[uid] = _capped_flows(flows, to_ms)
+    for uid, needed in state.unrepaired_runs.items():
+        needed.update({run_id: _capped_run(uid, each, to_ms) for run_id, each in needed.items()})
+    for rows in state.unrepaired_flows.values():
+        ended = {work: row for work, row in rows.items() if row.packed}
+        rows.update({work: replace(row, packed=_capped_flows((row.packed,), to_ms)[0]) for work, row in ended.items()})
     for uid, deleted in state.returnable_jobs.items():
         if deleted.deleted_ms == to_ms:
             state.returnable_jobs[uid] = replace(deleted, ended_flows=_capped_flows(deleted.ended_flows, to_ms))

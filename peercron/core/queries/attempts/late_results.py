@@ -11,8 +11,7 @@ from typing import Final
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Attempt, AttemptState, RunState, Shard
-from peercron.core.queries.runs.lookups import find_run
-from peercron.core.queries.runs.packed_runs import packed_rows_of
+from peercron.core.queries.runs.lookups import find_run, packed_runs_of
 from peercron.core.reasons import coded
 
 _CODE: Final = "late_result"
@@ -34,7 +33,7 @@ def has_run_succeeded_late(state: ClusterState, run_id: str) -> bool:
 
     A repair asks this for each step of a flow. So an ended run is unpacked only if its bytes name a late result.
     """
-    packed = list(packed_rows_of(state.ended_runs, run_id))
+    packed = list(packed_runs_of(state, run_id))
     if packed and run_id not in state.runs and not any(_CODE.encode() in each for each in packed):
         return False
     run = find_run(state, run_id)

@@ -73,8 +73,19 @@ def has_flow(state: ClusterState, flow_id: str) -> bool:
 
 
 def _packed_flow(state: ClusterState, flow_id: str) -> bytes | None:
-    start, packed = _start_of_packed(flow_id), reversed(state.ended_flows.get(flow_id.partition("/")[0], ()))
-    return next((each for each in packed if each.startswith(start)), None)
+    uid, start = flow_id.partition("/")[0], _start_of_packed(flow_id)
+    found = next((each for each in reversed(state.ended_flows.get(uid, ())) if each.startswith(start)), None)
+    return found or packed_unrepaired_flows(state, uid, flow_id).get(flow_id)
+
+
+def packed_unrepaired_flows(state: ClusterState, job_uid: str, wanted: str = "") -> dict[str, bytes]:
+    """Return flow id -> packed flow, for the ended flows of a job that are unrepaired.
+
+    `wanted`: the id of a flow. If it is found at once, the others are left out.
+    """
+    rows = state.unrepaired_flows.get(job_uid, {}) if job_uid in state.jobs else {}
+    chosen = [rows[wanted]] if wanted in rows else rows.values()
+    return {row.flow_id: row.packed for row in chosen if row.packed}
 
 
 def is_packed_flow(flow_id: str, packed: bytes) -> bool:
@@ -134,7 +145,8 @@ class FlowPlace(NamedTuple):
 def places_of_flows(state: ClusterState, job_uid: str) -> list[FlowPlace]:
     """Return the FlowPlace of each flow that this job began, newest first. Does not unpack the ended flows."""
     live = [FlowPlace.of(state.flows[flow_id].created_ms, flow_id) for flow_id in state.live_flows.get(job_uid, ())]
-    return sorted([*live, *map(_place, state.ended_flows.get(job_uid, ()))], reverse=True)
+    ended = (*state.ended_flows.get(job_uid, ()), *packed_unrepaired_flows(state, job_uid).values())
+    return sorted({*live, *map(_place, ended)}, reverse=True)
 
 
 def _place(packed: bytes) -> FlowPlace:
@@ -175,4 +187,5 @@ def _flow_begun_by(state: ClusterState, first: str, job: Job, run_id: str) -> st
     if state.level in rules.FOLLOW_UIDS and run_id.startswith(f"{job.uid}/"):
         text = text[text.index(",") :]  # the job may have had another key
     start = text.encode("utf-8", "surrogatepass")
-    return next((_place(each).flow_id for each in reversed(state.ended_flows.get(first, ())) if start in each), "")
+    ended = (*packed_unrepaired_flows(state, first).values(), *state.ended_flows.get(first, ()))
+    return next((_place(each).flow_id for each in reversed(ended) if start in each), "")

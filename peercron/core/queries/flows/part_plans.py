@@ -20,8 +20,8 @@ from peercron.core.names import short_name
 from peercron.core.queries.attempts.late_results import is_shard_done
 from peercron.core.queries.flows.jobs_of_flow import flow_before_step
 from peercron.core.queries.flows.step_results import EarlierResults, earlier_results
-from peercron.core.queries.runs.lookups import find_entry, live_runs
-from peercron.core.queries.runs.packed_runs import id_of_packed, slot_ms_of, unpack_entry, unpack_run
+from peercron.core.queries.runs.lookups import find_entry, kept_runs, live_runs, packed_runs_of
+from peercron.core.queries.runs.packed_runs import slot_ms_of, unpack_entry, unpack_run
 from peercron.core.queries.slots.admission import is_same_work
 from peercron.core.reasons import ReasonError, coded
 from peercron.core.validation.for_each import flaw_of_elements
@@ -73,7 +73,7 @@ def _plan(state: ClusterState, for_each: ForEach, run: Run) -> PartPlan:
         return _fresh(before.elements or (), before.elements_are_json, before.list_source)
     elements, are_json = elements_of(for_each, _result(for_each.step, results))
     source_id = results.run_ids.get(for_each.step, "")
-    if run.keeps_successes and (run_id := forgotten_run(state, run.job_uid, run.slot_ms, source_id)):
+    if run.keeps_successes and (run_id := forgotten_run(state, run.job_uid, run.slot_ms, source_id, run.origin)):
         raise ReasonError(coded("parts_unknown", run_id))
     return _fresh(elements, are_json, source)
 
@@ -115,7 +115,7 @@ def _result(key: str, results: EarlierResults) -> str:
 
 def _runs_of_slot(state: ClusterState, run: Run) -> Iterator[Run]:
     """Yield the ended runs that are kept for the slot of this run, newest first."""
-    for packed in reversed(state.ended_runs.get(run.job_uid, ())):
+    for packed in reversed(kept_runs(state, run.job_uid)):
         if slot_ms_of(packed) == run.slot_ms:
             yield unpack_run(run.job_uid, run.job_key, packed)
 
@@ -126,14 +126,18 @@ def _run_before(state: ClusterState, run: Run, source: tuple[str, ...]) -> Run |
     return next((each for each in begun if (each.list_source == source if source else is_same_work(each, run))), None)
 
 
-def forgotten_run(state: ClusterState, job_uid: str, slot_ms: int, source_id: str) -> str:
+def forgotten_run(state: ClusterState, job_uid: str, slot_ms: int, source_id: str, origin: str) -> str:
     """Return the id of the slot's last run with attempts, if only its ledger entry is left. Otherwise return "".
 
-    `source_id`: the run that has left the list. Runs before it had another list, and do not count.
+    `source_id`: the run that has left the list. Runs before it had another list, and do not count. `origin`: as in
+    `Run`. Other flows may have begun in the same millisecond, and their runs do not count either.
     """
+    row = state.unrepaired_flows.get(origin.partition("/")[0], {}).get(origin)
+    if row is not None and row.has_all_runs:
+        return ""
     of_slot = (each for each in reversed(state.ledger.get(job_uid, ())) if slot_ms_of(each) == slot_ms)
     last = next((entry for each in of_slot if (entry := unpack_entry(job_uid, each)).attempts), None)
-    if last is None or any(id_of_packed(job_uid, each) == last.run_id for each in state.ended_runs.get(job_uid, ())):
+    if last is None or any(packed_runs_of(state, last.run_id)):
         return ""
     source = find_entry(state, source_id)
     return last.run_id if source is None or source.token < last.token else ""

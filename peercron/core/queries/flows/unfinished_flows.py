@@ -13,7 +13,15 @@ from peercron.core.queries.flows.next_steps import origin
 from peercron.core.reasons import first_code, parts_of
 
 _NOT_DUE: Final = frozenset(
-    {"step_not_needed", "calendar_excluded", "calendar_not_included", "calendar_had_turn", "partner_too_new", "done_by"}
+    {
+        "step_not_needed",
+        "calendar_excluded",
+        "calendar_not_included",
+        "calendar_had_turn",
+        "partner_too_new",
+        "done_by",
+        "flow_dismissed",
+    }
 )
 _STOPPED: Final = frozenset(
     {
@@ -34,7 +42,7 @@ REASONS_KEPT: Final = 1_024
 class Cause(Enum):
     """Why a step of a flow did not run, or was cancelled."""
 
-    NOT_DUE = auto()  # the step was not needed, a calendar excludes the slot, or the jobs are newer than the slot
+    NOT_DUE = auto()  # the step was not needed, or was dismissed; a calendar excludes the slot; the jobs are newer
     STOPPED = auto()  # a user has paused or cancelled the step, or a step before it
     UPSTREAM = auto()  # a step before it has failed, or has the cause OWN
     OWN = auto()  # anything else, such as overlap, a limit or a missing partner

@@ -35,8 +35,26 @@ def find_run(state: ClusterState, run_id: str) -> Run | None:
     parent_id, mark, n = run_id.partition("#")
     if mark:
         return _ended_shard(find_run(state, parent_id), n)
-    ended = _unpacked_runs(state, run_id.partition("/")[0], packed_rows_of(state.ended_runs, run_id))
+    ended = _unpacked_runs(state, run_id.partition("/")[0], packed_runs_of(state, run_id))
     return next((run for run in ended if run.id == run_id), None)
+
+
+def packed_runs_of(state: ClusterState, run_id: str) -> Iterator[bytes]:
+    """Yield the packed run with this id, if it is among the last runs of its job, or an unrepaired flow needs it."""
+    uid = run_id.partition("/")[0]
+    needed = state.unrepaired_runs.get(uid, {}).get(run_id)
+    if needed is not None and (uid in state.jobs or uid in state.deleted_jobs):
+        return iter([needed])
+    return packed_rows_of(state.ended_runs, run_id)
+
+
+def kept_runs(state: ClusterState, job_uid: str) -> tuple[bytes, ...]:
+    """Return the packed runs that a job has for repairs, oldest first: those of unrepaired flows, and its last ones."""
+    last, needed = state.ended_runs.get(job_uid, ()), state.unrepaired_runs.get(job_uid)
+    if needed is None:
+        return last
+    recent = {id_of_packed(job_uid, each) for each in last}
+    return (*[packed for run_id, packed in needed.items() if run_id not in recent], *last)
 
 
 def _ended_shard(parent: Run | None, n: str) -> Run | None:

@@ -6,8 +6,7 @@ from typing import NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.runs import Run, Shard
-from peercron.core.queries.runs.lookups import find_run, run_of_shard
-from peercron.core.queries.runs.packed_runs import packed_rows_of
+from peercron.core.queries.runs.lookups import find_run, packed_runs_of, run_of_shard
 
 #: A finder keeps this many unpacked runs.
 UNPACKED_MAX = 4
@@ -29,7 +28,7 @@ class RunFinder:
         parent_id, mark, number = run_id.partition("#")
         if run_id in state.runs or parent_id in state.runs:
             return find_run(state, run_id)
-        packed = tuple(packed_rows_of(state.ended_runs, parent_id))
+        packed = tuple(packed_runs_of(state, parent_id))
         if not packed:
             return None
         known = self._unpacked.pop(parent_id, None)

@@ -19,7 +19,7 @@ from peercron.core.model.runs import Run, RunState
 from peercron.core.queries.flows.packed_flows import find_flow, flow_of_slot
 from peercron.core.queries.locks import lock_of
 from peercron.core.queries.queues.item_runs import waits_in_queue
-from peercron.core.queries.runs.lookups import find_entry, find_run, live_runs, packed_since
+from peercron.core.queries.runs.lookups import find_entry, find_run, kept_runs, live_runs, packed_since
 from peercron.core.queries.runs.packed_runs import has_outcome, id_of_packed, slot_ms_of, unpack_entry, unpack_run
 from peercron.core.reasons import coded, parts_of
 
@@ -35,7 +35,7 @@ def success_of(state: ClusterState, run: Run) -> str:
     if run.is_repair and not run.origin and (found := state.lost_successes.get(work_key(run.job_uid, run.slot_ms))):
         return found
     if run.origin:
-        successes = _successes_of_slot(state.ended_runs.get(run.job_uid, ()), run.slot_ms)
+        successes = _successes_of_slot(kept_runs(state, run.job_uid), run.slot_ms)
         alike = (unpack_run(run.job_uid, run.job_key, each) for each in successes)
         kept = next((each.id for each in alike if is_same_work(each, run)), "")
         return kept or _success_of_origin(state, run)
@@ -53,7 +53,12 @@ def _success_of_origin(state: ClusterState, run: Run) -> str:
 
 def _successes_of_slot(rows: tuple[bytes, ...], slot_ms: int) -> list[bytes]:
     """Return the packed runs or ledger entries of a slot that have succeeded, newest first."""
-    return [each for each in reversed(rows) if has_outcome(each, RunState.SUCCEEDED) and slot_ms_of(each) == slot_ms]
+    slot = b",%d," % slot_ms
+    return [
+        each
+        for each in reversed(rows)
+        if slot in each and has_outcome(each, RunState.SUCCEEDED) and slot_ms_of(each) == slot_ms
+    ]
 
 
 def origin_in_ledger(run: Run) -> str:
@@ -77,7 +82,7 @@ def _successes(state: ClusterState, run: Run) -> Iterator[str]:
         elif run_id := done_by(unpack_entry(run.job_uid, packed).reason):
             yield run_id
     # Skipped slots can push an entry out of the ledger while its run, and a failure before it, are still kept.
-    for packed in reversed(state.ended_runs.get(run.job_uid, ())) if run.is_repair else ():
+    for packed in reversed(kept_runs(state, run.job_uid)) if run.is_repair else ():
         if slot_ms_of(packed) == run.slot_ms and has_outcome(packed, RunState.SUCCEEDED):
             success = unpack_run(run.job_uid, run.job_key, packed)
             if not _is_by_hand(success):

@@ -21,7 +21,7 @@ from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.reasons import code_of, words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from tests.core.apply.flows.part_cluster import CONVERT, FILES, SLOT, PartCluster, converted
-from tests.core.builders import attempt_of, definition, finished, info, put, started
+from tests.core.builders import attempt_of, definition, drop_unrepaired_flows, finished, info, put, started
 
 KEY = "default/convert"
 ABC = ["a", "b", "c"]
@@ -190,6 +190,7 @@ def test_no_repair_guesses_the_parts_of_a_run_that_is_no_longer_kept():
     for _ in range(RUNS_KEPT_PER_JOB):
         cluster.do(RunJob(KEY, (("file", "x"),), alone=True))
         cluster.converts()
+    drop_unrepaired_flows(cluster.state)
     assert refusal(cluster, RetryFlow(cluster.flow)) == "flow_retry_parts"
     assert refusal(cluster, RunJob(KEY, again=run_id, failed_only=True)) == "parts_unknown"
     cluster.do(REPAIRS["backfill"](cluster))

@@ -1,4 +1,4 @@
-"""Routes of flows: list, read, retry and cancel them.
+"""Routes of flows: list, read, retry, cancel and dismiss them.
 
 The id of a flow is that of its first run. It contains a slash, which may be sent as / or as %2F.
 """
@@ -13,7 +13,7 @@ from aiohttp import web
 from peercron.core.apply.flows.retry_and_cancel import steps_of_retry
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Refused as RefusedCommand
-from peercron.core.commands.runs import CancelFlow, RetryFlow
+from peercron.core.commands.runs import CancelFlow, DismissFlow, RetryFlow
 from peercron.core.model.flow_states import FlowState
 from peercron.core.model.jobs import Job
 from peercron.core.queries.flows.next_steps import without_successes
@@ -53,7 +53,11 @@ async def list_flows(request: web.Request, query: api.FlowsQuery) -> api.FlowLis
     """
     state, limit, after = visible_node(request).state, query.limit, _read_place(query.after)
     states, job = _read_states(query.state), "" if query.job is None else readable_key(request, query.job)
-    uids = _uids_of(state, job) if job else list(state.live_flows.keys() | state.ended_flows.keys())
+    uids = (
+        _uids_of(state, job)
+        if job
+        else list(state.live_flows.keys() | state.ended_flows.keys() | state.unrepaired_flows.keys())
+    )
     of_each_job = slice(1 if query.newest else None)
     places = await merge_cooperatively(places_of_flows(state, uid)[of_each_job] for uid in uids)
     later = (place for place in places if after is None or place < after)
@@ -191,6 +195,14 @@ async def cancel_flow(request: web.Request, _: NoFields) -> Reply[api.ChangedFlo
     """
     flow_id = request.match_info["id"]
     await commit(request, CancelFlow(flow_id))
+    return await _response_after(request, flow_id)
+
+
+@serves(api.DISMISS)
+async def dismiss_flow(request: web.Request, _: NoFields) -> Reply[api.ChangedFlow]:
+    """Give up the undone steps of an ended flow. They are recorded as skipped, and the flow is no problem any more."""
+    flow_id = request.match_info["id"]
+    await commit(request, DismissFlow(flow_id))
     return await _response_after(request, flow_id)
 
 
