@@ -34,6 +34,7 @@ from peercron.core.schedule.gaps import longest_gap
 from peercron.core.schedule.in_words import likely_mistake, schedule_in_words
 from peercron.core.schedule.slots import depends_on_uid, next_slot, skipped_local_time
 from peercron.daemon.overview.http_preview import notes_on_http
+from peercron.daemon.overview.inheritance_preview import Inheritance
 from peercron.daemon.overview.join_preview import notes_on_join
 from peercron.daemon.overview.secrets_preview import notes_on_secrets, notes_on_stored_secrets
 from peercron.formats.api.jobs_toml import Preview
@@ -69,12 +70,13 @@ def preview(
     planned: Mapping[str, Definition] | None = None,
     runs: int = RUNS_SHOWN,
 ) -> Preview:
-    """Return the schedule of a new or changed job, and `notes` about probable mistakes and about a join.
+    """Return the schedule of a new or changed job, and `notes` about probable mistakes, a join and inherited params.
 
     `planned`: the other definitions of the same file, by key. `runs`: how many of the next runs are shown.
     """
     found = [*notes_on_join(state, definition, planned or {}, now_ms), *notes(state, definition, now_ms, new=new)]
     found += _notes_on_flows_of_items(state, definition, planned or {})
+    found += Inheritance(state, planned or {definition.key: definition}).notes(definition)
     found[:0] = notes_on_edit(state, uid, definition, now_ms)
     view = schedule_view(state, definition, now_ms, uid, runs)
     return view | {"notes": found} if found else view

@@ -96,9 +96,9 @@ class Change(Preview, Draft):
     """The change of one job.
 
     fields: in an update, the changed keys, each with [old value, new value]; null stands for a missing key
-    in_words: the job's schedule in words; only the first 200 new or changed jobs have `in_words`, `next` and `notes`
+    in_words: the job's schedule in words; only the first 200 new or changed jobs have this, `next` and all `notes`
     next: times of the next runs; a cron schedule uses its own time zone, other schedules use UTC
-    notes: probable mistakes in the job's definition, and how the runs of upstream jobs in different flows are paired
+    notes: probable mistakes in the definition, the defaults that steps inherit, and how a join pairs its runs
     moved_from: in an update, the key that the job has had until now; missing: the job is not moved
     waiting_runs: number of runs that wait for a further attempt, and keep their old task and hosts; missing: none
     returns: in a creation, true if a deleted job comes back with its history; missing: the job is new

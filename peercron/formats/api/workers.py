@@ -183,7 +183,7 @@ class Imported(TypedDict):
     """The outcome of an import.
 
     changed: how many jobs were created, changed or deleted
-    warnings: which of the declared pools keep other limits, and why
+    warnings: which of the declared pools keep other limits, and which jobs need a `concurrency.per_node`
     """
 
     changed: Count

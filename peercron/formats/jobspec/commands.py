@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.jobs import ApplyJobs
 from peercron.core.model.job_file_uploads import JobsPart
 from peercron.core.model.jobs import Definition
-from peercron.core.model.resources import Resource
+from peercron.core.model.resources import DeclaredPool, Resource
+from peercron.core.names import short_name
 from peercron.core.row_copies import replace
 from peercron.errors import ConfigError
+from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
 from peercron.formats.jobspec.jobs_toml import open_jobs_file
 from peercron.formats.jobspec.likely_slips import notes_on_files
 from peercron.formats.jobspec.parse import JobsDocument, read_document
@@ -53,6 +56,10 @@ def seed_command(path: Path, note: Callable[[str], None] = lambda _: None) -> Ap
         raise located(error, jobs) from None
     for each in notes_on_files([(jobs.name, jobs.text)]):
         note(each)
+    pools = [each for each in document.resources if isinstance(each, DeclaredPool)]
+    sizes, rates = {each.name: each.size for each in pools}, {each.name: each.rate for each in pools if each.rate}
+    for key, text in notes_on_concurrency(ClusterState(pools=sizes, pool_rates=rates), document.specs).items():
+        note(f"{jobs.name}: job {short_name(key)}: {text}")
     return replace(apply_command(document, prune=False), only_if_empty=True, moves=())
 
 

@@ -60,6 +60,8 @@ class JobSpec:
     notes: tuple[str, ...] = ()
     #: The job's former keys.
     moved_from: tuple[str, ...] = ()
+    #: Whether `concurrency.per_node` is 1 only because the job has a queue; see `concurrency_notes`.
+    has_default_per_node: bool = field(default=False, compare=False)
 
     @property
     def key(self) -> str:
@@ -173,7 +175,8 @@ def read_job(table: object, *, path: str = "", owner: str = "", may_move: bool =
     if problems.found:
         raise ConfigError(problems.found)
     notes = ("pause: has no effect without paused = true",) if job.pause is not None and job.paused is None else ()
-    return JobSpec(definition, job.paused, status, notes, moved_from)
+    has_default_per_node = bool(definition.queue) and not job.concurrency.per_node
+    return JobSpec(definition, job.paused, status, notes, moved_from, has_default_per_node)
 
 
 def _unknown_keys_of_document(document: object, more_keys: tuple[str, ...] = ()) -> list[Problem]:

@@ -17,8 +17,13 @@ from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import workers as api
 from peercron.formats.jobspec.declared_pools import contradictions, split_pool
 from peercron.formats.jobspec.parse import JobsDocument, read_document
-from peercron.node.jobs_from_modules import handover_command, import_command, module_of, skipped_jobs
-from peercron.node.pools_from_modules import pool_warnings
+from peercron.node.jobs_from_modules import (
+    handover_command,
+    import_command,
+    module_of,
+    skipped_jobs,
+    warnings_after_import,
+)
 
 
 @serves(api.IMPORT)
@@ -63,8 +68,8 @@ async def import_jobs(request: web.Request, body: api.ImportBody) -> api.Importe
             {"job": key, "reason": why, "module": module_of(state, key, group)} for key, why in skipped.items()
         ],
     }
-    if document.resources:
-        answer["warnings"] = list(pool_warnings(await fresh_state(request), document, skipped))
+    if (warnings := warnings_after_import(await fresh_state(request), document, skipped)) or document.resources:
+        answer["warnings"] = warnings
     return answer
 
 

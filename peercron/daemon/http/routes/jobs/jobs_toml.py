@@ -58,6 +58,7 @@ from peercron.daemon.http.rights import require, rights_of
 from peercron.daemon.http.routes.jobs.jobs import chosen_jobs, find_job
 from peercron.daemon.http.visible_node import check_readable, fresh_visible_state, readable_key, visible_node
 from peercron.daemon.overview.draft_preview import DRAFT_RUNS_SHOWN, draft_details
+from peercron.daemon.overview.inheritance_preview import Inheritance
 from peercron.daemon.overview.job_preview import PREVIEWS_MAX, preview
 from peercron.daemon.overview.job_users import notes_on_user
 from peercron.daemon.overview.rename_preview import probable_renames, reverted_name
@@ -66,6 +67,7 @@ from peercron.errors import ConfigError, Problem, Refused
 from peercron.formats.api import jobs_toml as api
 from peercron.formats.api.jobs_toml import TOML
 from peercron.formats.jobspec.commands import apply_command
+from peercron.formats.jobspec.concurrency_notes import notes_on_concurrency
 from peercron.formats.jobspec.jobs_toml import to_toml
 from peercron.formats.jobspec.parse import JobsDocument, JobSpec, document_steps
 from peercron.formats.jobspec.references import with_references_apart
@@ -142,6 +144,8 @@ async def _plan_draft(request: web.Request, query: api.PlanQuery) -> api.Change:
     detailed: api.Draft = change
     detailed.update(await draft_details(state, spec, job, now_ms, query.timezone))
     _note_waiting_runs(state, job, spec, change)
+    if note := notes_on_concurrency(visible_node(request).state, [spec]).get(spec.key):
+        change["notes"] = [*change.get("notes", ()), note]
     if notes := (await notes_on_text(request)).get(0):
         change["notes"] = [*notes, *change.get("notes", ())]
     return change
@@ -366,6 +370,7 @@ async def _changes(
         new = not uid and _may_run_late(specs[change["job"]])
         seen = visible_state(resources.added_to(state), rights_of(request))
         previewed.update(preview(seen, planned[change["job"]], now_ms, uid, new=new, planned=planned))
+    await _note_defaults(request, state, document, changes, {change["job"] for change in changed[:PREVIEWS_MAX]})
     node = node_of(request).status()
     async for change in iterate_cooperatively(changed):
         if notes := list(notes_on_user(planned[change["job"]], node)):
@@ -384,6 +389,21 @@ async def _changes(
         if change["job"] in renames:
             change["notes"] = [*change.get("notes", ()), renames[change["job"]]]
     return changes
+
+
+async def _note_defaults(
+    request: web.Request, state: ClusterState, document: JobsDocument, changes: list[api.Change], previewed: set[str]
+) -> None:
+    """Add the notes on inherited params and on the default concurrency. Unchanged jobs get them too."""
+    planned, rights = {spec.key: spec.definition for spec in document.specs}, rights_of(request)
+    seen = visible_state(PlannedResources(document.resources).added_to(state), rights)
+    on_concurrency = notes_on_concurrency(seen, document.specs)
+    inheritance = Inheritance(visible_state(state, rights), planned)
+    async for change in iterate_cooperatively(changes):
+        key = change["job"]
+        notes = list(inheritance.notes(planned[key])) if key in planned and key not in previewed else []
+        if notes := notes + ([on_concurrency[key]] if key in on_concurrency else []):
+            change["notes"] = [*change.get("notes", ()), *notes]
 
 
 def _may_run_late(spec: JobSpec) -> bool:
