@@ -12,7 +12,7 @@ from datetime import date, datetime, timedelta
 from enum import Enum, EnumType
 from typing import Any, Final, Literal, TypeAlias, TypeVar, Union, cast, get_args, get_origin
 
-from peercron.system.serialization import pydantic_models
+from peercron.system.serialization import lazy_values, pydantic_models
 from peercron.system.serialization.type_hints import field_types, underlying
 from peercron.units import format_duration, parse_duration_ms
 
@@ -28,8 +28,8 @@ def to_json(value: object, *, naive: bool = False) -> Any:
     """Return a value that `json.dumps` can write. This function also works as the `default` of `json.dumps`.
 
     Conversions: datetime -> RFC 3339 instant, timedelta -> duration like 1h30m, set -> list, Enum -> its value,
-    UUID and Decimal -> text, dataclass and pydantic model -> object. Any other object that JSON cannot represent raises
-    TypeError.
+    UUID, Decimal and a lazy translation of Django -> text, dataclass and pydantic model -> object. Any other object
+    that JSON cannot represent raises TypeError.
 
     A datetime without a time zone raises ValueError unless `naive` is True. Set `naive` only if another key of the same
     object names the zone.
@@ -62,6 +62,8 @@ def to_json(value: object, *, naive: bool = False) -> Any:
         return str(value)
     if pydantic_models.is_model(type(value)):
         return pydantic_models.dump(value)
+    if lazy_values.is_lazy(value):
+        return to_json(lazy_values.evaluated(value), naive=naive)
     raise TypeError(f"{type(value).__name__} has no form in JSON: use text, numbers, lists, dicts or dataclasses")
 
 
