@@ -18,7 +18,7 @@ PeercronError
 │   ├─ OutcomeUnknown     it may have happened; check before you repeat it
 │   └─ Refused            the cluster or a node refused the request
 ├─ CallFailed             the job of a call has failed, and no retry is left
-├─ ResultDropped          the call has succeeded, but its value is not JSON or is too long
+├─ ResultDropped          a call or an earlier step has succeeded, but its value is not JSON or is too long
 ├─ ResultExpired          the result of a call is no longer kept
 ├─ Compacted              a watcher is too far behind and must list the keys again
 ├─ Unreachable            no node could be reached; nothing happened
@@ -218,7 +218,7 @@ class CallFailed(PeercronError):
 
 
 class ResultDropped(PeercronError):
-    """The call has succeeded, but its value is not JSON or is too long."""
+    """The call or the earlier step has succeeded, but its value is not JSON or is too long."""
 
     code = "result_dropped"
 

@@ -20,6 +20,11 @@ LETTERS: Final = (
 _JOB_NAME: Final = f"[A-Za-z0-9_{LETTERS}][A-Za-z0-9._{LETTERS}-]*"
 #: The variable that tells a step of a flow which results of earlier steps it does not get, and why.
 RESULTS_MISSING: Final = "PEERCRON_RESULTS_MISSING"
+#: The variable that tells a Python step by name which results are lost. ANY_STEP means each one that it lacks.
+RESULTS_DROPPED: Final = "PEERCRON_RESULTS_DROPPED"
+ANY_STEP: Final = "*"
+#: The variable that asks a Python step for its value also if that is no dict.
+ANY_RESULT: Final = "PEERCRON_ANY_RESULT"
 #: The owner of the jobs of an imported crontab begins with this.
 CRONTAB_OWNER: Final = "crontab:"
 

@@ -15,6 +15,8 @@ KEPT_FILES: Final = "the files beside the script are kept for now in "
 NO_NAME: Final = "the script ran under a number instead of its name: /var/tmp, /tmp and /dev/shm are full or read-only"
 OUTPUT_LOST: Final = "output lost: "
 RESULT_DROPPED: Final = "result dropped: "
+#: Follows RESULT_DROPPED if a step has returned no dict. Later steps of release 0.6.0 expect no such value.
+NO_DICT: Final = "the value is no dict, and "
 RESULTS_LACKING: Final = "results missing: "
 #: The history has an index of the runs with one of these. If they change, it needs another name.
 BEGINNINGS: Final = (MARK, ENDED_PROCESSES, KEPT_FILES, NO_NAME, OUTPUT_LOST, RESULT_DROPPED, RESULTS_LACKING)

@@ -17,7 +17,10 @@ from inspect import Parameter
 from typing import Any, Final
 
 from peercron.core.limits import ITEM_VARIABLE_BYTES_MAX
+from peercron.jobs.bytecode import attributes_read
+from peercron.jobs.context import Facts, RunContext
 from peercron.jobs.signature_defaults import Defaults, defaults_of
+from peercron.system.serialization import lazy_values
 from peercron.system.serialization.json_conversion import from_json, to_json
 from peercron.system.serialization.lost_subclasses import lost_subclasses
 from peercron.system.serialization.pydantic_models import is_model
@@ -33,6 +36,10 @@ _VALUES: Final = (str, int, float, bytes, list, dict, tuple, set, date, timedelt
 _NOT_IN_JSON: Final = (tuple, set, date, timedelta)
 #: The options of a call that only `using` takes.
 _OPTIONS: Final = ("at", "priority", "group")
+#: A sole parameter with one of these names means the context, so a default of another job does not replace that.
+_NAMES_OF_CONTEXT: Final = ("run", "context")
+#: The context has these attributes, and no text, list or dict has one of them.
+_OF_CONTEXT: Final = {*Facts.__dataclass_fields__, *dir(RunContext), "facts", "log", "cancelled"} - {*dir(object)}
 _SCALARS: Final = (str, int, float, bool, type(None))
 _BY_POSITION: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _VARIADIC: Final = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
@@ -50,9 +57,12 @@ class Parameters:
     A parameter always gets the context if its annotation names a RunContext, or if it is a `ctx` without a default.
     A sole parameter without an annotation and a default gets the context if the run has no value for it,
     unless it is one of `params`, which every run of the job has.
+
+    `element` is the param of `for_each` in the function's decorator. Empty: it makes a step without parts. None: it
+    makes no step, but a file may.
     """
 
-    def __init__(self, function: Run, params: Sequence[object] = ()) -> None:
+    def __init__(self, function: Run, params: Sequence[object] = (), element: str | None = None) -> None:
         self._function, self._name = function, function.__name__
         try:
             self._all = list(signature_of(function).parameters.values())
@@ -65,7 +75,10 @@ class Parameters:
         self._more = next((each for each in self._all if each.kind is each.VAR_KEYWORD), None)
         self._signature = inspect.Signature(list(self._open.values()))
         self._untyped = None if self._all and self._all[0].name in params else _untyped_context(self._all)
+        self._own_element = element
         self._has_warned = False
+        #: The parameters for which `_warn_of_text` has warned.
+        self._warned_of_text: set[str] = set()
         self._outer = _outer_kinds(function)
         self._defaults: Defaults | None = None
 
@@ -100,6 +113,8 @@ class Parameters:
 
     def item_of_call(self, args: Sequence[object], named: Mapping[str, object]) -> dict[str, object]:
         """Return the item for a call. Raises TypeError if the arguments do not fit the parameters."""
+        args = [lazy_values.evaluated(each) for each in args]
+        named = {name: lazy_values.evaluated(each) for name, each in named.items()}
         untyped = None if args or named or self._untyped is self._rest else self._untyped
         if untyped is not None and (len(self._all) == 1 or untyped.name == "context"):
             self._warn_of_context(untyped.name, log)
@@ -118,6 +133,7 @@ class Parameters:
             return {POSITIONAL: list(args), **named}
         for parameter, name, value in self._pairs(args, named):
             self._check_class(parameter, name, value)
+            self._warn_of_text(parameter, value)
             if type(value) in _SCALARS and parameter.annotation is not parameter.empty:
                 self._check_scalar(parameter, name, value)
         only = sum(each.kind is each.POSITIONAL_ONLY for each in self._positional)
@@ -142,6 +158,21 @@ class Parameters:
             self._has_warned = True
             advice = "pass the value itself, or annotate the parameter with str"
             log.warning("%s: the text for %s arrives as a %s: %s", self._name, name, type(converted).__name__, advice)
+
+    def _warn_of_text(self, parameter: Parameter, value: object) -> None:
+        """Warn of text that reads like a value of the default's type. Up to release 0.5.0, it arrived as that value."""
+        kind = type(parameter.default)
+        is_untyped = parameter.annotation is parameter.empty and kind in (bool, int, float, list, dict)
+        if not (is_untyped and isinstance(value, str)) or parameter.name in self._warned_of_text:
+            return
+        with suppress(TypeError):
+            from_json(value, kind, "")
+            self._warned_of_text.add(name := parameter.name)
+            what = f"{name} gets text, although its default is a{'n' * (kind is int)} {kind.__name__}"
+            why = ", and any text but an empty one is true" * (kind is bool)
+            log.warning(
+                "%s: %s%s; pass the value itself, or write `%s: %s`", self._name, what, why, name, kind.__name__
+            )
 
     def check_classes(self, params: Mapping[str, object]) -> None:
         """Raise TypeError if a model among the params of the job would arrive as its base class."""
@@ -211,6 +242,7 @@ class Parameters:
         """
         is_call, (fields, params) = ctx.facts.is_call, _fields_and_params(ctx)
         given = self._wanted(params, ctx.facts.inherited_params) | fields
+        self._check_element(ctx, given)
         if self._gets_only_context(ctx, given):
             return [ctx], {}
         if ctx.facts.item_too_long and len(self._open) == len(self._all):
@@ -247,8 +279,28 @@ class Parameters:
             raise ArgumentError(f"{self._name} needs the param {name}: give it a default, or use {command}")
         return self._as_call(values, rest, more)
 
+    def _check_element(self, ctx: Any, given: Mapping[str, object]) -> None:
+        """Raise ArgumentError if a part has its element under a name that this code does not take.
+
+        A part keeps the `for_each` with which its run began. In a run by hand, the element is one of the given params.
+        """
+        own, names = self._own_element, list(ctx.facts.typed_params)
+        if not names and own and own not in given and not ctx.facts.is_call:
+            names = [name for name in given if name not in ctx.facts.inherited_params]
+        for name in names:
+            if self._more is not None or self.lacks(name, ()) or name == own:
+                continue
+            # If a file has the `for_each`, the function may read its element from the context or from a variable.
+            if own is not None or (self._all and not self.can_receive(name) and self._untyped is None):
+                advice = "retry the flow, which gives the elements to the new code"
+                raise ArgumentError(
+                    f"the part has the argument {name}, and does not fit {self._shown()}: "
+                    f"its run has begun with another for_each; {advice}"
+                )
+
     def _element(self, parameter: Parameter, name: str, value: object) -> object:
         """Convert the element of a part like the argument of a call. A number also fits a parameter for text."""
+        self._warn_of_text(parameter, value)
         try:
             return self._argument(parameter, name, value, is_call=True)
         except ArgumentError:
@@ -286,11 +338,20 @@ class Parameters:
         if (untyped := self._untyped) is None or untyped.name in ctx.facts.typed_params:
             return False
         if not ctx.facts.is_call:  # the sender of a webhook or of an item may have a field of this name by chance
-            return POSITIONAL not in given and (ctx.payload is not None or given.keys() != {untyped.name})
+            is_meant = ctx.payload is None and given.keys() == {untyped.name} and not self._means_context(ctx, untyped)
+            return POSITIONAL not in given and not is_meant
         if given or untyped is self._rest:
             return False
         self._warn_of_context(untyped.name, ctx.log)
         return True
+
+    def _means_context(self, ctx: Any, untyped: Parameter) -> bool:
+        """Return whether the sole parameter of a step needs the context, although the run has a param of its name."""
+        is_inherited = untyped.name in ctx.facts.inherited_params
+        if is_inherited and untyped.name in _NAMES_OF_CONTEXT:
+            return True
+        is_step = is_inherited or self._own_element is not None
+        return is_step and not _OF_CONTEXT.isdisjoint(attributes_read(self._function, untyped.name))
 
     def _check_surplus(self, ctx: Any, args: Sequence[object], given: Mapping[str, object]) -> None:
         """Raise ArgumentError if an argument of a call has no parameter.
@@ -308,12 +369,13 @@ class Parameters:
                 ctx.log.warning("%s has no param %s, so it is ignored; did you mean %s?", self._name, name, meant)
 
     def _outdated(self, what: str) -> ArgumentError:
-        shown = [each.replace(annotation=each.empty) for each in self._all]
         advice = "keep a removed or renamed parameter while such calls wait, and give a new one a default"
         return ArgumentError(
-            f"the call has {what}, and does not fit {self._name}{inspect.Signature(shown)}: "
-            f"other code has made the call; {advice}"
+            f"the call has {what}, and does not fit {self._shown()}: other code has made the call; {advice}"
         )
+
+    def _shown(self) -> str:
+        return f"{self._name}{inspect.Signature([each.replace(annotation=each.empty) for each in self._all])}"
 
     def _as_call(
         self, values: dict[str, object], rest: list[object], more: dict[str, object]

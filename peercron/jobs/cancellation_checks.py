@@ -5,26 +5,22 @@ Only a function that cannot look may be interrupted. So each doubt counts as a l
 
 from __future__ import annotations
 
-import dis
 import functools
 import gc
 import inspect
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from enum import IntEnum
-from itertools import pairwise
 from types import CodeType, FunctionType
 from typing import TYPE_CHECKING, Any, Final
 
+from peercron.jobs.bytecode import FUNCTIONS_KEPT, READS_ATTRIBUTE, loaded_variables, steps, with_inner
 from peercron.jobs.hooks import RUN_HOOKS
 
 if TYPE_CHECKING:
     from peercron.jobs.context import RunContext
 
-#: For so many functions, the use of their context is remembered.
-FUNCTIONS_KEPT: Final = 1_024
 _NAME: Final = "cancelled"
-_READS_ATTRIBUTE: Final = ("LOAD_ATTR", "LOAD_METHOD")
 #: An event is always true. So code that tests a value, as in `if order.cancelled`, has another object.
 _TESTS_VALUE: Final = ("POP_JUMP", "JUMP_IF", "TO_BOOL", "UNARY_NOT")
 
@@ -59,7 +55,7 @@ def looking_code(kind: Any) -> str:
         if type(each) is FunctionType:
             module = str(each.__globals__.get("__name__"))
             is_foreign = (package := module.partition(".")[0]) != "peercron" and package not in sys.stdlib_module_names
-            if is_foreign and any(map(_may_read_event, _with_inner(each.__code__))):
+            if is_foreign and any(map(_may_read_event, with_inner(each.__code__))):
                 return f"{module}.{each.__qualname__}"
     return ""
 
@@ -67,11 +63,11 @@ def looking_code(kind: Any) -> str:
 def _later_import(function: Callable[..., Any]) -> str:
     """Return a module that the function has yet to import, or "". Nobody knows what its code does."""
     name = ""
-    for code in _with_inner(function.__code__) if type(function) is FunctionType else ():
-        steps = [step for step, _ in _steps(code)]
-        for at, step in enumerate(steps):
+    for code in with_inner(function.__code__) if type(function) is FunctionType else ():
+        instructions = [step for step, _ in steps(code)]
+        for at, step in enumerate(instructions):
             if step.opname == "IMPORT_NAME":
-                level = steps[at - 2].argval
+                level = instructions[at - 2].argval
                 package = str(function.__globals__.get("__package__")).rsplit(".", level - 1)[0] if level else ""
                 name = ".".join(filter(None, (package, step.argval)))
                 if name not in sys.modules and name.partition(".")[0] not in sys.stdlib_module_names:
@@ -98,27 +94,19 @@ def _use_by(function: Callable[..., Any], names: tuple[str, ...]) -> ContextUse:
 def _use_in(function: CodeType, names: tuple[str, ...]) -> ContextUse:
     """Return what a function, with those that it defines, does with the variables of these names."""
     uses = [ContextUse.NEVER_LOOKS]
-    for code in _with_inner(function):
+    for code in with_inner(function):
         if not {"locals", "vars", "eval", "exec"}.isdisjoint(code.co_names):
             uses.append(ContextUse.HANDS_ON)
-        for step, following in _steps(code):
-            loaded = _loaded_variables(code, step)
+        for step, following in steps(code):
+            loaded = loaded_variables(code, step)
             if set(names).isdisjoint(loaded):
                 continue
-            is_attribute = following.opname in _READS_ATTRIBUTE and set(names).isdisjoint(loaded[:-1])
+            is_attribute = following.opname in READS_ATTRIBUTE and set(names).isdisjoint(loaded[:-1])
             if not is_attribute or following.argval.startswith("_"):
                 uses.append(ContextUse.HANDS_ON)
             elif following.argval == _NAME:
                 return ContextUse.LOOKS
     return max(uses)
-
-
-def _loaded_variables(code: CodeType, step: dis.Instruction) -> tuple[str, ...]:
-    """Return the local variables whose values an instruction loads. From Python 3.13 on, these may be two."""
-    names = step.argval if isinstance(step.argval, tuple) else (step.argval,)
-    if "LOAD_FAST" in step.opname:  # for a variable of a closure, that loads only its cell
-        return tuple("" if name in (*code.co_cellvars, *code.co_freevars) else name for name in names)
-    return names if step.opname.startswith("LOAD_") and step.opname.endswith("DEREF") else ()
 
 
 def _may_read_event(code: CodeType) -> bool:
@@ -128,16 +116,5 @@ def _may_read_event(code: CodeType) -> bool:
         step.opname == "LOAD_ATTR"
         and step.argrepr == _NAME  # the text is longer for the call of a method, such as `task.cancelled()`
         and not following.opname.startswith(_TESTS_VALUE)
-        for step, following in _steps(code)
+        for step, following in steps(code)
     )
-
-
-def _steps(code: CodeType) -> Iterator[tuple[dis.Instruction, dis.Instruction]]:
-    return pairwise(each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG")
-
-
-def _with_inner(code: CodeType) -> Iterator[CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _with_inner(constant)

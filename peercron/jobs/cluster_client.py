@@ -18,6 +18,7 @@ from peercron.core.param_digests import HAS_LATER_STEPS
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
 from peercron.jobs.context import Facts, RunContext, payload_value
 from peercron.jobs.signature_defaults import TakesDefaults
+from peercron.jobs.step_results import results_for_run
 
 if TYPE_CHECKING:
     from peercron.client import Client, SyncClient
@@ -167,7 +168,7 @@ def context_from(environ: Mapping[str, str], work: Mapping[str, Any], reach: Clu
         item_too_long="PEERCRON_ITEM_ID" in environ and not {"PEERCRON_ITEM", "PEERCRON_ITEM_BASE64"} & environ.keys(),
         payload=_payload(work),
         event=environ.get("PEERCRON_EVENT", ""),
-        results=work.get("results", {}),
+        results=results_for_run(work.get("results", {}), environ),
         results_missing=environ.get("PEERCRON_RESULTS_MISSING", ""),
         is_call="PEERCRON_CALLEE" in environ,
         headers=json.loads(environ.get("PEERCRON_CALL_HEADERS", "{}")),

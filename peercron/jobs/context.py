@@ -9,9 +9,10 @@ import threading
 from collections.abc import Coroutine, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Protocol, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, Unpack
 
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
+from peercron.jobs.step_results import expect_gaps
 from peercron.system.serialization.json_conversion import JsonValue, StoredValue, from_json, to_json
 
 if TYPE_CHECKING:
@@ -85,7 +86,8 @@ class Facts:
     #: Name of the webhook event, such as "push". Empty if the sender gave no name.
     event: str = ""
     #: The results of the earlier steps of the flow, by job: what `run` returned, or the result that the command wrote.
-    results: Mapping[str, dict[str, JsonValue]] = field(default_factory=dict)
+    #: Reading one that was dropped raises ResultDropped, unless the step checks `results_missing`.
+    results: Mapping[str, Any] = field(default_factory=dict)
     #: Why results of earlier steps are missing, for example because they were too long. Empty: none is missing.
     results_missing: str = ""
     #: True: `enqueue` has put the item, so it has exactly the arguments of a call.
@@ -122,7 +124,7 @@ class _FactsAsAttributes:
     item_too_long: bool
     payload: StoredValue
     event: str
-    results: Mapping[str, dict[str, JsonValue]]
+    results: Mapping[str, Any]
     results_missing: str
     is_call: bool
     headers: Mapping[str, str]
@@ -140,6 +142,8 @@ class _FactsAsAttributes:
         def __getattr__(self, name: str) -> object:
             if name == "facts" or name not in Facts.__dataclass_fields__:
                 raise AttributeError(f"a run's ctx has no {name!r}")
+            if name == "results_missing":
+                expect_gaps(self.facts.results)
             return getattr(self.facts, name)
 
     def item_as(self, kind: type[T]) -> T:

@@ -112,7 +112,8 @@ def _decorator(**keys: object) -> Decorator:
         if isinstance(function, type) or not hasattr(function, "__qualname__"):
             raise TypeError(f"{function!r} is not a function: write only one decorator of peercron, above a `def`")
         element = each.get("param") if isinstance(each := keys.get("for_each"), Mapping) else None
-        parameters = Parameters(function, (element, keys.get("lock_per")))
+        own_element = str(element or "") if keys.get("after") else None
+        parameters = Parameters(function, (element, keys.get("lock_per")), own_element)
         if isinstance(params := keys.get("params"), Mapping):
             parameters.check_classes(params)
         own = {"__module__": function.__module__, "__qualname__": function.__qualname__, "__doc__": function.__doc__}

@@ -14,11 +14,11 @@ from peercron.core.commands.runs import Checkpoint, ReportDefaults
 from peercron.core.model.message_queues import CallProgress
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
-from peercron.core.names import RESULTS_MISSING
+from peercron.core.names import ANY_RESULT, RESULTS_MISSING
 from peercron.core.placement.shard_actions import does_work_of_slot, holder_of
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
 from peercron.core.queries.flows.signature_defaults import variables_for_report
-from peercron.core.queries.flows.step_results import earlier_results
+from peercron.core.queries.flows.step_results import earlier_results, variables_for_python
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import item_facts
@@ -28,8 +28,7 @@ from peercron.core.queries.slots.local_slots import local_slot
 from peercron.core.reconciler.assignments import AttemptRows
 from peercron.core.run_notes import RESULT_DROPPED
 from peercron.errors import LeaseLost, Refused
-from peercron.execution.flow_result_files import encode_result
-from peercron.execution.job_classes.work import value_json
+from peercron.execution.job_classes.work import result_of
 from peercron.execution.reasons import timed_out
 from peercron.jobs import Facts, Job, RunContext, perform
 from peercron.jobs.context import payload_value
@@ -38,6 +37,7 @@ from peercron.jobs.interrupts import is_from_signal
 from peercron.jobs.job_class import describe_error
 from peercron.jobs.retry_requests import retry_after_ms
 from peercron.jobs.signature_defaults import TakesDefaults
+from peercron.jobs.step_results import results_for_run
 from peercron.jobs.tracebacks import format_traceback
 from peercron.system.serialization.exception_json import class_path, exception_json
 from peercron.testing.client import BlockingProxy, ClusterAccess, LocalClient
@@ -50,6 +50,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
     of_slot = state.runs[run.parent] if does_work_of_slot(run, start.definition) else run
     is_shard = bool(run.parent) and start.definition.mode is Mode.PARALLEL
     results = earlier_results(state, run)
+    found = json.loads(results.as_json_for_python) if results else {}
     return Facts(
         job=run.job_key,
         run_id=of_slot.id,
@@ -65,7 +66,7 @@ def facts_of(state: ClusterState, start: AttemptRows, node: str, now: datetime) 
         shard_index=run.shard if is_shard else 0,
         shard_count=run.shards if is_shard else 1,
         last_checkpoint=json.loads(of_slot.checkpoint) if of_slot.checkpoint else None,
-        results=json.loads(results.as_json) if results else {},
+        results=results_for_run(found, variables_for_python(state, run, results)),
         results_missing=results.variables().get(RESULTS_MISSING, "") if results else "",
         **item_facts(state, run),
         **_payload_facts(state, run),
@@ -114,10 +115,15 @@ class LocalAttempt(TakesDefaults):
         self.facts = facts
         #: The id of this run. In mode contend, `facts.run_id` can be an id that all runs of the slot share.
         self.run_id: str = holder_of(cluster.state, facts.run_id, facts.token)
-        self._is_call = reports_any_value(cluster.state, cluster.state.runs[self.run_id])
         self._progress = progress_of(cluster.state, cluster.state.runs[self.run_id])
         run = cluster.state.runs[self.run_id]
         self.variables = variables_for_report(cluster.state, run, run.definition) if run.definition else {}
+        #: The facts that `result_of` needs.
+        self._work = {
+            "is_call": reports_any_value(cluster.state, run),
+            "results": {},
+            "any_result": ANY_RESULT in variables_for_python(cluster.state, run, earlier_results(cluster.state, run)),
+        }
         self._kind, self._timeout_s = kind, timeout_ms / 1_000
         self._cluster, self._on_checkpoint, self._on_end = cluster, on_checkpoint, on_end
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -168,7 +174,7 @@ class LocalAttempt(TakesDefaults):
             self._task.cancel()
 
     def _finish(self, task: asyncio.Task[Any]) -> None:
-        self._on_end(self, self._forced_end or _own_end(task, is_call=self._is_call))
+        self._on_end(self, self._forced_end or _own_end(task, self._work))
 
     async def checkpoint(self, data: str) -> None:
         """Store a checkpoint; see `jobs.context.Reach`."""
@@ -188,7 +194,7 @@ class LocalAttempt(TakesDefaults):
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
 
-def _own_end(task: asyncio.Task[Any], *, is_call: bool) -> AttemptEnd:
+def _own_end(task: asyncio.Task[Any], work: Mapping[str, Any]) -> AttemptEnd:
     if task.cancelled():
         return AttemptEnd(AttemptState.FAILED, "CancelledError", asyncio.CancelledError())
     error = task.exception()
@@ -199,22 +205,12 @@ def _own_end(task: asyncio.Task[Any], *, is_call: bool) -> AttemptEnd:
         if isinstance(returned, SystemExit) and returned.code:
             code = returned.code if isinstance(returned.code, int) else 1
             return AttemptEnd(AttemptState.FAILED, f"exit code {code}", returned)
-        return _success_of_call(returned) if is_call else _success(returned)
-    raised = exception_json(class_path(error), format_traceback(error)) if is_call else ""
+        return _success(returned, work)
+    raised = exception_json(class_path(error), format_traceback(error)) if work["is_call"] else ""
     return AttemptEnd(AttemptState.FAILED, describe_error(error), error, raised, retry_after_ms(error))
 
 
-def _success_of_call(returned: Any) -> AttemptEnd:
-    value, dropped = value_json(None if isinstance(returned, SystemExit) else returned)
-    return AttemptEnd(AttemptState.SUCCEEDED, dropped and RESULT_DROPPED + dropped, result=value)
-
-
-def _success(returned: Any) -> AttemptEnd:
-    """Return the `AttemptEnd` of a successful attempt. If the job returned a dict, that is the result for later steps.
-
-    A dict that is too long, or that JSON cannot represent, is dropped. `AttemptEnd.reason` then says why.
-    """
-    try:
-        return AttemptEnd(AttemptState.SUCCEEDED, result=encode_result(returned) if isinstance(returned, dict) else "")
-    except (TypeError, ValueError, RecursionError) as error:
-        return AttemptEnd(AttemptState.SUCCEEDED, f"result dropped: {error}")
+def _success(returned: Any, work: Mapping[str, Any]) -> AttemptEnd:
+    """Return the end of a successful attempt. If its value is dropped, the reason says why."""
+    result, dropped = result_of(None if isinstance(returned, SystemExit) else returned, work)
+    return AttemptEnd(AttemptState.SUCCEEDED, dropped and RESULT_DROPPED + dropped, result=result)

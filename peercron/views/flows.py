@@ -178,7 +178,7 @@ def _view(key: str, found: StepState, after: list[str], reason: str, reason_code
 def _add_run(view: StepView, state: ClusterState, step: Step, run: Run | None) -> None:
     """Add what is known of a step's run. If the run has been dropped, its start and duration are missing."""
     view["run"], view["finished_at"] = step.run_id, instant(step.ended_ms or None)
-    view["result"] = json.loads(step.result) if step.result else None
+    view["result"] = json.loads(step.result) if step.result.startswith("{") else None
     if run is not None:
         view["reason"] = with_late_result(view["reason"], run.attempts)
         started_ms, tries = start_of_run(state, run), attempts_of(state, run)

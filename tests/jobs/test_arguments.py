@@ -189,3 +189,18 @@ def test_text_that_arrives_as_a_dict_gets_a_warning(caplog):
     with LocalCluster(job := job_of("a: dict")):
         assert job.enqueue_sync('{"b": 1}').result_sync() == repr({"a": {"b": 1}})
     assert "the text for a arrives as a dict" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("signature", "text", "warnings"),
+    [
+        *(("dry=True", "false", 1), ("x=0", "5", 1), ("x=[]", "[1]", 1)),
+        *(("x=0", "all", 0), ("x=''", "false", 0), ("x=None", "5", 0), ("x: object = 0", "5", 0)),
+    ],
+)
+def test_text_that_a_default_once_converted_stays_text_with_one_warning(caplog, signature, text, warnings):
+    with LocalCluster(job := job_of(signature)):
+        calls = [job.enqueue_sync(text) for _ in range(2)]
+        assert caplog.text.count("gets text, although its default is a") == warnings
+        assert all(repr(text) in call.result_sync() for call in calls)
+    assert len(caplog.records) == warnings

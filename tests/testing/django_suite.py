@@ -1,16 +1,18 @@
 """The tests of a project of Django. `test_inline_calls_in_django` runs them."""
 
+from dataclasses import dataclass
 from datetime import timedelta
 from importlib import import_module
 
 from django.apps import apps
 from django.db import transaction
 from django.test import TestCase, override_settings
-from django.utils import timezone
+from django.utils import timezone, translation
+from django.utils.functional import lazy
 
 import peercron
 from peercron.contrib.django.framework import PACKAGE
-from peercron.testing import InlineCalls
+from peercron.testing import InlineCalls, LocalCluster
 
 task = import_module(PACKAGE).task
 users = apps.get_model("auth.User").objects
@@ -74,3 +76,57 @@ class Inline(TestCase):
     def test_a_test_may_change_the_queues(self):
         result = find.using(queue_name="mail").enqueue("ann")
         assert find.get_result(result.id).return_value == "ann"
+
+
+MONDAY = translation.gettext_lazy("Monday")
+
+
+@dataclass
+class Mail:
+    subject: str
+
+
+@peercron.job
+def echo(subject: str, more=None):
+    return [subject, more]
+
+
+@peercron.job
+def translate():
+    translation.activate("de")
+    return {"mail": Mail(MONDAY)}
+
+
+@peercron.job
+async def atranslate():
+    translation.activate("de")
+    return MONDAY
+
+
+@task
+def echo_task(subject, more):
+    return [subject, more, MONDAY]
+
+
+class LazyTranslations(TestCase):
+    def test_an_argument_has_the_language_of_its_caller(self):
+        for cluster in (InlineCalls, lambda: LocalCluster(echo)):
+            with cluster():
+                with translation.override("de"):
+                    call = echo.enqueue_sync(MONDAY, {MONDAY: [Mail(MONDAY), lazy(lambda: 5, int)()]})
+                assert call.result_sync() == ["Montag", {"Montag": [{"subject": "Montag"}, 5]}]
+
+    def test_a_result_has_the_language_of_its_run(self):
+        with LocalCluster(translate, atranslate):
+            results = [each.enqueue_sync().result_sync() for each in (translate, atranslate)]
+        assert results == [{"mail": {"subject": "Montag"}}, "Montag"]
+
+    def test_params_and_results_of_steps_take_them(self):
+        later = peercron.job(name="later", after="echo")(lambda subject="": {"got": [subject, MONDAY]})
+        with LocalCluster(echo, later) as cluster:
+            assert cluster.flow("echo", subject=MONDAY).steps["later"].result == {"got": ["Monday", "Monday"]}
+
+    def test_a_task_takes_and_returns_them(self):
+        with InlineCalls():
+            result = echo_task.enqueue(MONDAY, more={"days": (MONDAY,)})
+            assert echo_task.get_result(result.id).return_value == ["Monday", {"days": ["Monday"]}, "Monday"]

@@ -11,11 +11,11 @@ from peercron.core.model.jobs import Definition
 from peercron.core.model.params import variable
 from peercron.core.model.policies import Keep, Mode, OnDisconnect
 from peercron.core.model.runs import Run
-from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask
+from peercron.core.model.task_kinds import ClassTask, CommandTask, HttpTask, Task
 from peercron.core.placement.shard_actions import does_work_of_slot
 from peercron.core.queries.flows.elements import params_with_element, typed_params_json
 from peercron.core.queries.flows.signature_defaults import variables_for_report
-from peercron.core.queries.flows.step_results import earlier_results
+from peercron.core.queries.flows.step_results import EarlierResults, earlier_results, variables_for_python
 from peercron.core.queries.queues.call_retries import progress_of
 from peercron.core.queries.queues.calls import reports_any_value
 from peercron.core.queries.queues.item_runs import with_item
@@ -56,6 +56,7 @@ def build_spec(
         **(event_variables(payload) if payload else {}),
         **shard_env(run, definition),
         **variables_for_report(state, run, definition),
+        **(variables_for_python(state, run, results) if isinstance(task, ClassTask) else {}),
         **(results.variables() if results and isinstance(task, CommandTask | ClassTask) else {}),
     }
     if isinstance(task, HttpTask) and not task.sends_token:
@@ -82,11 +83,15 @@ def build_spec(
         held=held,
         processes_max=definition.processes_max,
         success_codes=definition.exit_codes.success,
-        results=results.as_json if results else None,
+        results=_results_json(results, task) if results else None,
         is_call=isinstance(task, ClassTask) and reports_any_value(state, run),
         output_bytes_max=_output_bytes_max(definition.keep),
         has_rate=definition.pool in state.pool_rates,
     )
+
+
+def _results_json(results: EarlierResults, task: Task) -> str:
+    return results.as_json_for_python if isinstance(task, ClassTask) else results.as_json
 
 
 def _output_bytes_max(keep: Keep) -> int:

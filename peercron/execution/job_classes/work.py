@@ -7,6 +7,8 @@ from base64 import b64encode
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from peercron.core.names import ANY_RESULT
+from peercron.core.run_notes import NO_DICT
 from peercron.execution.flow_result_files import TOO_DEEP, encode_result
 from peercron.system.serialization.json_conversion import to_json
 
@@ -32,6 +34,8 @@ def work_of(spec: AttemptSpec, task: ClassTask, *, ca: str, now_ms: int) -> dict
         work["results"] = json.loads(spec.results)
     if spec.is_call:
         work["is_call"] = True
+    if ANY_RESULT in spec.env:
+        work["any_result"] = True
     return work
 
 
@@ -43,12 +47,12 @@ def result_of(returned: object, work: Mapping[str, Any]) -> tuple[str, str]:
     """
     if work.get("is_call"):
         return value_json(returned)
-    if "results" not in work or not isinstance(returned, dict):
+    if "results" not in work or returned is None:
         return "", ""
-    try:
-        return encode_result(returned), ""
-    except (TypeError, ValueError, RecursionError) as error:
-        return "", str(error)
+    result, dropped = value_json(returned)
+    if isinstance(returned, dict) or result.startswith("{"):
+        return result, dropped
+    return (result, dropped and NO_DICT + dropped) if work.get("any_result") and result != "null" else ("", "")
 
 
 def value_json(returned: object) -> tuple[str, str]:

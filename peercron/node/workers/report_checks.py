@@ -33,6 +33,7 @@ from peercron.core.model.health_results import HealthReport
 from peercron.core.model.runs import LIVE_ATTEMPT_STATES, Attempt, AttemptState
 from peercron.core.model.watched_files import FileIdentity
 from peercron.core.model.workers import Worker
+from peercron.core.queries.flows.step_results import takes_any_value
 from peercron.core.queries.nodes.health_checks import is_probed_by_members
 from peercron.core.queries.nodes.member_names_and_sessions import name_of
 from peercron.core.queries.pools.rates import awaits_start
@@ -81,7 +82,7 @@ def _check_attempt(state: ClusterState, worker: Worker, report: AttemptReport, n
             state.index, Refusal.STALE_TOKEN, "stale_attempt", report.token, report.run_id[:REASON_LENGTH_MAX]
         )
     if isinstance(report, AttemptFinished):
-        is_call = run is not None and reports_any_value(state, run)
+        is_call = run is not None and (reports_any_value(state, run) or takes_any_value(state, run))
         return WorkerReport(worker.info.id, worker.session, _checked_end(report, attempt, now_ms, is_call=is_call))
     if not 0 <= report.lost_after_ms <= LOST_AFTER_MS_MAX:
         return _invalid(state, f"lost_after must be between 0 and {LOST_AFTER_MS_MAX} ms")

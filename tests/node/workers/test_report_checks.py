@@ -14,6 +14,7 @@ from peercron.core.limits import CLOCK_BOUND_MS, OUTPUT_TAIL_BYTES_MAX, REASON_L
 from peercron.core.model.health_checks import TRIGGER_CHECK, Check, CommandProbe, FileProbe
 from peercron.core.model.health_results import HealthReport
 from peercron.core.model.runs import AttemptState
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ProbeTrigger
 from peercron.core.model.watched_files import FileIdentity
 from peercron.core.queries.runs.lookups import find_run
@@ -151,6 +152,12 @@ def test_the_result_of_a_call_may_be_any_json_but_nothing_else(single, monkeypat
     assert {outcome(each) for each in ("null", '"text"', "[1]", '{"a":1}')} == {SUCCEEDED}
     too_long = '"' + "x" * RESULT_BYTES_MAX + '"'
     assert {outcome(each) for each in ("NaN", "a=b", "[" * 9_000, too_long)} == {AttemptState.FAILED}
+
+
+def test_the_result_of_a_python_step_may_be_any_json(single) -> None:
+    run_id, token = single.assign(single.join("w"), job_of(task=ClassTask("jobs:count")))
+    end = AttemptFinished(run_id, token, SUCCEEDED, single.state.now_ms, result="[1]")
+    assert check_report(single.state, "w.01", 1, end, single.state.now_ms).report.result == "[1]"
 
 
 @pytest.mark.parametrize(("keys", "most_ms"), [({"lost_after_ms": 7_000}, 7_000), ({}, 300_000)])

@@ -10,6 +10,7 @@ from functools import lru_cache
 from itertools import islice
 from typing import Final
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
 from peercron.core.model.flows import ALONE, Step
@@ -18,7 +19,8 @@ from peercron.core.model.joins import LIST_NOT_KEPT, JoinSlot
 from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Require
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
-from peercron.core.names import RESULTS_MISSING
+from peercron.core.model.task_kinds import ClassTask
+from peercron.core.names import ANY_RESULT, ANY_STEP, RESULTS_DROPPED, RESULTS_MISSING
 from peercron.core.portable_text import without_deep_parts
 from peercron.core.queries.flows.job_keys import last_key
 from peercron.core.queries.flows.jobs_of_flow import steps_behind
@@ -28,11 +30,13 @@ from peercron.core.queries.runs.lookups import find_run, last_ended_run, packed_
 from peercron.core.queries.runs.packed_runs import has_outcome, slot_ms_of, unpack_run
 from peercron.core.queries.slots.admission import done_by
 from peercron.core.reasons import first_code, parts_of, words
-from peercron.core.run_notes import RESULT_DROPPED
+from peercron.core.run_notes import NO_DICT, RESULT_DROPPED
 
 #: A run is told this many reasons for missing results, each cut to this length, and the number of the others.
 REASONS_MAX: Final = 10
 REASON_CHARS_MAX: Final = 300
+#: A Python step is told of this many lost results of each kind by name, so that their variable is not too long.
+GAPS_MAX: Final = 16
 
 
 @dataclass(slots=True)
@@ -40,7 +44,7 @@ class EarlierResults:
     """The results that a run gets."""
 
     namespace: str
-    #: Job key -> its result, a JSON object. Steps without a result are left out.
+    #: Job key -> its result as JSON. Only that of a Python step can be no object. Steps without a result are left out.
     found: dict[str, str] = field(default_factory=dict)
     #: One sentence for each result that the run does not get.
     missing: list[str] = field(default_factory=list)
@@ -48,6 +52,8 @@ class EarlierResults:
     lost: list[str] = field(default_factory=list)
     #: Job key -> id of the successful run to which its result belongs, also if that result is missing.
     run_ids: dict[str, str] = field(default_factory=dict)
+    #: (kind, job key or ANY_STEP) -> why a result that has existed is lost; see `gaps`. `apply` does not read it.
+    dropped: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def name(self, key: str) -> str:
         """Return the name of a job of the run's namespace, or the whole key of another job."""
@@ -55,8 +61,16 @@ class EarlierResults:
 
     @property
     def as_json(self) -> str:
-        """A JSON object, job -> result."""
-        return "{" + ",".join([f"{json.dumps(self.name(key))}:{result}" for key, result in self.found.items()]) + "}"
+        """A JSON object, job -> result. It has only the objects, because scripts go through all of its values."""
+        return self._json({key: result for key, result in self.found.items() if result.startswith("{")})
+
+    @property
+    def as_json_for_python(self) -> str:
+        """Like `as_json`, but with all values."""
+        return self._json(self.found)
+
+    def _json(self, found: dict[str, str]) -> str:
+        return "{" + ",".join([f"{json.dumps(self.name(key))}:{result}" for key, result in found.items()]) + "}"
 
     def add(self, key: str, step: Step) -> None:
         key = last_key(key)  # the step of a new job with that name comes later, and replaces the result
@@ -65,11 +79,38 @@ class EarlierResults:
         if step.state is not RunState.SUCCEEDED:
             return
         self.run_ids[key] = step.run_id
-        why = words(step.reason).partition(RESULT_DROPPED)[2]
-        if why and '["part_results_dropped",' in step.reason:
-            self.missing.append(f"the result of {self.name(key)} lacks {why}")
-        elif why and not step.result:
-            self.missing.append(f"the result of {self.name(key)} was dropped: {why}")
+        kind, why = self.note_drop(key, step.reason)
+        if kind == "parts" or (kind == "objects" and not step.result):
+            self.missing.append(why)
+
+    def note_drop(self, key: str, reason: str) -> tuple[str, str]:
+        """Note if the reason of a success says that its result was dropped. Returns the kind and a sentence, or ""."""
+        if not (why := words(reason).partition(RESULT_DROPPED)[2]):
+            return "", ""
+        if '["part_results_dropped",' in reason:
+            kind, why = "parts", f"the result of {self.name(key)} lacks {why}"
+        else:
+            kind = "values" if why.startswith(NO_DICT) else "objects"
+            why = f"the result of {self.name(key)} was dropped: {why}"
+        self.dropped[kind, key] = why
+        return kind, why
+
+    def note_loss(self, key: str, why: str) -> None:
+        """Note that the result of this step, or of ANY_STEP, is no longer kept."""
+        self.missing.append(why)
+        self.dropped["objects", key] = why
+
+    def gaps(self) -> dict[str, dict[str, str]]:
+        """Return kind -> name of a step -> why the run lacks its result.
+
+        The kinds are "objects", "values" for results that were no objects, and "parts" for a list with gaps.
+        """
+        gaps: dict[str, dict[str, str]] = {}
+        for (kind, key), why in self.dropped.items():
+            if (key in self.found) == (kind == "parts"):
+                named = gaps.setdefault(kind, {})
+                named[self.name(key) if len(named) < GAPS_MAX else ANY_STEP] = why[:REASON_CHARS_MAX]
+        return gaps
 
     def variables(self) -> dict[str, str]:
         """Return an environment variable for each plain value, and RESULTS_MISSING if there is something to tell.
@@ -97,7 +138,7 @@ class EarlierResults:
 
     def _plain_values(self) -> Iterator[tuple[str, str, str]]:
         for key, result in self.found.items():
-            for name, text in _plain_values_of(result):
+            for name, text in _plain_values_of(result) if result.startswith("{") else ():
                 yield self.name(key), name, text
 
 
@@ -105,6 +146,23 @@ class EarlierResults:
 def _plain_values_of(result: str) -> tuple[tuple[str, str], ...]:
     plain = [pair for pair in json.loads(without_deep_parts(result)).items() if not isinstance(pair[1], dict | list)]
     return tuple([(name, value if isinstance(value, str) else json.dumps(value)) for name, value in plain])
+
+
+def variables_for_python(state: ClusterState, run: Run, results: EarlierResults | None) -> dict[str, str]:
+    """Return the variables that tell a Python job which results are lost, and whether later steps take any value."""
+    if results is None:
+        return {}
+    variables = {RESULTS_DROPPED: json.dumps(gaps)} if (gaps := results.gaps()) else {}
+    return (
+        variables | {ANY_RESULT: "1"} if run.job_key in state.followers and takes_any_value(state, run) else variables
+    )
+
+
+def takes_any_value(state: ClusterState, run: Run) -> bool:
+    """Return whether the result that this run leaves for later steps may be any JSON value, and not only an object."""
+    job = state.jobs.get(run.job_uid)
+    definition = run.definition or (job.definition if job is not None else None)
+    return definition is not None and isinstance(definition.task, ClassTask) and state.level in rules.STEP_VALUES
 
 
 def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
@@ -130,14 +188,13 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
             _keep_list(results, state, for_each.step, find_run(state, steps[first.key].run_id) if is_later else run)
         after = tuple([key for key in after if first is None or key not in first.definition.after])
     elif first is not None and is_join(state, first) and run.slot_ms < (flow or run).created_ms:
-        results.missing.append(
-            "the runs before the join for this slot are no longer kept, and neither are their results"
-        )
+        why = "the runs before the join for this slot are no longer kept, and neither are their results"
+        results.note_loss(ANY_STEP, why)
         after = ()
     if first is not None and first.definition.after:
         repeated = _steps_before_repeated(state, first, run if flow is None else find_run(state, flow.id))
         if repeated is None:
-            results.missing.append("the flow of the repeated run is no longer kept, and neither are its results")
+            results.note_loss(ANY_STEP, "the flow of the repeated run is no longer kept, and neither are its results")
             after = ()
         steps = (repeated or {}) | steps
     for key, step in steps.items():
@@ -172,10 +229,12 @@ def _add_last_success(results: EarlierResults, state: ClusterState, key: str, ru
     uid = state.job_uids.get(key, "")
     ended = [unpack_run(uid, key, each) for each in state.ended_runs.get(uid, ()) if slot_ms_of(each) == run.slot_ms]
     successes = [each for each in ended if each.state is RunState.SUCCEEDED]
+    if successes:
+        results.note_drop(key, successes[-1].reason)
     if successes and (result := result_of_run(successes[-1])):
         results.found[key], results.run_ids[key] = result, successes[-1].id
     elif not successes and _too_old(results, key) not in results.missing and _has_succeeded(state, uid, run.slot_ms):
-        results.missing.append(_too_old(results, key))
+        results.note_loss(key, _too_old(results, key))
 
 
 def _has_succeeded(state: ClusterState, job_uid: str, slot_ms: int) -> bool:
@@ -192,10 +251,12 @@ def _note_old_success(results: EarlierResults, state: ClusterState, key: str, re
 
     After a restore, the skipped run may have the id of the success.
     """
-    if (run_id := done_by(reason)) and key not in results.found:
+    if run_id := done_by(reason):
         run = find_run(state, run_id)
-        if run is None or run.state is not RunState.SUCCEEDED:
-            results.missing.append(_too_old(results, key))
+        if run is not None and run.state is RunState.SUCCEEDED:
+            results.note_drop(last_key(key), run.reason)
+        elif key not in results.found:
+            results.note_loss(last_key(key), _too_old(results, key))
             results.lost += [_too_old(results, key)] * (run is not None)
 
 
@@ -206,14 +267,17 @@ def _add_join_slot(results: EarlierResults, state: ClusterState, join_uid: str, 
             _add_before_join(results, key, result)
         else:
             why = f"the results before a join are limited to {RESULTS_PER_FLOW_BYTES_MAX} bytes"
-            results.missing.append(f"the result of {results.name(key)} was dropped: {why}")
+            results.note_loss(key, f"the result of {results.name(key)} was dropped: {why}")
     for end in join_slot.ends:
         results.add(end.job_key, Step(end.run_id, state=end.state, reason=end.reason))
         _note_old_success(results, state, end.job_key, end.reason)
         if not end.flow and end.state is RunState.SUCCEEDED and _leaves_results(state, end.job_key):
-            results.missing.append(
-                f"the flow of {results.name(end.job_key)} is no longer kept, and neither is its result"
-            )
+            why = f"the flow of {results.name(end.job_key)} is no longer kept, and neither is its result"
+            results.note_loss(end.job_key, why)
+        known = find_flow(state, end.flow) if end.flow else None
+        for key, step in known.steps.items() if known is not None else ():
+            if step.state is RunState.SUCCEEDED:
+                results.note_drop(last_key(key), step.reason)
 
 
 def _keep_list(results: EarlierResults, state: ClusterState, key: str, join: Run | None) -> None:
@@ -225,7 +289,7 @@ def _keep_list(results: EarlierResults, state: ClusterState, key: str, join: Run
 def _add_before_join(results: EarlierResults, key: str, result: str) -> None:
     if result == LIST_NOT_KEPT:
         results.found.pop(key, None)
-        results.missing.append(f"{results.name(key)} was repeated, and the list of the parts is no longer kept")
+        results.note_loss(key, f"{results.name(key)} was repeated, and the list of the parts is no longer kept")
     else:
         results.found[key] = result
 
@@ -253,8 +317,12 @@ def _steps_before_repeated(state: ClusterState, job: Job, run: Run | None) -> di
 
 
 def _leaves_results(state: ClusterState, key: str) -> bool:
+    """Return whether the job's last run has left an object. A step that expects none must not hear of other values."""
     last = last_ended_run(state, state.job_uids.get(key, ""))
-    return last is not None and (last.elements is not None or any(attempt.result for attempt in last.tries))
+    if last is None or last.elements is not None:
+        return last is not None
+    results = [attempt.result for attempt in last.tries if attempt.result]
+    return any(result.startswith("{") for result in results) if state.level in rules.STEP_VALUES else bool(results)
 
 
 def _told(missing: list[str]) -> str:

@@ -12,11 +12,19 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.commands.runs import Backfill, RunJob
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run
+from peercron.core.model.task_kinds import ClassTask
 from peercron.core.model.triggers import ManualTrigger
-from peercron.core.names import RESULTS_MISSING
+from peercron.core.names import ANY_RESULT, ANY_STEP, RESULTS_DROPPED, RESULTS_MISSING
 from peercron.core.queries.flows.packed_flows import flows_of
-from peercron.core.queries.flows.step_results import REASONS_MAX, EarlierResults, earlier_results
+from peercron.core.queries.flows.step_results import (
+    GAPS_MAX,
+    REASONS_MAX,
+    EarlierResults,
+    earlier_results,
+    variables_for_python,
+)
 from peercron.core.reasons import words
+from peercron.core.run_notes import NO_DICT, RESULT_DROPPED
 from tests.core.builders import cluster, done, finished, job, place, put, run_row
 
 ROWS = '{"rows":5}'
@@ -241,3 +249,45 @@ def test_the_retry_of_a_skipped_step_has_the_params_of_its_flow(first: str) -> N
     flow, steps = next(each for each in flows_of(state, job(state, first).uid) if each.flow.params)
     done(state, RunJob("default/publish", again=steps["default/publish"].run_id))
     assert (running(state).flow, running(state).params) == (flow.id, flow.params)
+
+
+def gaps(state: ClusterState) -> dict[str, list[str]]:
+    """Return the steps whose results the running step is told to have lost, by kind."""
+    run = running(state)
+    told = json.loads(variables_for_python(state, run, earlier_results(state, run)).get(RESULTS_DROPPED, "{}"))
+    return {kind: list(named) for kind, named in told.items()}
+
+
+def test_a_script_neither_gets_nor_misses_a_value_that_is_no_object() -> None:
+    state = chain()
+    end(state, result="[1]")
+    end(state, reason=RESULT_DROPPED + NO_DICT + "it is too long")
+    found = earlier_results(state, running(state))
+    assert found is not None
+    assert (got(state), found.variables(), found.as_json_for_python) == (({}, ""), {}, '{"extract":[1]}')
+    assert gaps(state) == {"values": ["load"]}
+
+
+@pytest.mark.parametrize("level", [6, 7])
+def test_a_step_by_hand_misses_only_an_object_from_level_7_on(level: int) -> None:
+    state = chain()
+    state.level = level
+    for _ in range(3):
+        end(state, result="5")
+    done(state, RunJob("default/publish"))
+    assert (bool(got(state)[1]), gaps(state)) == (level == 6, {})
+
+
+def test_many_lost_results_are_told_within_a_limit() -> None:
+    found = EarlierResults("default")
+    for n in range(2 * GAPS_MAX):
+        found.note_loss(f"default/step-{n}", "why" * 1_000)
+    assert list(found.gaps()["objects"])[GAPS_MAX - 1 :] == [f"step-{GAPS_MAX - 1}", ANY_STEP]
+
+
+@pytest.mark.parametrize("level", [6, 7])
+def test_a_python_step_is_asked_for_any_value_from_level_7_on(level: int) -> None:
+    state = chain(task=ClassTask("jobs:extract"))
+    run = running(state)
+    state.level = level
+    assert (ANY_RESULT in variables_for_python(state, run, earlier_results(state, run))) == (level == 7)
