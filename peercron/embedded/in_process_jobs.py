@@ -379,7 +379,7 @@ def _advice(attempt: int) -> str:
 def _log_report(failed: messages.Failed) -> None:
     """Log the end of an attempt that this process has not seen. After a loss or a refusal, another one may follow."""
     job, run_id, attempt, reason = failed.job, failed.run_id, failed.attempt, failed.reason
-    if failed.outcome in ("lost", "refused"):
+    if failed.outcome in ("lost", "refused", "skipped"):
         name, outcome = job.removeprefix("default/"), failed.outcome
         if reason.startswith(reasons.APPLICATION_ENDED) and attempt > 1:  # a killed process could not say so itself
             reason = f"{reason}; {_advice(attempt)}"

@@ -15,6 +15,7 @@ from peercron.core.model.runs import AttemptState
 from peercron.core.model.task_kinds import ApplicationTask, ClassTask, CommandTask, HttpTask, TcpTask
 from peercron.execution import reasons
 from peercron.execution.attached.application import Application
+from peercron.execution.attached.failures import FailureReports
 from peercron.execution.constants import (
     ENDED_REMEMBERED_MAX,
     HALTED_CALLS_WAIT_S,
@@ -39,6 +40,11 @@ log = logging.getLogger(__name__)
 def application_of(executor: Executor) -> Application | None:
     """Return the parts that serve attached processes, or None if the node is not part of an application."""
     return executor.application if isinstance(executor, Supervisor) else None
+
+
+def failure_reports_of(executor: Executor) -> FailureReports | None:
+    """Return the way to the application's log, or None. The scheduler for development has one without a supervisor."""
+    return getattr(application_of(executor) or executor, "failures", None)
 
 
 class Supervisor:

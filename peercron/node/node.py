@@ -25,7 +25,7 @@ from peercron.errors import DataDirError, ProposalError, TooOld
 from peercron.execution.interfaces import AttemptResult
 from peercron.execution.reconciler.process_count import keep_count_reported
 from peercron.execution.reconciler.reconciler import Reconciler
-from peercron.execution.supervisor import application_of
+from peercron.execution.supervisor import application_of, failure_reports_of
 from peercron.formats.api.credentials import run_credential
 from peercron.node import leader_requests, module_import_problems, planning, state_comparison
 from peercron.node.change_waiters import StateWaiters
@@ -63,6 +63,7 @@ from peercron.node.state_assignments import StateAssignments
 from peercron.node.state_machine import StateMachine
 from peercron.node.suspect_members import SuspectMembers
 from peercron.node.unapplied_tokens import AccessTokens
+from peercron.node.unstarted_steps import UnstartedSteps
 from peercron.node.workers import heartbeats
 from peercron.node.workers.server import WorkerServer
 from peercron.system.background_tasks import Tasks
@@ -181,6 +182,8 @@ class Node:
         timers = self.settings.timers
         self.planner = PlannerLoop(self.machine, self.proposals.submit, self._cluster_clock)
         self._planning = self._build_planning()
+        failures = failure_reports_of(self.supervisor)
+        self._unstarted = UnstartedSteps(failures.add_message, self.clock.wall_ms()) if failures else None
         self._suspects = SuspectMembers(self.driver, timers, self.proposals.submit, self.clock.monotonic)
         self._rewinds = AutomaticRewinds(
             self.machine, self.driver.replica, self._cluster_clock, self.proposals.submit_as_leader, self._can_propose
@@ -543,6 +546,8 @@ class Node:
         self._suspects.after_turn(self.machine.state, self._planning.without_session)
         self._rewinds.after_turn()
         self.planner.after_turn()
+        if self._unstarted is not None:
+            self._unstarted.after_turn(self.machine.state, leads=self.driver.replica.kernel.is_leader)
         self._health.after_turn(self.sessions.identity.session)
         self.history.after_turn()
         self.comparison.freeze_if_reached()

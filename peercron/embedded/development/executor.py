@@ -44,7 +44,7 @@ class InProcessExecutor:
     ) -> None:
         self._processes, self._clock, self._on_finished = processes, clock, on_finished
         self._outputs = config.data_dir / "output"
-        self._failures = FailureReports(processes)
+        self.failures = FailureReports(processes)
         self._attempts = AttachedAttempts(
             config,
             processes,
@@ -123,7 +123,7 @@ class InProcessExecutor:
     async def close(self, grace_s: float) -> None:
         self._processes.close()
         await self._attempts.close(0.0)
-        await self._failures.close()
+        await self.failures.close()
         self._pruner.stop()
 
     async def scan(self, *, renew_class_processes: bool = False) -> list[ImportedModule]:
@@ -168,7 +168,7 @@ class InProcessExecutor:
     def _finish(self, result: AttemptResult, is_logged: bool) -> None:
         spec = self.running.pop(key := (result.run_id, result.token))
         if not is_logged:
-            self._failures.add(spec, result, self._output(*key))
+            self.failures.add(spec, result, self._output(*key))
         if key not in self._unforgotten:
             self._attempts.forget(*key)
         self._on_finished(with_task_notes(spec, result))

@@ -41,12 +41,17 @@ class FailureReports:
             return
         self._tasks.start(self._report(spec, result, output))
 
+    def add_message(self, failed: Failed) -> None:
+        """Report a failure, also one of a run that had no attempt."""
+        self._waiting.append(failed)
+        self._send()
+
     async def close(self) -> None:
         await self._tasks.wait()
 
     async def _report(self, spec: AttemptSpec, result: AttemptResult, output: Path) -> None:
         end, _ = await asyncio.to_thread(read_end, output)
-        self._waiting.append(
+        self.add_message(
             Failed(
                 job=spec.job_key,
                 run_id=spec.run_id,
@@ -58,7 +63,6 @@ class FailureReports:
                 is_tracked=result.is_tracked,
             )
         )
-        self._send()
 
     def _send(self) -> None:
         while self._waiting and (process := self._processes.newest()) is not None:

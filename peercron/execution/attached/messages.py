@@ -206,6 +206,7 @@ class Failed(Message, kind="failed"):
 
     job: str
     run_id: str
+    #: 0: the run is a step that has ended without an attempt.
     attempt: int
     outcome: str
     reason: str

@@ -1,0 +1,25 @@
+"""A flow in an application: its log and Sentry hear of each step that fails, and no step overlooks a dropped result."""
+
+import json
+import re
+import sys
+
+import pytest
+
+from tests.e2e.applications import PATIENCE_S, ROOT, App, free_addresses
+
+pytestmark = pytest.mark.timeout(2 * PATIENCE_S)
+
+
+@pytest.mark.parametrize("place", ["inside", "outside"])
+def test_the_log_hears_once_of_each_step_that_fails(tmp_path, place):
+    with App(tmp_path / "peercron-data", PYTHONPATH=str(ROOT), PEERCRON_PEERS=free_addresses(1)[0]) as app:
+        assert app.start(sys.executable, "-m", "tests.e2e.flow_app", place, cwd=tmp_path).wait(PATIENCE_S) == 0
+        billed, heard, tracked = json.loads(re.search("^result (.*)", app.log, re.MULTILINE)[1])
+    assert [re.sub(r"run \S+, ", "", line).split(": ")[:2] for line in heard] == [
+        ["job ship failed (attempt 0)", "for_each"],
+        ["job count failed (attempt 1)", "ResultDropped"],
+        ["job ship failed (attempt 1)", "ArgumentError"],
+    ]
+    assert tracked == [f"peercron.job.default/{name}" for name in ("ship", "count", "ship")]
+    assert billed == [3, "9.50"]
