@@ -9,7 +9,7 @@ import threading
 from collections.abc import Coroutine, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, Unpack
+from typing import TYPE_CHECKING, Protocol, TypeVar, Unpack
 
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
 from peercron.jobs.step_results import expect_gaps
@@ -87,7 +87,7 @@ class Facts:
     event: str = ""
     #: The results of the earlier steps of the flow, by job: what `run` returned, or the result that the command wrote.
     #: Reading one that was dropped raises ResultDropped, unless the step checks `results_missing`.
-    results: Mapping[str, Any] = field(default_factory=dict)
+    results: Mapping[str, dict[str, JsonValue]] = field(default_factory=dict)
     #: Why results of earlier steps are missing, for example because they were too long. Empty: none is missing.
     results_missing: str = ""
     #: True: `enqueue` has put the item, so it has exactly the arguments of a call.
@@ -124,7 +124,7 @@ class _FactsAsAttributes:
     item_too_long: bool
     payload: StoredValue
     event: str
-    results: Mapping[str, Any]
+    results: Mapping[str, dict[str, JsonValue]]
     results_missing: str
     is_call: bool
     headers: Mapping[str, str]

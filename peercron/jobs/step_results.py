@@ -78,6 +78,9 @@ class StepResults(dict[str, Any]):
     def __iter__(self) -> Iterator[str]:
         return iter(self._all())
 
+    def copy(self) -> dict[str, Any]:
+        return self._all()
+
     def keys(self) -> Any:
         return self._all().keys()
 
@@ -109,10 +112,11 @@ class PartResults(list[Any]):
         return found
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(list(self[:]))
+        parts: list[Any] = self[:]
+        return iter(parts)
 
     def __reversed__(self) -> Iterator[Any]:
-        return reversed(list(self[:]))
+        return iter([*self][::-1])
 
 
 def results_for_run(found: dict[str, Any], variables: Mapping[str, str]) -> dict[str, Any]:

@@ -216,6 +216,12 @@ def test_a_dropped_value_that_is_no_dict_fails_only_the_step_that_asks_for_it():
     assert last_step(READS["get"], lambda: time).reason.startswith("ResultDropped: the result of ship was dropped")
 
 
+def test_a_copy_does_not_hide_that_the_only_result_was_dropped():
+    later = job(name="later", after="first")(lambda ctx: ctx.results.copy().get("first"))
+    with LocalCluster(job(name="first")(lambda: {"at": time}), later) as cluster:
+        assert cluster.flow("first").steps["later"].reason.startswith("ResultDropped")
+
+
 def test_a_step_that_returns_none_leaves_no_result():
     assert last_step(lambda ctx: {"got": ctx.results.get("ship", "none")}, lambda: None).result == {"got": "none"}
 
