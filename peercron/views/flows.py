@@ -8,6 +8,7 @@ from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, TypeVar
 
 from peercron.core.cluster_state import ClusterState
+from peercron.core.model.dependencies import DISMISSED
 from peercron.core.model.flow_states import FlowState, StepState
 from peercron.core.model.flows import Step
 from peercron.core.model.runs import Run
@@ -115,8 +116,10 @@ def _duration_ms(started_ms: int | None, ended_ms: int | None) -> int | None:
 def retried_now(state: ClusterState, known: KnownFlow) -> list[str]:
     """Return the steps that a retry of the whole flow would run now.
 
-    The list is empty if no step needs a retry, or if one of the steps to retry is still queued or running.
+    The list is empty if no step needs a retry, if one of them is still live, or if the flow was dismissed.
     """
+    if known.flow.cancelled and any(step.reason == DISMISSED for step in known.steps.values()):
+        return []
     again = steps_to_retry(state, known)
     live = any(key in known.steps and not known.steps[key].ended_ms for key in again)
     return [] if live else without_successes(state, known, again)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from peercron.core.apply.alerts.problems import close_problem, open_problem
+from peercron.core.apply.alerts.problems import close_problem, close_problems, open_problem
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import REASON_LENGTH_MAX, UNREPAIRED_FLOWS_BYTES, UNREPAIRED_FLOWS_PER_JOB_MAX
 from peercron.core.model.alerts import OpenAlert, ProblemKind, problem_id
@@ -62,6 +62,15 @@ def _name_step(state: ClusterState, problem: OpenAlert, known: KnownFlow, run_id
         slot_ms=known.flow.slot_ms,
         step="" if problem.kind is ProblemKind.FAILED else key,
     )
+
+
+def close_failures(state: ClusterState, run_ids: Sequence[str], why: str) -> None:
+    """Close the problems that name these failed runs, because another flow has done their work."""
+    for run_id in run_ids:
+        job = state.jobs.get(run_id.partition("/")[0])
+        problem = problem_of(state, ProblemKind.FAILED, job.key) if job is not None else None
+        if problem is not None and problem.run_id == run_id:
+            close_problems(state, without_unrepaired(state, [problem]), why, is_well=True)
 
 
 def note_flow_count(state: ClusterState, job_uid: str) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from peercron.core import rules
 from peercron.core.apply.alerts.problems import FAILURES
-from peercron.core.apply.alerts.unrepaired_flows import note_dropped_flow, note_flow_count
+from peercron.core.apply.alerts.unrepaired_flows import close_failures, note_dropped_flow, note_flow_count
 from peercron.core.apply.incoming_payloads import drop_payloads
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import (
@@ -36,6 +36,7 @@ from peercron.core.queries.flows.unrepaired_flows import (
     work_of,
 )
 from peercron.core.queries.runs.packed_runs import has_outcome, packed_rows_of, unpack_run
+from peercron.core.reasons import coded
 from peercron.core.row_copies import replace
 
 #: The weight of a row, and of each run id in it, without the packed flow and runs.
@@ -134,8 +135,11 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
         return
     row = _row(state, work := work_of(job, flow))
     if not any(map(is_left, steps.values())):
-        for done in [work] * (row is not None) + _same_requests(state, flow):
+        release(state, work)
+        for done in _same_requests(state, flow):
+            failed = state.unrepaired_flows[job.uid][done].failed
             release(state, done)
+            close_failures(state, failed, coded("over_flow_succeeded", flow.id))
         return
     undone, row = undone_steps(state, job, flow, steps), row or _new_row(state, job, flow, steps.values())
     if row is None or (row.flow_id != flow.id and not undone.failed and (row.packed or row.flow_id in state.flows)):

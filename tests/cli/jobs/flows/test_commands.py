@@ -148,3 +148,43 @@ def test_a_step_without_a_namespace_is_in_the_namespace_of_its_flow(shell: Shell
     end_all(shell)
     assert "would run ops/b; keeps ops/a" in shell.ok("flow", "retry", "ops/a", "--from", "b", "--dry-run")
     assert shell("flow", "retry", "ops/a", "--from", "c").exit_code == 3
+
+
+def failed_orders(shell: Shell, count: int) -> list[str]:
+    """Let so many flows fail in clean_a. Returns their ids, the oldest first."""
+    for order in range(count):
+        do(shell, RunJob("default/extract", (("order", str(order)),)))
+        end_all(shell, clean_a=1)
+    return shell.ok("flow", "list", "-o", "name").split()[::-1]
+
+
+def test_all_unrepaired_flows_are_retried_with_the_command_of_the_report(night: Shell) -> None:
+    flows = failed_orders(night, 2)
+    assert "peercron flow retry extract --all" in night("report").stdout
+    assert night.ok("flow", "retry", "extract", "--all", "--dry-run").splitlines() == [
+        f"flow {flow}: would run clean_a, load" for flow in flows
+    ]
+    assert night.ok("flow", "retry", "extract", "--all", "-o", "name").split() == flows
+    end_all(night)
+    assert night("report").exit_code == 0
+    assert night.ok("flow", "retry", "extract", "--all").strip() == "extract has no unrepaired flow"
+
+
+def test_a_retry_of_all_says_how_many_flows_are_left(night: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("peercron.core.apply.flows.retry_and_cancel.QUEUED_SLOTS_MAX", 1)
+    failed_orders(night, 3)
+    result = night("flow", "retry", "extract", "--all")
+    assert result.exit_code != 0
+    assert "2 flows are not retried" in result.stderr
+    assert "try again when they have ended" in result.stderr
+
+
+def test_a_dismissal_guesses_no_flow(night: Shell) -> None:
+    flows = failed_orders(night, 3)
+    assert "has 3 unrepaired flows" in night("flow", "dismiss", "extract").stderr
+    assert night("flow", "dismiss", flows[0], "--all").exit_code == 2
+    assert night("flow", "dismiss", "extract", "--all", "--slot", "2026-12-18").exit_code == 2
+    assert night.ok("flow", "dismiss", flows[0]).strip() == f"flow {flows[0]}: dismissed"
+    assert night.ok("flow", "dismiss", "extract", "--all", "-o", "name").split() == flows[1:]
+    assert night("report").exit_code == 0
+    assert "When the cause is fixed" not in night.ok("flow", "list")

@@ -1,0 +1,306 @@
+"""Unrepaired flows: which ones are kept, their limits, their alerts, and their dismissal."""
+
+from __future__ import annotations
+
+import pytest
+
+from peercron.core.apply import apply, incoming_payloads
+from peercron.core.apply.alerts import unrepaired_flows as alerts
+from peercron.core.apply.flows import retry_and_cancel, unrepaired
+from peercron.core.commands.external_triggers import CallHook
+from peercron.core.commands.jobs import ApplyJobs, DeleteJob
+from peercron.core.commands.rewinds import RewindTime
+from peercron.core.commands.runs import Backfill, CancelFlow, DismissFlow, RetryFlow, RunJob
+from peercron.core.limits import FLOWS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB, UNREPAIRED_RUNS_PER_STEP_MAX
+from peercron.core.model.incoming_payloads import Payload
+from peercron.core.model.policies import Overlap
+from peercron.core.model.runs import AttemptState
+from peercron.core.model.triggers import HookTrigger, ManualTrigger
+from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.runs.lookups import find_run
+from peercron.core.reasons import code_of, words
+from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
+from peercron.views.problems.advice import advice_for
+from peercron.views.problems.problem_list import Past, list_problems
+from tests.core.apply.flows.part_cluster import SLOT, PartCluster, converted
+from tests.core.builders import (
+    NOW,
+    SECOND,
+    cluster,
+    definition,
+    done,
+    finished,
+    fired,
+    only_run,
+    place,
+    put,
+)
+from tests.core.invariants import violations
+
+FAILED = AttemptState.FAILED
+SHIP = {"trigger": ManualTrigger(), "after": ("default/split",), "overlap": Overlap.QUEUE_ALL}
+
+
+class Shop:
+    """A webhook begins the flow split -> ship."""
+
+    def __init__(self, **ship) -> None:
+        self.state = cluster("n1")
+        put(self.state, "split", trigger=HookTrigger(), overlap=Overlap.ALLOW)
+        put(self.state, "ship", **SHIP | ship)
+
+    def do(self, command):
+        value = done(self.state, command, self.state.now_ms + 1).value
+        place(self.state)
+        assert not violations(self.state)
+        return value
+
+    def complaint(self, command) -> str:
+        return words(apply(self.state, command, self.state.now_ms).detail)
+
+    def ends(self, name: str, outcome=AttemptState.SUCCEEDED) -> None:
+        self.do(finished(next(run for run in self.state.runs.values() if run.job_key == f"default/{name}"), outcome))
+
+    def order(self, fails: str = "", command=None) -> str:
+        flow = self.do(command or CallHook("default/split", payload=Payload((b"order",))))
+        self.finish(fails)
+        return flow
+
+    def finish(self, fails: str = "") -> None:
+        while self.state.runs:
+            name = next(iter(self.state.runs.values())).job_key.partition("/")[2]
+            self.ends(name, FAILED if name == fails else AttemptState.SUCCEEDED)
+
+    def kept(self) -> list[str]:
+        return [row.flow_id for rows in self.state.unrepaired_flows.values() for row in rows.values()]
+
+    def alerts(self) -> set[str]:
+        return {name.replace("default/", "") for name in self.state.problems if "flapping" not in name}
+
+    def repairs(self) -> dict[str, str]:
+        state = self.state
+        shown = [each for each in list_problems(state, Past(), state.now_ms) if each is not None and each.is_shown]
+        advice = {each.kind: advice_for(state, each, 0).repair for each in shown if each.kind != "flapping"}
+        return {kind: repair.command if repair is not None else "" for kind, repair in advice.items()}
+
+
+@pytest.fixture
+def limit_of_three(monkeypatch):
+    for module in (unrepaired, alerts):
+        monkeypatch.setattr(module, "UNREPAIRED_FLOWS_PER_JOB_MAX", 3)
+
+
+def test_the_alerts_end_with_the_last_repair_in_any_order():
+    shop = Shop()
+    flows = [shop.order("ship") for _ in range(3)]
+    shop.order()
+    for flow in (flows[2], flows[0], flows[1]):
+        assert shop.alerts() == {"failed ship", "flow split"}
+        shop.do(RetryFlow(flow))
+        shop.finish()
+    assert (shop.alerts(), shop.kept(), shop.state.unrepaired_runs) == (set(), [], {})
+
+
+def test_a_step_that_overlap_has_skipped_stays_a_problem():
+    shop = Shop(overlap=Overlap.FORBID)
+    flows = [shop.do(CallHook("default/split")) for _ in range(3)]
+    for _ in flows:
+        shop.ends("split")
+    shop.finish()
+    shop.order()
+    assert (shop.alerts(), shop.repairs()) == ({"unfinished split"}, {"unfinished": "peercron flow retry split --all"})
+    shop.do(DismissFlow(flows[2]))
+    assert shop.repairs() == {"unfinished": f"peercron flow retry {flows[1]}"}
+    shop.do(RetryFlow(flows[1]))
+    assert shop.repairs() == {"unfinished": ""}
+    shop.finish()
+    assert (shop.alerts(), shop.repairs()) == (set(), {})
+
+
+@pytest.mark.parametrize("overlap", [Overlap.QUEUE_ONE, Overlap.REPLACE])
+def test_a_flow_whose_work_a_later_one_does_is_not_kept(overlap):
+    shop = Shop(overlap=overlap)
+    for _ in range(3):
+        shop.do(CallHook("default/split"))
+        shop.ends("split")
+    while shop.state.runs:
+        run = next(iter(shop.state.runs.values()))
+        shop.do(finished(run, AttemptState.CANCELLED if run.cancel_requested else AttemptState.SUCCEEDED))
+    assert shop.kept() == []
+
+
+def test_a_cancelled_flow_is_not_kept():
+    shop = Shop()
+    shop.do(CancelFlow(shop.do(CallHook("default/split"))))
+    shop.ends("split", AttemptState.CANCELLED)
+    assert shop.kept() == []
+
+
+def test_only_a_request_with_the_same_params_makes_up_for_a_failed_one():
+    shop = Shop()
+    shop.order("ship", RunJob("default/split"))
+    first = shop.order("ship", RunJob("default/split", (("order", "1"),)))
+    shop.order("", RunJob("default/split", (("order", "2"),)))
+    assert shop.kept() == [first]
+    shop.order("", RunJob("default/split", (("order", "1"),)))
+    assert (shop.kept(), shop.repairs()) == ([], {})
+
+
+def test_the_limit_is_a_problem_until_there_is_room(limit_of_three):
+    shop = Shop()
+    flows = [shop.order("ship") for _ in range(3)]
+    assert code_of(shop.state.problems["flow_limit default/split"].reason) == "flow_limit"
+    assert shop.repairs()["flow_limit"] == "peercron flow retry split --all"
+    shop.do(DismissFlow(flows[0]))
+    assert "flow_limit split" not in shop.alerts()
+
+
+def test_dropped_flows_are_counted_and_stay_a_problem_until_they_are_dismissed(limit_of_three):
+    shop = Shop()
+    flows = [shop.order("ship") for _ in range(5)]
+    assert shop.kept() == flows[2:]
+    for flow in flows[2:]:
+        shop.do(RetryFlow(flow))
+        shop.finish()
+    for _ in range(FLOWS_KEPT_PER_JOB):
+        shop.order()
+    assert words(shop.state.problems["flow_limit default/split"].reason).startswith("2 flows were dropped")
+    assert shop.repairs() == {"flow_limit": f"peercron flow dismiss {flows[1]}"}
+    shop.do(DismissFlow(flows[1]))
+    assert shop.alerts() == set()
+
+
+def test_the_job_with_the_most_bytes_drops_a_flow(monkeypatch):
+    shop = Shop()
+    flows = [shop.order("ship") for _ in range(3)]
+    monkeypatch.setattr(unrepaired, "UNREPAIRED_FLOWS_BYTES", sum(shop.state.unrepaired_weights.values()))
+    put(shop.state, "other", trigger=HookTrigger(), now_ms=shop.state.now_ms)
+    put(shop.state, "step", trigger=ManualTrigger(), after=("default/other",), now_ms=shop.state.now_ms)
+    other = shop.order("step", CallHook("default/other"))
+    assert flows[0] not in shop.kept()
+    assert other in shop.kept()
+    assert {"flow_limit split", "flow_limit other"} & shop.alerts() == {"flow_limit split"}
+
+
+def test_a_step_keeps_few_runs_however_often_it_is_retried():
+    shop = Shop()
+    flow = shop.order("ship")
+    for _ in range(UNREPAIRED_RUNS_PER_STEP_MAX + 2):
+        shop.do(RetryFlow(flow))
+        shop.finish("ship")
+    assert [*map(len, shop.state.unrepaired_runs.values())] == [UNREPAIRED_RUNS_PER_STEP_MAX]
+
+
+def test_retries_leave_room_for_new_flows(monkeypatch):
+    monkeypatch.setattr(retry_and_cancel, "QUEUED_SLOTS_MAX", 2)
+    shop = Shop()
+    flows = [shop.order("ship") for _ in range(3)]
+    for flow in flows[:2]:
+        shop.do(RetryFlow(flow))
+    assert "2 flows of split are being repaired" in shop.complaint(RetryFlow(flows[2]))
+
+
+def test_later_webhooks_push_out_the_payload_of_a_failure_last(monkeypatch):
+    shop = Shop()
+    flow = shop.order("split")
+    monkeypatch.setattr(incoming_payloads, "PAYLOADS_BYTES_MAX", 3 * shop.state.payload_weight)
+    for _ in range(RUNS_KEPT_PER_JOB + 1):
+        shop.order()
+    assert shop.alerts() == {"failed split"}
+    shop.do(RetryFlow(flow))
+    assert shop.state.payloads[only_run(shop.state, "split").id].parts == (b"order",)
+    shop.finish()
+    assert flow not in shop.state.payloads
+
+
+def test_a_flow_whose_payload_is_gone_is_not_retried_without_it():
+    shop = Shop()
+    flow = shop.order("split")
+    shop.state.payload_weight -= shop.state.payloads.pop(flow).weight
+    assert "payload" in shop.complaint(RetryFlow(flow))
+    assert shop.repairs() == {"failed": f"peercron flow show {flow}"}
+
+
+def test_only_an_ended_flow_with_undone_steps_is_dismissed():
+    shop = Shop()
+    assert "nothing to dismiss" in shop.complaint(DismissFlow(shop.order()))
+    assert "still running" in shop.complaint(DismissFlow(shop.do(CallHook("default/split"))))
+    assert "there is no flow" in shop.complaint(DismissFlow("x/1"))
+
+
+def test_a_deleted_step_leaves_no_problem_and_a_deleted_first_job_no_flow():
+    shop = Shop()
+    shop.order("ship")
+    shop.do(DeleteJob("default/ship"))
+    assert shop.repairs() == {}
+    shop.do(DeleteJob("default/split"))
+    assert (shop.kept(), shop.state.unrepaired_runs) == ([], {})
+
+
+def test_a_job_that_returns_has_its_unrepaired_flows():
+    shop = Shop()
+    jobs = (
+        definition("split", trigger=HookTrigger(), owner="shop", overlap=Overlap.ALLOW),
+        definition("ship", owner="shop", **SHIP),
+    )
+    shop.do(ApplyJobs(jobs, is_file=True))
+    flow = shop.order("ship")
+    for name in ("ship", "split"):
+        shop.do(DeleteJob(f"default/{name}"))
+    assert (find_flow(shop.state, flow), shop.repairs()) == (None, {})
+    shop.do(ApplyJobs(jobs, is_file=True))
+    assert shop.repairs() == {"failed": f"peercron flow retry {flow}"}
+
+
+def test_they_outlast_a_snapshot_and_follow_a_rewind():
+    shop = Shop()
+    shop.state.now_ms += 3_600 * SECOND
+    flow = shop.order("ship")
+    for _ in range(FLOWS_KEPT_PER_JOB):
+        shop.order()
+    assert read_snapshot(blocks(freeze(shop.state))) == shop.state
+    done(shop.state, RewindTime(shop.state.now_ms, NOW), NOW)
+    known = find_flow(shop.state, flow)
+    assert (known.flow.ended_ms, find_run(shop.state, known.steps["default/ship"].run_id).finished_ms) == (NOW, NOW)
+
+
+def test_at_level_6_nothing_is_kept_and_a_retry_after_the_upgrade_is():
+    shop = Shop()
+    shop.state.level = 6
+    flow = shop.order("ship")
+    assert shop.kept() == []
+    shop.state.level = 7
+    shop.do(RetryFlow(flow))
+    shop.finish("ship")
+    assert shop.kept() == [flow]
+
+
+def later_slots(parts: PartCluster, count: int, failing: str = "") -> None:
+    for _ in range(count):
+        slot = parts.state.now_ms // SECOND * SECOND + SECOND
+        fired(parts.state, slot, name="list")
+        parts.lists(["a"])
+        parts.converts(failing)
+        if not failing:
+            parts.publishes()
+
+
+@pytest.mark.parametrize("is_backfill", [False, True])
+def test_successes_do_not_push_out_the_failed_flow_of_a_slot(is_backfill):
+    parts = PartCluster()
+    parts.lists(["a", "b"])
+    parts.converts("b")
+    later_slots(parts, FLOWS_KEPT_PER_JOB + 1)
+    backfill = Backfill("default/list", (SLOT,), judged_index=parts.state.index)
+    parts.do(backfill if is_backfill else RetryFlow(parts.flow))
+    assert (parts.converts(), parts.publishes()) == (["b"], converted("a", "b"))
+    assert not parts.state.unrepaired_flows
+
+
+def test_a_job_keeps_fewer_flows_of_slots_and_has_no_further_problem():
+    parts = PartCluster()
+    parts.lists(["a"])
+    parts.converts("a")
+    later_slots(parts, FLOWS_KEPT_PER_JOB + 1, "a")
+    assert [*map(len, parts.state.unrepaired_flows.values())] == [FLOWS_KEPT_PER_JOB]
+    assert "flow_limit default/list" not in parts.state.problems
