@@ -19,6 +19,7 @@ from peercron.formats.api.history import Report
 from peercron.system.redaction.credentials import without_run_tokens
 from peercron.system.text.control_characters import printable
 from peercron.units import counted
+from peercron.views.outcome_counts import ended_counts
 from peercron.views.repair_texts import repair_text
 from peercron.views.repeat_texts import repeats_text
 
@@ -214,10 +215,9 @@ def _rank(subject: Subject) -> int:
 
 def _digest_lines(report: Report, timezone: str) -> tuple[str, tuple[str, ...]]:
     """Return the title and the paragraphs of a daily digest."""
-    counts = dict(report["counts"])
-    running = counts.pop("running", 0)
+    counts, running = ended_counts(report), report["counts"].get("running", 0)
     total = sum(counts.values())
-    parts = [f"{count} {outcome.replace('_', ' ')}" for outcome, count in counts.items() if count]
+    parts = [f"{count} {outcome}" for outcome, count in counts.items()]
     parts += [f"{running} still running"] if running else []
     wrong = [row for row in report["troubles"] if row["wrong"]]
     attention = "1 job or node needs" if len(wrong) == 1 else f"{len(wrong)} jobs or nodes need"

@@ -48,6 +48,8 @@ class HistoryRow:
     is_repeated: bool | None = None
     #: How many attempts have written output, or must be assumed to. None: unknown.
     outputs: int | None = None
+    #: True: the run of a call has ended with RetryLater, and the call runs again. Reports do not call that a failure.
+    asks_retry: bool = False
 
 
 @as_struct

@@ -24,7 +24,7 @@ from peercron.node.cooperative_iteration import (
     list_cooperatively,
 )
 from peercron.node.history.failed_slots import usual_durations
-from peercron.node.history.queries import Window, count_jobs, count_outcomes
+from peercron.node.history.queries import Window, count_asked_retries, count_jobs, count_outcomes
 from peercron.node.history_queries import missing, unknown_lines, unknown_periods
 from peercron.node.merged_runs import ends_of_live_runs
 from peercron.node.port import NodePort
@@ -47,6 +47,7 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
     def question(connection: sqlite3.Connection) -> dict[str, Any]:
         return {
             "counts": count_outcomes(connection, since_ms, now_ms),
+            "retries_asked": count_asked_retries(connection, since_ms, now_ms),
             "jobs": count_jobs(connection, since_ms),
             "usual": usual_durations(connection, set(longest.values())),
             "missing": missing(connection, history, Window(since_ms, now_ms)),
@@ -75,6 +76,7 @@ async def report_since(node: NodePort, since_ms: int, now_ms: int) -> Report:
         "counts": past["counts"] | {"running": len(running)},
         "repeated": repeats_view(repeats),
         "noted": notes.runs,
+        "retries_asked": past["retries_asked"],
         "jobs": past["jobs"],
         "wrong": any(line.is_wrong for line in lines),
         "troubles": [line.view for line in lines],

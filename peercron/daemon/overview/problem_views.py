@@ -5,6 +5,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from operator import attrgetter
 from typing import Final
 
@@ -38,7 +39,7 @@ from peercron.node.cooperative_iteration import (
     list_cooperatively,
 )
 from peercron.node.history.failed_slots import Usual
-from peercron.node.history.queries import count_outcomes
+from peercron.node.history.queries import count_asked_retries, count_outcomes
 from peercron.node.port import NodePort
 from peercron.units import counted
 from peercron.views.activity_report import ReportLine, note_line
@@ -85,6 +86,9 @@ async def problems_view(node: NodePort, found: ProblemList, now_ms: int, query: 
     }
     with suppress(Refused):
         view["repeated"] = repeats_view(await repeats_since(node, found.since_ms, now_ms))
+        view["retries_asked"] = await node.history.ask(
+            partial(count_asked_retries, since_ms=found.since_ms, until_ms=now_ms)
+        )
         notes = await notes_since(node, found.since_ms, now_ms)
         view["noted"], view["notes"] = notes.runs, [_note_view(note_line(each)) for each in notes.named]
     return view

@@ -159,12 +159,13 @@ function repeatsText({ repeated }) {
 
 /** @param {Api.Problems} found */
 function countsText(found) {
-  const { counts, noted, history_error } = found;
+  const { counts, noted, retries_asked = 0, history_error } = found;
   const { succeeded = 0, failed = 0, timed_out = 0, lost = 0, missed = 0, skipped = 0 } = counts;
-  const failures = failed + timed_out + lost;
+  const failures = failed - retries_asked + timed_out + lost;
   const parts = [
     `${counted(succeeded, "run")} succeeded${noted ? ` (${numberText(noted)} with a note)` : ""}`,
     failures && `${numberText(failures)} failed`,
+    retries_asked && `${numberText(retries_asked)} asked for a retry`,
     missed && `${counted(missed, "was", "were")} missed`,
     skipped && `${counted(skipped, "was", "were")} skipped`,
     repeatsText(found),

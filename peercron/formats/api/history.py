@@ -219,6 +219,7 @@ class Report(TypedDict):
 
     counts: number of runs and slots with each outcome
     noted: number of the runs that have succeeded with a note; `troubles` names the 100 jobs with the newest ones
+    retries_asked: number of the failed runs whose call has raised RetryLater, and runs again; they are no troubles
     jobs: how many jobs had runs or slots
     wrong: whether something needs attention
     more: true if some jobs with failed or missed slots are left out
@@ -231,6 +232,7 @@ class Report(TypedDict):
     counts: dict[str, Count]
     repeated: NotRequired[RepeatedRuns]
     noted: NotRequired[Count]
+    retries_asked: NotRequired[Count]
     jobs: Count
     wrong: bool
     troubles: list[ReportTrouble]

@@ -161,6 +161,7 @@ class Problems(TypedDict):
     more_ended: true if there may be even more, because the report of the period is cut
     counts: number of the runs and slots of the period with each outcome; empty if the history cannot be read
     repeated: missing if the history cannot be read
+    retries_asked: number of the failed runs of the period whose call has raised RetryLater, and runs again
     noted: number of the runs of the period that have succeeded with a note; missing if the history cannot be read
     notes: the 100 jobs with the newest notes
     history_error: why this node cannot read its history; empty: it can
@@ -178,6 +179,7 @@ class Problems(TypedDict):
     counts: dict[str, Count]
     repeated: NotRequired[RepeatedRuns]
     noted: NotRequired[Count]
+    retries_asked: NotRequired[Count]
     notes: NotRequired[list[JobNotes]]
     history_error: str
 

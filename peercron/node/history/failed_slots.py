@@ -23,7 +23,7 @@ DURATIONS_MIN: Final = 5
 #: Matches the rows `bad` of a period that have failed or were missed, and whose slot nothing has made up for since.
 #: Two events of one millisecond have the same slot, but each has its own work.
 _UNDONE: Final = (
-    f"ended_ms BETWEEN ? AND ? AND outcome <> 0 AND outcome IN ({_NUMBERS}) AND NOT EXISTS"  # noqa: S608
+    f"ended_ms BETWEEN ? AND ? AND outcome <> 0 AND outcome IN ({_NUMBERS}) AND asks_retry IS NULL AND NOT EXISTS"  # noqa: S608
     " (SELECT 1 FROM runs AS good WHERE good.job = bad.job AND good.slot_ms = bad.slot_ms"
     " AND NOT (good.name LIKE 'e%' AND bad.name LIKE 'e%' AND good.flow = '' AND bad.flow = '' AND good.outcome = 0)"
     " AND (good.outcome = 0 OR good.reason = ? AND good.ended_ms > bad.ended_ms"
@@ -84,7 +84,8 @@ def _last_trouble(connection: sqlite3.Connection, job: int, slot_ms: int, *, is_
     """Return the slot's last row that has failed or was missed. A retry that was skipped or cancelled may follow it."""
     found = connection.execute(
         "SELECT uid, name FROM runs JOIN jobs ON jobs.id = job WHERE job = ? AND slot_ms = ?"  # noqa: S608
-        f" AND outcome IN ({_NUMBERS}) AND ({_IS_MISSED}) = ? ORDER BY ended_ms DESC LIMIT 1",
+        f" AND outcome IN ({_NUMBERS}) AND asks_retry IS NULL AND ({_IS_MISSED}) = ?"
+        " ORDER BY ended_ms DESC LIMIT 1",
         (job, slot_ms, is_missed),
     ).fetchone()
     return None if found is None else find_run(connection, f"{found[0]}/{found[1] or slot_ms}")

@@ -80,11 +80,12 @@ _COMPLETES_UNSTARTED: Final = (
 #: recovery, the cluster counts slots as missed that another member has seen run.
 _ADD_RUN: Final = f"""
 INSERT INTO runs (job, slot_ms, name, manual, outcome, ended_ms, started_ms, attempts, exit_code, cpu_ms, peak_bytes,
-  nodes, reason, flow, last_line, token, revision_number, is_repeated, outputs)
-VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+  nodes, reason, flow, last_line, token, revision_number, is_repeated, outputs, asks_retry)
+VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms, exit_code = excluded.exit_code,
   cpu_ms = excluded.cpu_ms, peak_bytes = excluded.peak_bytes, nodes = excluded.nodes, flow = excluded.flow,
   last_line = excluded.last_line, is_repeated = excluded.is_repeated, outputs = excluded.outputs,
+  asks_retry = COALESCE(excluded.asks_retry, asks_retry),
   outcome = CASE WHEN {_REPLACES} THEN excluded.outcome ELSE outcome END,
   ended_ms = CASE WHEN {_REPLACES} THEN excluded.ended_ms ELSE ended_ms END,
   reason = CASE WHEN {_REPLACES} OR (outcome, excluded.outcome) = (0, 0) THEN excluded.reason ELSE reason END,
@@ -92,7 +93,7 @@ ON CONFLICT (job, slot_ms, name) DO UPDATE SET started_ms = excluded.started_ms,
   revision_number = CASE WHEN {_REPLACES} THEN excluded.revision_number ELSE revision_number END,
   attempts = CASE WHEN {_REPLACES} THEN excluded.attempts ELSE attempts END
 WHERE ((started_ms IS NULL OR {_IS_RERUN} OR {_IS_FOUND}) AND excluded.started_ms IS NOT NULL)
-  OR ({_COMPLETES_UNSTARTED})
+  OR ({_COMPLETES_UNSTARTED}) OR (excluded.asks_retry AND asks_retry IS NULL)
 """  # noqa: S608
 
 
@@ -444,6 +445,7 @@ class HistoryFile:
             row.revision_number,
             row.is_repeated,
             row.outputs,
+            row.asks_retry or None,
         )
 
     def _move(self, connection: sqlite3.Connection, move: JobMove) -> None:

@@ -19,7 +19,8 @@ from peercron.node.history.visible_rows import runs_around
 
 _COLUMNS: Final = (
     "jobs.uid, jobs.key, runs.slot_ms, runs.name, manual, runs.outcome, reason, attempts, nodes, started_ms,"
-    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated, outputs"
+    " runs.ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number, is_repeated, outputs,"
+    " asks_retry"
 )
 #: Matches a slot in milliseconds. In a run id, the part after the slash is either such a slot or another name.
 _SLOT: Final = re.compile("[0-9]{1,18}")
@@ -134,8 +135,8 @@ def _row(
     nodes: str,
     *rest: Any,
 ) -> HistoryRow:
-    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number = rest[:-2]
-    is_repeated, outputs = rest[-2:]
+    started_ms, ended_ms, exit_code, flow, last_line, cpu_ms, peak_bytes, token, revision_number = rest[:-3]
+    is_repeated, outputs, asks_retry = rest[-3:]
     run_id = f"{uid}/{name or slot_ms}"
     return HistoryRow(
         run_id=run_id,
@@ -158,6 +159,7 @@ def _row(
         revision_number=revision_number,
         is_repeated=None if is_repeated is None else bool(is_repeated),
         outputs=outputs,
+        asks_retry=bool(asks_retry),
     )
 
 
@@ -250,6 +252,13 @@ def count_outcomes(connection: sqlite3.Connection, since_ms: int, until_ms: int)
     for outcome, count in troubles:
         found[(RunState.MISSED if outcome == UNSERVED else OUTCOMES[outcome]).value] += count
     return {RunState.SUCCEEDED.value: total - found.total()} | found
+
+
+def count_asked_retries(connection: sqlite3.Connection, since_ms: int, until_ms: int) -> int:
+    """Count the failed runs of this period that have only asked for a retry."""
+    bad = runs_around(connection, since_ms, until_ms, "outcome <> 0")
+    asked = f"SELECT COUNT(*) FROM {bad} WHERE ended_ms BETWEEN ? AND ? AND outcome <> 0 AND asks_retry"  # noqa: S608
+    return int(connection.execute(asked, (since_ms, until_ms)).fetchone()[0])
 
 
 def count_rows(connection: sqlite3.Connection, period: Range) -> int:

@@ -38,6 +38,7 @@ CREATE TABLE runs (
   exit_code INTEGER, cpu_ms INTEGER, peak_bytes INTEGER,
   nodes TEXT NOT NULL, reason TEXT NOT NULL, flow TEXT NOT NULL, last_line TEXT NOT NULL,
   token INTEGER NOT NULL, revision_number INTEGER NOT NULL DEFAULT 0, is_repeated INTEGER, outputs INTEGER,
+  asks_retry INTEGER,
   PRIMARY KEY (job, slot_ms, name)
 ) WITHOUT ROWID;
 CREATE INDEX runs_by_end ON runs (ended_ms, outcome);
@@ -62,7 +63,12 @@ IS_NOTED: Final = "outcome = 0 AND reason <> '' AND ({})".format(
 #: Most runs end within this time after their slot, so the primary key finds them. An index has the few others.
 PROMPT_MS: Final = 3_600_000
 IS_PROMPT: Final = f"ended_ms - slot_ms BETWEEN 0 AND {PROMPT_MS}"
-_LATE_COLUMNS: Final = {"revision_number": "INTEGER NOT NULL DEFAULT 0", "is_repeated": "INTEGER", "outputs": "INTEGER"}
+_LATE_COLUMNS: Final = {
+    "revision_number": "INTEGER NOT NULL DEFAULT 0",
+    "is_repeated": "INTEGER",
+    "outputs": "INTEGER",
+    "asks_retry": "INTEGER",
+}
 
 
 def add_late_columns(connection: sqlite3.Connection) -> None:

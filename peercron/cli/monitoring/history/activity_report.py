@@ -18,6 +18,7 @@ from peercron.cli.terminal.job_output import plain_reason
 from peercron.cli.terminal.time_zones import zone_of_host
 from peercron.errors import PeercronError
 from peercron.units import counted
+from peercron.views.outcome_counts import ended_counts
 from peercron.views.repair_texts import repair_text
 from peercron.views.repeat_texts import repeats_text
 
@@ -99,14 +100,10 @@ def _yesterday_evening(now: datetime) -> datetime:
 
 def _summary(answer: Report, now: datetime) -> str:
     """Return the first line of the report: how many runs ended, and how."""
-    counts = dict(answer["counts"])
-    running = counts.pop("running")
+    counts, running = ended_counts(answer), answer["counts"]["running"]
     total = sum(counts.values())
     noted = {"succeeded": f" ({answer['noted']:,} with a note)"} if answer.get("noted") else {}
-    words = (
-        f"{count:,} {outcome.replace('_', ' ')}{noted.get(outcome, '')}" for outcome, count in counts.items() if count
-    )
-    parts = ", ".join(words)
+    parts = ", ".join(f"{count:,} {outcome}{noted.get(outcome, '')}" for outcome, count in counts.items())
     runs, jobs = counted(total, "run"), counted(answer["jobs"], "job")
     text = f"Since {local_text(answer['since'], now)} {zone_of_host().name}: {runs} of {jobs}" + f": {parts}" * bool(
         parts

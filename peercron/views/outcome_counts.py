@@ -1,0 +1,20 @@
+"""The counts of a report in words. The command line imports this module, so it stays small."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from peercron.formats.api.history import Report
+
+
+def ended_counts(report: Report) -> dict[str, int]:
+    """Return the words of each outcome -> its number of runs. A run that has asked for a retry is no failure.
+
+    >>> ended_counts({"counts": {"succeeded": 2, "failed": 3, "timed_out": 1, "running": 4}, "retries_asked": 3})
+    {'succeeded': 2, 'timed out': 1, 'asked for a retry': 3}
+    """
+    counts = {outcome.replace("_", " "): count for outcome, count in report["counts"].items() if outcome != "running"}
+    if asked := min(report.get("retries_asked", 0), counts.get("failed", 0)):
+        counts |= {"failed": counts["failed"] - asked, "asked for a retry": asked}
+    return {outcome: count for outcome, count in counts.items() if count}
