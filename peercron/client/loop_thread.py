@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 
 from peercron.errors import PeercronError
+from peercron.system.serialization.json_conversion import translated
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -193,7 +194,9 @@ def blocking(
 
     @wraps(method)
     def call(self: BlockingWrapper[Inner], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._loop_thread.call(method(self._inner, *args, **kwargs))
+        given: Any = [translated(each) for each in args]
+        named: Any = {name: translated(each) for name, each in kwargs.items()}
+        return self._loop_thread.call(method(self._inner, *given, **named))
 
     return lambda _: call
 

@@ -15,7 +15,7 @@ from peercron.jobs.interfaces import Options, Put, has_one_run
 from peercron.jobs.job_class import Job
 from peercron.jobs.missing_await import blocks_without_loop
 from peercron.jobs.name_clashes import queue_key
-from peercron.system.serialization.json_conversion import from_json, to_json
+from peercron.system.serialization.json_conversion import from_json, to_json, translated
 from peercron.system.serialization.lost_subclasses import lost_subclasses
 from peercron.units import Duration
 
@@ -179,7 +179,8 @@ class CallerWithOptions:
         return call
 
     def _arguments(self, args: tuple[object, ...], named: dict[str, object]) -> dict[str, object]:
-        arguments = self._kind._parameters.item_of_call(args, named)  # noqa: SLF001 - hidden from users only
+        item = self._kind._parameters.item_of_call(args, named)  # noqa: SLF001 - hidden from users only
+        arguments: dict[str, object] = translated(item)
         name = getattr(self._kind, "lock_per", None) if getattr(self._kind, "lock", None) else None
         if isinstance(name, str) and self._kind._parameters.is_given(name, args, named):  # noqa: SLF001
             why = f"lock_per reads only params, so the call would not take the lock of its {name}"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar, Unpack
 
 from peercron.core.limits import CHECKPOINT_BYTES_MAX
 from peercron.jobs.step_results import expect_gaps
-from peercron.system.serialization.json_conversion import JsonValue, StoredValue, from_json, to_json
+from peercron.system.serialization.json_conversion import JsonValue, StoredValue, from_json, to_json, translated
 
 if TYPE_CHECKING:
     from peercron.client import Client, Lock, SyncClient, SyncLock, SyncQueue
@@ -222,7 +222,7 @@ class PlainRunContext(_FactsAsAttributes):
 
     def checkpoint(self, value: object) -> None:
         """Store a JSON value; see `RunContext.checkpoint`."""
-        self._wait(self._context.checkpoint(value))
+        self._wait(self._context.checkpoint(translated(value)))
 
     @property
     def client(self) -> SyncClient:

@@ -6,7 +6,6 @@ import asyncio
 import inspect
 import re
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from peercron.clock import SystemClock
@@ -15,8 +14,7 @@ from peercron.jobs.context import PlainRunContext, RunContext
 from peercron.jobs.hooks import run_hooks
 from peercron.jobs.signature_defaults import Defaults, report_defaults
 from peercron.jobs.step_results import expect_gaps_if_checked
-from peercron.system.serialization.json_conversion import to_json
-from peercron.system.serialization.lazy_values import has_lazy_part
+from peercron.system.serialization.json_conversion import translated
 
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 #: These keys take effect only in a process of the job's own.
@@ -130,7 +128,7 @@ async def _run_to_end(job: Job, context: RunContext, to_thread: Callable[..., Aw
     if is_coroutine(job.run):
         with run_hooks(context):
             work_of_run: Any = job.run(context)
-            return _translated(await work_of_run)
+            return translated(await work_of_run)
     plain = PlainRunContext(context, asyncio.get_running_loop())
     work = asyncio.ensure_future((to_thread or asyncio.to_thread)(_call_to_end, job.run, plain))
     try:
@@ -157,23 +155,15 @@ def _call_to_end(run: Callable[..., object], context: PlainRunContext) -> object
     """
     try:
         with run_hooks(context):
-            returned = _translated(run(context))
+            returned = translated(run(context))
             if inspect.iscoroutine(returned):
-                return _translated(asyncio.run(returned))
+                return translated(asyncio.run(returned))
     except StopIteration as stop:  # asyncio cannot propagate it from a thread, so the run would never end
         raise RuntimeError("run raised StopIteration").with_traceback(stop.__traceback__) from None
     except (SystemExit, KeyboardInterrupt) as stop:
         return stop
     if inspect.isgenerator(returned) or inspect.isasyncgen(returned):
         raise TypeError(f"{returned.__name__} has a `yield`, so calling it does nothing: remove the `yield`")
-    return returned
-
-
-def _translated(returned: object) -> object:
-    """Return a value with lazy translations as JSON. Only the job's own thread or task has the language of the run."""
-    with suppress(Exception):  # such a value is dropped later, with its reason
-        if has_lazy_part(returned):
-            return to_json(returned)
     return returned
 
 

@@ -29,7 +29,7 @@ from peercron.core.model.shared_state import Key
 from peercron.core.placement.shard_actions import holder_of
 from peercron.errors import ConfigError, Problem, Refused
 from peercron.jobs import Facts
-from peercron.system.serialization.json_conversion import from_json
+from peercron.system.serialization.json_conversion import from_json, translated
 from peercron.units import Duration
 
 T = TypeVar("T")
@@ -241,7 +241,7 @@ class BlockingProxy:
             return BlockingProxy(attribute, self._wait) if isinstance(attribute, LocalState) else attribute
 
         def call(*args: Any, **kwargs: Any) -> Any:
-            result = attribute(*args, **kwargs)
+            result = attribute(*map(translated, args), **{name: translated(each) for name, each in kwargs.items()})
             if isinstance(result, Lock | LocalQueue):
                 return BlockingProxy(result, self._wait)
             return self._wait(result) if asyncio.iscoroutine(result) else result

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from datetime import timedelta
 from importlib import import_module
+from unittest.mock import AsyncMock
 
 from django.apps import apps
 from django.db import transaction
@@ -11,6 +12,9 @@ from django.utils import timezone, translation
 from django.utils.functional import lazy
 
 import peercron
+from peercron.client.loop_thread import LoopThread
+from peercron.client.shared_state import State
+from peercron.client.sync import SyncState
 from peercron.contrib.django.framework import PACKAGE
 from peercron.testing import InlineCalls, LocalCluster
 
@@ -103,6 +107,14 @@ async def atranslate():
     return MONDAY
 
 
+@peercron.job(retry=1)
+def stores(ctx):
+    translation.activate("de")
+    ctx.checkpoint(MONDAY)
+    ctx.state.put("mail", [Mail(MONDAY), ctx.last_checkpoint])
+    assert ctx.attempt == 2
+
+
 @task
 def echo_task(subject, more):
     return [subject, more, MONDAY]
@@ -130,3 +142,14 @@ class LazyTranslations(TestCase):
         with InlineCalls():
             result = echo_task.enqueue(MONDAY, more={"days": (MONDAY,)})
             assert echo_task.get_result(result.id).return_value == ["Monday", {"days": ["Monday"]}, "Monday"]
+
+    def test_the_language_of_the_caller_counts_although_another_thread_sends_the_value(self):
+        with LocalCluster(stores) as cluster:
+            cluster.run("stores")
+            assert cluster.value("mail") == [{"subject": "Montag"}, "Montag"]
+        with translation.override("de"):
+            assert echo.using()._arguments(("", [Mail(MONDAY)]), {})["more"] == [{"subject": "Montag"}]
+            state = SyncState(thread := LoopThread(), State(connection := AsyncMock()))
+            self.addCleanup(thread.close)
+            state.put("mail", value=[MONDAY])
+        assert connection.request.call_args.args[2] == b'["Montag"]'

@@ -23,7 +23,7 @@ from peercron.errors import Refused
 from peercron.jobs.calls import LOCAL_QUEUES, check_size, own_queues
 from peercron.jobs.interfaces import Options, TaskCall, has_one_run
 from peercron.jobs.keys import JobKeys
-from peercron.system.serialization.lazy_values import with_evaluated_parts
+from peercron.system.serialization.json_conversion import translated
 
 if TYPE_CHECKING:
     from peercron.formats.api.queues import CallView
@@ -92,8 +92,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc] # Django has no type hints
         payload: Payload = {
             "task": task.module_path,
             "namesakes": namesakes(task.module_path),
-            "args": normalize_json(with_evaluated_parts(args)),
-            "kwargs": normalize_json(with_evaluated_parts(kwargs)),
+            "args": normalize_json(translated(args)),
+            "kwargs": normalize_json(translated(kwargs)),
             "queue_name": task.queue_name,
             "priority": int(task.priority),
             "run_after": task.run_after.isoformat() if task.run_after is not None else None,

@@ -16,7 +16,7 @@ from peercron.jobs import Job, PlainRunContext
 from peercron.jobs.calls import own_queues
 from peercron.jobs.tracebacks import IS_LOGGED, format_traceback
 from peercron.system.serialization.exception_json import class_path
-from peercron.system.serialization.lazy_values import with_evaluated_parts
+from peercron.system.serialization.json_conversion import translated
 
 
 class QueuesOfTasks(Protocol):
@@ -65,7 +65,7 @@ def _run_task(result: Any, sender: type) -> object:
     """Call the task and send `task_finished`. An error of a receiver is logged, and does not change the outcome."""
     context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
     try:
-        value = normalize_json(with_evaluated_parts(result.task.call(*context, *result.args, **result.kwargs)))
+        value = normalize_json(translated(result.task.call(*context, *result.args, **result.kwargs)))
     except BaseException as error:
         result.errors.append(base.TaskError(exception_class_path=class_path(error), traceback=format_traceback(error)))
         update(result, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())

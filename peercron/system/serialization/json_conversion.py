@@ -67,6 +67,19 @@ def to_json(value: object, *, naive: bool = False) -> Any:
     raise TypeError(f"{type(value).__name__} has no form in JSON: use text, numbers, lists, dicts or dataclasses")
 
 
+def translated(value: Any) -> Any:
+    """Return a value with its lazy translations as text. Only this thread or task has the language that is meant.
+
+    A value without one stays as it is. So does one without a form in JSON, whose later conversion says why.
+    """
+    with suppress(Exception):  # reading a value may run code of the application
+        if lazy_values.has_lazy_part(value):
+            if isinstance(value, Mapping):
+                return {lazy_values.evaluated(key): translated(each) for key, each in value.items()}
+            return [translated(each) for each in value] if isinstance(value, list | tuple) else to_json(value)
+    return value
+
+
 def _is_instance(value: object, module: str, name: str) -> bool:
     """Return whether a value has this class. The module is not imported, because attempts start faster without it."""
     return isinstance(value, getattr(sys.modules.get(module), name, ()))

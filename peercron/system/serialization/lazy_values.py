@@ -8,9 +8,10 @@ from dataclasses import fields, is_dataclass
 from itertools import chain, islice
 from typing import Any, Final
 
-from peercron.core.limits import RESULT_BYTES_MAX
+from peercron.core.limits import VALUE_BYTES_MAX
 
 _MODULE: Final = "django.utils.functional"
+_PLAIN: Final = frozenset({str, int, float, bool, bytes, type(None)})
 
 
 def is_lazy(value: object) -> bool:
@@ -26,9 +27,11 @@ def evaluated(value: Any) -> Any:
 
 
 def has_lazy_part(value: object) -> bool:
-    """Return whether a result has a lazy value. Each part takes a byte, so one with more parts is dropped anyway."""
+    """Return whether a value has a lazy part. Each part takes a byte, so one with more parts is too long anyway."""
     parts: list[Any] = [value] if _MODULE in sys.modules else []
     for part in parts:
+        if type(part) in _PLAIN:
+            continue
         inner: Any = ()
         if isinstance(part, Mapping):
             inner = chain.from_iterable(part.items())
@@ -38,13 +41,5 @@ def has_lazy_part(value: object) -> bool:
             inner = [getattr(part, field.name) for field in fields(part)]
         elif is_lazy(part):
             return True
-        parts += islice(inner, RESULT_BYTES_MAX - len(parts))
+        parts += islice(inner, VALUE_BYTES_MAX - len(parts))
     return False
-
-
-def with_evaluated_parts(value: Any) -> Any:
-    """Return a value in which the lazy ones are evaluated, also within lists and dicts."""
-    value = evaluated(value)
-    if isinstance(value, Mapping):
-        return {evaluated(key): with_evaluated_parts(each) for key, each in value.items()}
-    return [with_evaluated_parts(each) for each in value] if isinstance(value, list | tuple) else value
