@@ -28,7 +28,7 @@ async def test_the_report_lists_no_failure_for_a_call_that_has_asked_for_a_retry
     report = await run_call(site, AttemptState.SUCCEEDED)
     assert report["troubles"] == []
     assert (report["counts"]["failed"], report["retries_asked"]) == (2, 2)
-    assert "3 runs of 1 job: 1 succeeded, 2 asked for a retry" in str(message._digest_lines(report, ""))
+    assert message._digest_lines(report, "")[1][0].endswith("\n1 succeeded, 2 asked for a retry")
     problems = (await site.get("/v1/problems")).json
     assert (problems["ended"], problems["retries_asked"]) == ([], 2)
 
