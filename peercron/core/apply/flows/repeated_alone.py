@@ -16,8 +16,9 @@ from peercron.core.queries.flows.joins import end_of_step, outcomes_by_slot
 from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.queries.runs.params import with_defaults_of_run
-from peercron.core.reasons import parts_of
+from peercron.core.reasons import coded, parts_of, words
 from peercron.core.row_copies import replace
+from peercron.core.run_notes import RESULT_DROPPED
 
 
 def count_for_flow(state: ClusterState, end: End) -> None:
@@ -32,7 +33,9 @@ def count_for_flow(state: ClusterState, end: End) -> None:
     result = end.result if known.flow.results_length + len(end.result) <= RESULTS_PER_FLOW_BYTES_MAX else ""
     flow = replace(known.flow, results_length=known.flow.results_length + len(result))
     flow = with_defaults_of_run(state, flow, end.run_id)
-    steps = known.steps | {end.job_key: Step(end.run_id, old.after, end.state, state.now_ms, result=result)}
+    reason = end.reason if result == end.result else coded("flow_results_full", RESULTS_PER_FLOW_BYTES_MAX)
+    reason = str(reason) if state.level in rules.STEP_VALUES and RESULT_DROPPED in words(reason) else ""
+    steps = known.steps | {end.job_key: Step(end.run_id, old.after, end.state, state.now_ms, reason, result=result)}
     _store(state, KnownFlow(flow, steps))
     for uid in state.followers.get(end.job_key, ()):
         if uid in state.nights or uid in state.upstream_ends:

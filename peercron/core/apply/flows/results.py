@@ -5,6 +5,7 @@ from __future__ import annotations
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
+from peercron.core.model.flows import ALONE
 from peercron.core.model.parts import result_of_run
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run, RunState
@@ -16,6 +17,8 @@ from peercron.core.run_notes import RESULT_DROPPED
 
 def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result: str) -> bool:
     """Return whether a live flow can keep this result, instead of the one that the step has left before."""
+    if flow_id == ALONE:
+        return True  # `repeated_alone` decides
     step = state.flow_steps[flow_id].get(job_key)
     others = state.flows[flow_id].results_length - (len(step.result) if step is not None else 0)
     return others + len(result) <= RESULTS_PER_FLOW_BYTES_MAX
@@ -23,7 +26,10 @@ def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result:
 
 def reason_of_success(state: ClusterState, run: Run, reason: str) -> str:
     """Return the reason of a run that has succeeded. If a result is dropped, add why."""
-    if state.level not in rules.DROPPED_RESULTS or run.flow not in state.flows:
+    repairs_parts = (
+        run.flow == ALONE and run.is_repair and run.elements is not None and state.level in rules.STEP_VALUES
+    )
+    if state.level not in rules.DROPPED_RESULTS or not (run.flow in state.flows or repairs_parts):
         return reason
     dropped = _dropped_of_attempts(state, run) if run.elements is None else _dropped_of_parts(state, run, run.elements)
     return joined([reason, dropped]) if dropped else reason

@@ -24,9 +24,15 @@ from peercron.core.names import ANY_RESULT, ANY_STEP, RESULTS_DROPPED, RESULTS_M
 from peercron.core.portable_text import without_deep_parts
 from peercron.core.queries.flows.job_keys import last_key
 from peercron.core.queries.flows.jobs_of_flow import steps_behind
-from peercron.core.queries.flows.joins import find_join_slot, is_join, replaced_list, results_of_join_slot
+from peercron.core.queries.flows.joins import (
+    find_join_slot,
+    is_join,
+    is_unscheduled,
+    replaced_list,
+    results_of_join_slot,
+)
 from peercron.core.queries.flows.packed_flows import find_flow, flow_of_slot
-from peercron.core.queries.runs.lookups import find_run, last_ended_run, packed_since
+from peercron.core.queries.runs.lookups import find_run, kept_runs, last_ended_run, packed_since
 from peercron.core.queries.runs.packed_runs import has_outcome, slot_ms_of, unpack_run
 from peercron.core.queries.slots.admission import done_by
 from peercron.core.reasons import first_code, parts_of, words
@@ -227,14 +233,25 @@ def _retries_after_success(state: ClusterState, run: Run) -> bool:
 def _add_last_success(results: EarlierResults, state: ClusterState, key: str, run: Run) -> None:
     """Add the result that a step before this run has left for the slot, before somebody began to repeat that step."""
     uid = state.job_uids.get(key, "")
-    ended = [unpack_run(uid, key, each) for each in state.ended_runs.get(uid, ()) if slot_ms_of(each) == run.slot_ms]
-    successes = [each for each in ended if each.state is RunState.SUCCEEDED]
+    ended = [unpack_run(uid, key, each) for each in kept_runs(state, uid) if slot_ms_of(each) == run.slot_ms]
+    successes = [each for each in ended if each.state is RunState.SUCCEEDED and not _is_other_work(state, run, each)]
     if successes:
         results.note_drop(key, successes[-1].reason)
     if successes and (result := result_of_run(successes[-1])):
         results.found[key], results.run_ids[key] = result, successes[-1].id
     elif not successes and _too_old(results, key) not in results.missing and _has_succeeded(state, uid, run.slot_ms):
         results.note_loss(key, _too_old(results, key))
+
+
+def _is_other_work(state: ClusterState, run: Run, other: Run) -> bool:
+    """Return whether another run of this instant belongs to another call, event or request."""
+    flow = state.flows.get(run.flow)
+    if flow is None or flow.job_key not in state.job_uids or state.level not in rules.UNREPAIRED_FLOWS:
+        return False
+    is_own = (
+        is_unscheduled(state, flow.job_key, flow.id, flow.slot_ms, flow.created_ms) and flow.slot_ms == flow.created_ms
+    )
+    return is_own and flow.id not in (other.flow, other.origin)
 
 
 def _has_succeeded(state: ClusterState, job_uid: str, slot_ms: int) -> bool:

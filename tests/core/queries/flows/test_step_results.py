@@ -9,11 +9,12 @@ import pytest
 
 from peercron.core.apply.flows import lifecycle, results
 from peercron.core.cluster_state import ClusterState
-from peercron.core.commands.runs import Backfill, RunJob
-from peercron.core.model.policies import Mode
+from peercron.core.commands.external_triggers import CallHook
+from peercron.core.commands.runs import Backfill, RetryFlow, RunJob
+from peercron.core.model.policies import Mode, Overlap
 from peercron.core.model.runs import AttemptState, Run
 from peercron.core.model.task_kinds import ClassTask
-from peercron.core.model.triggers import ManualTrigger
+from peercron.core.model.triggers import HookTrigger, ManualTrigger
 from peercron.core.names import ANY_RESULT, ANY_STEP, RESULTS_DROPPED, RESULTS_MISSING
 from peercron.core.queries.flows.packed_flows import flows_of
 from peercron.core.queries.flows.step_results import (
@@ -25,7 +26,7 @@ from peercron.core.queries.flows.step_results import (
 )
 from peercron.core.reasons import words
 from peercron.core.run_notes import NO_DICT, RESULT_DROPPED
-from tests.core.builders import cluster, done, finished, job, place, put, run_row
+from tests.core.builders import cluster, done, drop_unrepaired_flows, finished, job, only_run, place, put, run_row
 
 ROWS = '{"rows":5}'
 
@@ -207,6 +208,7 @@ def test_a_backfill_that_does_not_repeat_an_old_success_has_its_result_or_says_s
     end(state, AttemptState.FAILED)
     if not is_kept:
         del state.ended_runs[job(state, "extract").uid], state.ended_flows[job(state, "extract").uid]
+        drop_unrepaired_flows(state)
     done(state, Backfill("default/extract", (1,), judged_index=state.index))
     missing = "extract had already succeeded for this slot, and its result is no longer kept"
     assert got(state) == (({"extract": {"rows": 5}}, "") if is_kept else ({}, missing))
@@ -291,3 +293,30 @@ def test_a_python_step_is_asked_for_any_value_from_level_7_on(level: int) -> Non
     run = running(state)
     state.level = level
     assert (ANY_RESULT in variables_for_python(state, run, earlier_results(state, run))) == (level == 7)
+
+
+def test_a_step_gets_no_result_of_another_flow_of_its_millisecond() -> None:
+    state = cluster("n1")
+    put(state, "split", trigger=HookTrigger(), overlap=Overlap.ALLOW)
+    put(state, "ship", trigger=ManualTrigger(), after=("default/split",), overlap=Overlap.ALLOW)
+    flows = [done(state, CallHook("default/split")).value for _ in range(2)]
+    for order, flow in enumerate(flows):
+        done(state, finished(state.runs[flow], result=f'{{"order":{order}}}'))
+    place(state)
+    done(state, RunJob("default/split", again=flows[0]))
+    ship = next(run for run in state.runs.values() if (run.job_key, run.flow) == ("default/ship", flows[0]))
+    assert earlier_results(state, ship).found == {"default/split": '{"order":0}'}
+
+
+@pytest.mark.parametrize("reason", ["", "result dropped: no JSON"])
+def test_a_step_is_told_of_a_result_that_a_retry_alone_has_lost(reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("peercron.core.apply.flows.repeated_alone.RESULTS_PER_FLOW_BYTES_MAX", 5)
+    state = cluster("n1")
+    put(state, "split", trigger=HookTrigger())
+    put(state, "ship", trigger=ManualTrigger(), after=("default/split",))
+    flow = done(state, CallHook("default/split")).value
+    done(state, finished(state.runs[flow], AttemptState.FAILED))
+    done(state, RunJob("default/split", again=flow, alone=True))
+    done(state, finished(only_run(state, "split"), result="" if reason else '{"order":1}', reason=reason))
+    done(state, RetryFlow(flow))
+    assert "split" in earlier_results(state, only_run(state, "ship")).gaps().get("objects", {})
