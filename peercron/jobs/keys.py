@@ -54,7 +54,7 @@ LATER_KEYS: Final = {
     "env_file": LaterKey(
         values.is_reference, 'like {"file": "/srv/shop/.env"}, with an absolute path', values.is_absolute_path
     ),
-    "lost_after": LaterKey(values.is_duration, 'a duration like "2m"', values.is_number),
+    "lost_after": LaterKey(values.is_duration, 'a duration like "2m", at most 30 days', values.is_seconds),
     "exit_codes": LaterKey(
         values.is_table_with("success", "retry", "no_retry"), 'like {"success": [24]} or {"no_retry": [1]}'
     ),
@@ -68,7 +68,7 @@ LATER_KEYS: Final = {
         values.is_table_with("history", "output", "output_max", "attempt_output_max"),
         'like {"history": "30d", "output": "7d"}',
     ),
-    "keep_result": LaterKey(values.is_duration, 'a duration like "1d"', values.is_number),
+    "keep_result": LaterKey(values.is_duration, 'a duration like "1d", at most 30 days', values.is_seconds),
     "mailto": LaterKey(values.is_text, "text"),
     "mailfrom": LaterKey(values.is_text, "text"),
     "priority": LaterKey(values.is_integer, "a whole number"),

@@ -26,6 +26,7 @@ def job_with(**keys):
         ("autoretry_for", (OSError,), "each exception is retried"),
         ("notfy", ["ops"], "did you mean notify?"),
         ("env_file", ".env", 'it must be like {"file": "/srv/shop/.env"}, with an absolute path'),
+        ("keep_result", 90 * 86400, 'it must be a duration like "1d", at most 30 days'),
         ("ping", "example.org", "it must be a URL"),
         ("workers", 4, "it must be a list of groups"),
         ("shards", 4, 'it needs mode="parallel"'),

@@ -13,6 +13,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, get_args, get_origin
 
+from peercron.core.limits import TIMEOUT_MS_MAX
 from peercron.formats.jobspec import python_values as values
 from peercron.formats.jobspec.inner_tables import Table
 from peercron.formats.jobspec.schema import JOB_KEYS, UNASKED_KEYS, JobTable, KeyField, fields_of
@@ -131,7 +132,7 @@ def _by_type(field: KeyField) -> tuple[str, str, str]:
     kind = alternatives(field)[0]
     like = f"like {_example(field)!r}".replace("'", '"')
     if field.key.duration:
-        return "is_duration", f"a duration {like}", "is_number"
+        return "is_duration", f"a duration {like}, at most {TIMEOUT_MS_MAX // 86_400_000} days", "is_seconds"
     if is_a(kind, Table):
         return f"is_table_with({', '.join(map(repr, fields_of(kind)))})", like, ""
     if is_a(kind, StrEnum):

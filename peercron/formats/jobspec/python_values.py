@@ -11,6 +11,9 @@ from collections.abc import Callable
 from datetime import date, timedelta
 from typing import Any, NamedTuple
 
+from peercron.core.limits import TIMEOUT_MS_MAX
+from peercron.units import parse_duration_ms
+
 Test = Callable[[Any], bool]
 
 _OVERLAPS = ("forbid", "allow", "queue_one", "queue_all", "replace")
@@ -43,8 +46,12 @@ def is_plain_integer(value: object) -> bool:
     return type(value) is int
 
 
-def is_number(value: object) -> bool:
-    return type(value) in (int, float)
+def is_seconds(value: object) -> bool:
+    """Release 0.5.0 ignored each number. So one that is no allowed duration must not get its job refused."""
+    try:
+        return type(value) in (int, float) and parse_duration_ms(f"{value}s") <= TIMEOUT_MS_MAX
+    except ValueError:
+        return False
 
 
 def is_duration(value: object) -> bool:

@@ -13,7 +13,7 @@ CASES = [
     (values.is_boolean, [True, False], [0, "no"]),
     (values.is_integer, [-1, HTTPStatus.OK], [True, 1.0, "1"]),
     (values.is_plain_integer, [4], [True, HTTPStatus.OK]),
-    (values.is_number, [1, 0.5], [True, "1"]),
+    (values.is_seconds, [1, 0.5, 0, 30 * 86400], [True, "1", 30 * 86400 + 1, -1, float("nan")]),
     (values.is_duration, ["1m", timedelta(1)], [60]),
     (values.is_text_or_list, ["a", ["a"], ("a",)], [{"a"}, {"a": 1}]),
     (values.is_set, [{"a"}, frozenset()], [["a"]]),
