@@ -64,8 +64,16 @@ class Options:
 
 
 def has_one_run(retry: object, guarantee: object) -> bool:
-    """Return whether these keys of a job allow each of its calls only one run, as they do for each of its slots."""
-    return (retry.get("max") if isinstance(retry, Mapping) else retry) == 0 or guarantee == "at_most_once"
+    """Return whether these keys of a job allow each of its calls only one run, as they do for each of its slots.
+
+    A table with pauses needs a `max` too. There, 0 only leaves the number of deliveries to the queue.
+
+    >>> has_one_run({"max": 0}, None), has_one_run({"max": 0, "base": "1s"}, None)
+    (True, False)
+    """
+    if isinstance(retry, Mapping) and retry.keys().isdisjoint(("backoff", "base", "cap")):
+        retry = retry.get("max")
+    return retry == 0 or guarantee == "at_most_once"
 
 
 class Put(NamedTuple):

@@ -7,7 +7,7 @@ import pytest
 from peercron.core.apply import apply
 from peercron.core.command_result import Refused
 from peercron.core.commands.jobs import PutJob
-from peercron.core.commands.message_queues import CancelItem, PutItem, ReplayItems, RescheduleItem, TakeItem
+from peercron.core.commands.message_queues import CancelItem, PutItem, PutQueue, ReplayItems, RescheduleItem, TakeItem
 from peercron.core.commands.runs import AttemptFinished, AttemptStarted, Checkpoint
 from peercron.core.limits import ATTEMPTS_MAX, CALL_RETRIES_MAX, LIVE_RUNS_PER_JOB_MAX, NO_RETRY, USUAL_PAUSE
 from peercron.core.model.alerts import ProblemKind
@@ -65,6 +65,33 @@ def pause_ms(state, id_):
 @pytest.mark.parametrize(("most", "runs"), [(0, 5), (1, 2), (3, 4), (20, 21)])
 def test_a_call_runs_once_more_than_its_retries(most, runs, outcome):
     assert attempts_until_dead(cluster_with(retry=Retry(most)), outcome=outcome) == runs
+
+
+@pytest.mark.parametrize(
+    ("limit", "callee", "level", "runs"),
+    [(10, "", 7, 20), (1, "", 7, 2), (5, "", 7, 2), (10, "shop:f", 7, 2), (10, "", 6, 2)],
+)
+def test_a_plain_item_gets_the_retries_for_each_delivery_that_a_set_limit_allows(limit, callee, level, runs):
+    state = cluster_with(retry=Retry(1))
+    state.level = level
+    done(state, PutQueue("default", "q", 30_000, limit))
+    assert attempts_until_dead(state, replace(PUT, callee=callee)) == runs
+
+
+def test_a_plain_item_pauses_as_its_job_says_and_then_as_an_item():
+    state = cluster_with(retry=Retry(2, jitter=False))
+    done(state, PutQueue("default", "q", 30_000, 0))
+    id_, pauses = done(state, replace(PUT, callee="")).value, []
+    for _ in range(7):
+        finish(state, take(state, id_))
+        pauses.append(pause_ms(state, id_) // 1_000)
+    assert pauses == [10, 20, 5, 10, 20, 30, 10]
+
+
+@pytest.mark.parametrize(("has_one_run", "runs"), [(False, 5), (True, 1)])
+def test_a_waiting_call_keeps_the_runs_that_its_caller_has_asked_for(has_one_run, runs):
+    state = cluster_with(retry=Retry(0, base_ms=1_000))
+    assert attempts_until_dead(state, replace(PUT, has_one_run=has_one_run)) == runs
 
 
 def test_only_a_job_with_calls_has_more_retries_than_a_run_has_attempts():

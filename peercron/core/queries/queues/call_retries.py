@@ -2,6 +2,9 @@
 
 A call waits for its retry in its queue, and not as a live run. So it holds no place of its job, it can be cancelled,
 and any number of calls can wait. Its item keeps what the attempts of one run would share; see `CallProgress`.
+
+A round is a first run and the retries that the job's `retry` allows. A job with retries gives a call one round. Without
+them, the queue's `max_attempts` limits the rounds. A limit other than the default also does so for a plain item.
 """
 
 from __future__ import annotations
@@ -10,10 +13,10 @@ from typing import NamedTuple
 
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
-from peercron.core.limits import ATTEMPTS_MAX, CALL_NODES_KEPT, ITEMS_BYTES_MAX
+from peercron.core.limits import ATTEMPTS_MAX, ATTEMPTS_PER_ITEM, CALL_NODES_KEPT, ITEMS_BYTES_MAX
 from peercron.core.model.jobs import Definition
 from peercron.core.model.message_queues import CallProgress, Item
-from peercron.core.model.policies import Guarantee
+from peercron.core.model.policies import Guarantee, Retry
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.model.task_kinds import ClassTask
 from peercron.core.queries.attempts import retries
@@ -74,19 +77,23 @@ def next_try(state: ClusterState, run: Run, outcome: RunState, item: Item, defin
         has_had_its_run(item, run) or (outcome is RunState.FAILED and retries.has_failed_for_good(run))
     ):
         return None
-    retry = definition.retry
-    most = retry.max + 1 if retry.max else state.queues[state.deliveries[run.delivery].queue].max_attempts
+    retry, of_queue = definition.retry, state.queues[state.deliveries[run.delivery].queue].max_attempts
+    has_rounds = not item.is_call and of_queue != ATTEMPTS_PER_ITEM and state.level in rules.OWN_QUEUE_LIMITS
+    most = (retry.max + 1) * (of_queue if has_rounds or not retry.max else 1)
     if most and item.attempts >= most:
         return None
     if outcome not in (RunState.FAILED, RunState.TIMED_OUT):
         return NextTry()
-    if asked_ms > 0:
-        pause_ms = asked_ms
-    elif retry.max:
-        pause_ms = retries.nth_pause_ms(retry, item.attempts, f"{item.id}\n{item.attempts}")
-    else:
-        pause_ms = retries.item_pause_ms(retry, item.attempts)
+    pause_ms = asked_ms if asked_ms > 0 else _pause_ms(retry, item)
     return NextTry(pause_ms, is_expected=has_started and bool(asked_ms or retry.max))
+
+
+def _pause_ms(retry: Retry, item: Item) -> int:
+    """Return the pause after a failure: that of the job's `retry` within a round, and that of an item after it."""
+    rounds, nth = divmod(item.attempts, retry.max + 1)
+    if nth:
+        return retries.nth_pause_ms(retry, nth, f"{item.id}\n{item.attempts}")
+    return retries.item_pause_ms(retry, rounds)
 
 
 def progress_after(state: ClusterState, run: Run, item: Item) -> CallProgress | None:

@@ -1,0 +1,57 @@
+"""Calls and queue items in programs that were written for release 0.5.0."""
+
+import pytest
+
+import peercron
+from peercron import errors
+from peercron.core.commands.message_queues import PutItem, PutQueue
+from peercron.testing import LocalCluster
+
+STARTS = []
+
+
+@pytest.fixture(autouse=True)
+def _no_starts():
+    STARTS.clear()
+
+
+class Import(peercron.Job):
+    queue = "files"
+    retry = {"max": 1}  # noqa: RUF012
+
+    def run(self, ctx):
+        STARTS.append(ctx.item)
+        if len(STARTS) < ctx.item:
+            raise OSError("not yet")
+
+
+@pytest.mark.parametrize(("needed", "starts", "dead"), [(4, 4, []), (20, 20, []), (21, 20, [21])])
+def test_the_limit_of_a_queue_counts_for_plain_items(needed, starts, dead):
+    with LocalCluster(Import) as cluster:
+        cluster._do(PutQueue("default", "files", visibility_ms=30_000, max_attempts=10))
+        cluster._do(PutItem("default", "files", b"%d" % needed))
+        cluster.advance("1d")
+        assert (len(STARTS), cluster.queued("files"), cluster.queued("files.dead")) == (starts, [], dead)
+
+
+@pytest.mark.parametrize("pauses", [{"base": "1s"}, {"cap": "15s"}, {"backoff": "fixed"}])
+def test_shorter_pauses_leave_a_call_its_five_deliveries(pauses):
+    @peercron.job(retry={"max": 0, **pauses})
+    def notify():
+        STARTS.append(1)
+        raise OSError("no answer")
+
+    with LocalCluster(notify), pytest.raises(errors.CallFailed, match="no answer"):
+        notify.enqueue_sync().result_sync(timeout="1m")
+    assert len(STARTS) == 5
+
+
+@pytest.mark.parametrize("seconds", [90 * 86400, -1, float("inf"), 1 / 3])
+@pytest.mark.parametrize("key", ["keep_result", "lost_after"])
+def test_a_job_runs_with_seconds_that_its_key_does_not_allow(key, seconds):
+    @peercron.job(**{key: seconds})
+    def total():
+        return 7
+
+    with LocalCluster(total):
+        assert total.enqueue_sync().result_sync() == 7
