@@ -16,6 +16,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from peercron.client.own_run import within_attempt
 from peercron.clock import SystemClock
 from peercron.embedded.job_modules import JobModules
 from peercron.embedded.job_runs import Ending, JobRun, JobRunner, log_failure, log_retry
@@ -310,7 +311,8 @@ class ApplicationJobs:
         started_ms = SystemClock().wall_ms()
         self._report(attempt, messages.Begun(attempt.key, started_ms))
         success_codes = tuple(launch.get("success_codes", ()))
-        attempt.run = self._runner.start(kind, context, attempt.write, success_codes, variables["PEERCRON_RUN_ID"])
+        with within_attempt(variables):
+            attempt.run = self._runner.start(kind, context, attempt.write, success_codes, variables["PEERCRON_RUN_ID"])
         if message.renews:
             attempt.expect_renewal()
         self._tasks.start(self._finish(attempt, attempt.run, client, work, started_ms))

@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
+from peercron.client.own_run import within_attempt
 from peercron.clock import SystemClock
 from peercron.core.param_digests import HAS_LATER_STEPS
 from peercron.errors import LeaseLost, NoLeader, OutcomeUnknown, PeercronError, Refused, Unreachable
@@ -94,7 +95,8 @@ class ClusterClient(TakesDefaults):
         if self._client is None:
             from peercron.client import Client
 
-            self._client = Client(**self._client_arguments)
+            with within_attempt(self.variables):
+                self._client = Client(**self._client_arguments)
         return self._client
 
     @property
@@ -103,7 +105,8 @@ class ClusterClient(TakesDefaults):
             if self._plain_client is None:
                 from peercron.client import SyncClient
 
-                self._plain_client = SyncClient(**self._client_arguments)
+                with within_attempt(self.variables):
+                    self._plain_client = SyncClient(**self._client_arguments)
             return self._plain_client
 
     async def close(self) -> None:
