@@ -16,7 +16,7 @@ from peercron.core.model.runs import Attempt, AttemptState, Run, RunState
 from peercron.core.placement.shard_actions import SHARED, shard_before
 from peercron.core.queries.attempts.retries import start_delay
 from peercron.core.queries.jobs.revisions import number_for_run
-from peercron.core.queries.locks import lock_taken
+from peercron.core.queries.locks import lock_of, lock_taken
 from peercron.core.queries.nodes.member_names_and_sessions import name_to_store
 from peercron.core.queries.pools.capacity import job_full, occupy, pool_full
 from peercron.core.queries.runs.counted_shards import is_event
@@ -47,6 +47,9 @@ def is_shared(job: Job, run: Run) -> bool:
 
 
 def _no_grant_left(state: ClusterState, job: Job, run: Run) -> str:
+    waiters = state.lock_waiters.get(lock_of(state, job, run), ()) if job.definition.lock else ()
+    if state.index in waiters and state.level in rules.LOCK_WAITERS_TAKE_ROOM:
+        return NEXT_GRANT  # the grant would have the id of the waiter that this command has added
     return NEXT_GRANT if state.last_token == state.index or (state.ended and awaits_followers(state, job)) else ""
 
 

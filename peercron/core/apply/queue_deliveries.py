@@ -211,9 +211,7 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
     """
     if not run.delivery and not run.posted:
         return False
-    if run.stays_on and not run.posted and (delivery := state.deliveries.get(run.delivery)) is not None:
-        items = state.items[delivery.queue]
-        items[delivery.items[0]] = replace(items[delivery.items[0]], stays_on=run.stays_on)
+    _pin_item(state, run)
     kept, is_retried = call_of(state, run), False
     if outcome is not RunState.SUCCEEDED and (call := call_of_run(state, run)) is not None:
         is_retried = _settle_call(state, run, next_try(state, run, outcome, *call), reason)
@@ -222,6 +220,24 @@ def settle_item_of_run(state: ClusterState, run: Run, outcome: RunState, reason:
     if kept is not None:
         keep_result(state, run, kept, outcome, reason, result)
     return is_retried
+
+
+def take_back_item(state: ClusterState, run: Run) -> None:
+    """Return the item of a waiting run to its queue, without counting the delivery. A call keeps its progress."""
+    _pin_item(state, run)
+    call_of(state, run)  # adds the run's attempts to the item
+    if run.attempts and (call := call_of_run(state, run)) is not None:
+        _settle_call(state, run, NextTry(counts=False), call[0].reason)
+    else:
+        queue = state.deliveries[run.delivery].queue
+        return_items(state, queue, take_from_delivery(state, run.delivery, ()), "", unseen=True)
+
+
+def _pin_item(state: ClusterState, run: Run) -> None:
+    """Keep the item's next run on the node that this one must not leave."""
+    if run.stays_on and not run.posted and (delivery := state.deliveries.get(run.delivery)) is not None:
+        items = state.items[delivery.queue]
+        items[delivery.items[0]] = replace(items[delivery.items[0]], stays_on=run.stays_on)
 
 
 def _settle_call(state: ClusterState, run: Run, again: NextTry | None, reason: str) -> bool:

@@ -27,6 +27,7 @@ from peercron.core.apply.queue_deliveries import (
     take_from_delivery,
 )
 from peercron.core.apply.runs import advance, begin, end, take_turn, update_waiting_runs
+from peercron.core.apply.urgent_items import with_progress
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Refused, Verdict, refuse
 from peercron.core.commands.message_queues import TakeItem
@@ -36,7 +37,6 @@ from peercron.core.model.message_queues import Item
 from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import Run, RunState
-from peercron.core.model.task_kinds import ClassTask
 from peercron.core.placement.modes.queue import free_capacity
 from peercron.core.queries.attempts.retries import has_failed_for_good
 from peercron.core.queries.queues.calls import callee_mismatch
@@ -96,9 +96,7 @@ def _begin_for_item(state: ClusterState, job: Job, run_id: str, item: Item, toke
         stays_on=item.stays_on,
         flow=begin_flow(state, job, run_id, slot_ms, params.given),
     )
-    run = with_params(state, run, job.definition, params)
-    if item.progress is not None and isinstance(job.definition.task, ClassTask):
-        run = replace(run, checkpoint=item.progress.checkpoint, failed_on=item.progress.failed_on)
+    run = with_progress(job, with_params(state, run, job.definition, params), item)
     if replayed_ms is not None:
         mark_as_repair(state, run.flow, Repair())
         run = replace(run, is_repair=True)

@@ -53,6 +53,7 @@ from peercron.core.apply.pool_order import earlier_run
 from peercron.core.apply.pool_queues import give_rank, leave_pool_queue, rank_again
 from peercron.core.apply.queue_deliveries import settle_item_of_run
 from peercron.core.apply.run_requests import RunRequest
+from peercron.core.apply.urgent_items import take_most_urgent_item
 from peercron.core.apply.workers.room_queues import first_waiting, wait_for_workers
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
@@ -559,6 +560,9 @@ def use_room(state: ClusterState, member_id: str) -> None:
 
 def start(state: ClusterState, job: Job, run: Run, member: Member, why: str) -> None:
     """Start an attempt of the run on the member that placement has chosen. `why`: the reason for the choice."""
+    if (exchanged := take_most_urgent_item(state, job, run)) is not None:
+        run, choice = exchanged, placement.choose(state, job, exchanged)  # a retry may prefer another node
+        member, why = (member, why) if choice.member is None else (choice.member, choice.why)
     grant(state, job, run, member, why)
     note_next_attempt(state, run)
     if not run.parent and not keeps_own_hosts(state, job, run):

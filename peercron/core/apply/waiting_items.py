@@ -1,13 +1,17 @@
-"""Cancels and reschedules single items of a queue, as long as no receiver has begun to work on them."""
+"""Cancels and reschedules single items of a queue, as long as no receiver works on them."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from peercron.core import rules
 from peercron.core.apply.call_results import keep_cancellation
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.flows.lifecycle import withdraw_flow
 from peercron.core.apply.message_queues import delay_of, delete_waiting_item, no_queue, notify_departure
-from peercron.core.apply.queue_deliveries import return_items, take_from_delivery
-from peercron.core.apply.runs import advance, end, update_waiting_runs
+from peercron.core.apply.queue_deliveries import take_back_item
+from peercron.core.apply.runs import advance, begin_waiting_flows, end, update_waiting_runs
 from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.message_queues import CancelItem, RescheduleItem
@@ -29,10 +33,10 @@ def cancel_item(state: ClusterState, command: CancelItem) -> Verdict:
     item = _waiting_item(state, queue, command)
     if not isinstance(item, Item):
         return item
-    item = _taken_back(state, queue, item)
-    delete_waiting_item(state, queue, item)
-    keep_cancellation(state, queue, item)
-    notify_departure(state, queue, item, RunState.CANCELLED, CANCELLED)
+    with _taken_back(state, queue, item) as waiting:
+        delete_waiting_item(state, queue, waiting)
+        keep_cancellation(state, queue, waiting)
+        notify_departure(state, queue, waiting, RunState.CANCELLED, CANCELLED)
     return Done(state.index, item.id)
 
 
@@ -48,11 +52,12 @@ def reschedule_item(state: ClusterState, command: RescheduleItem) -> Verdict:
         return item
     if item.group:
         return refuse(state.index, Refusal.CONFLICT, "item_in_group", item.id)
-    item, index = _taken_back(state, queue, item), queue_index(state, queue)
-    index.discard(item, state.now_ms)
-    set_ms = set_now_ms(state, is_named=command.at_ms is not None and delay_ms > 0)
-    index.items[item.id] = replace(item, not_before_ms=state.now_ms + delay_ms, delay_set_ms=set_ms)
-    index.add(index.items[item.id], state.now_ms)
+    with _taken_back(state, queue, item) as waiting:
+        index = queue_index(state, queue)
+        index.discard(waiting, state.now_ms)
+        set_ms = set_now_ms(state, is_named=command.at_ms is not None and delay_ms > 0)
+        index.items[item.id] = replace(waiting, not_before_ms=state.now_ms + delay_ms, delay_set_ms=set_ms)
+        index.add(index.items[item.id], state.now_ms)
     state.touch_queue(command.namespace, command.name)
     return Done(state.index, item.id)
 
@@ -65,29 +70,43 @@ def _waiting_item(state: ClusterState, queue: str, command: CancelItem | Resched
         return refuse(state.index, Refusal.INVALID, "item_key_length", KEY_BYTES_MAX)
     index = queue_index(state, queue)
     item = index.items.get(index.keys.get(command.key, 0) if command.key else command.id)
-    return item if item is not None and (not item.token or _run_before_pool(state, item)) else Done(state.index)
+    return item if item is not None and (not item.token or _waiting_run(state, item)) else Done(state.index)
 
 
-def _run_before_pool(state: ClusterState, item: Item) -> Run | None:
-    """Return the run that has received the item, if it still waits for its first place in a pool."""
+def _waiting_run(state: ClusterState, item: Item) -> Run | None:
+    """Return the run that has received the item, if it waits for an attempt."""
     run = state.runs.get(state.deliveries[item.token].owner.removeprefix("run ")) if item.token else None
-    if run is None or run.delivery != item.token or run.attempts:
+    if run is None or run.delivery != item.token:
         return None
-    return run if any(run.id in ranks for ranks in state.pool_ranks.values()) else None
+    if state.level in rules.CANCELLABLE_WAITS:
+        return run if run.state is RunState.QUEUED else None
+    return run if not run.attempts and any(run.id in ranks for ranks in state.pool_ranks.values()) else None
 
 
-def _taken_back(state: ClusterState, queue: str, item: Item) -> Item:
-    """Return the item as it waits in its queue. A run that was created for it ends, and starts no later step."""
-    run = _run_before_pool(state, item)
+@contextmanager
+def _taken_back(state: ClusterState, queue: str, item: Item) -> Iterator[Item]:
+    """Yield the item as it waits in its queue. A run that was created for it ends, and starts no later step.
+
+    The run ends after the block, because the next run may start then, and must not take a cancelled or delayed item.
+    """
+    run, ends_last = _waiting_run(state, item), state.level in rules.CANCELLABLE_WAITS
     if run is None:
-        return item
-    run = state.runs[run.id] = replace(run, delivery=0)
-    return_items(state, queue, take_from_delivery(state, item.token, ()), "", unseen=True)
+        yield item
+        return
+    emptied = state.runs[run.id] = replace(run, delivery=0, not_before_ms=0 if run.attempts else run.not_before_ms)
+    take_back_item(state, run)
     if run.posted:
         update_waiting_runs(state, state.jobs[run.job_uid])
-    else:
-        alone = replace(run, flow=ALONE) if withdraw_flow(state, run) else run
-        end(state, alone, RunState.CANCELLED, coded("cancelled_on_request"))
-        advance(state, run.job_uid)
+    elif not ends_last:
+        _end_alone(state, emptied)
     state.touch(run.job_uid)
-    return state.items[queue][item.id]
+    yield state.items[queue][item.id]
+    if ends_last and not run.posted:
+        _end_alone(state, emptied)
+        begin_waiting_flows(state, run.job_uid)
+
+
+def _end_alone(state: ClusterState, run: Run) -> None:
+    alone = replace(run, flow=ALONE) if withdraw_flow(state, run) else run
+    end(state, alone, RunState.CANCELLED, coded("cancelled_on_request"))
+    advance(state, run.job_uid)

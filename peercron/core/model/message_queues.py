@@ -191,7 +191,7 @@ class QueueIndex:
                     delayed.append((item.not_before_ms, item.id))
                     self._delay_group(item)
                 else:
-                    ready.append(_rank(item))
+                    ready.append(rank_of_item(item))
         self._ready, self._delayed = LazyHeap(ready), LazyHeap(delayed)
 
     @property
@@ -212,7 +212,7 @@ class QueueIndex:
         """Make delayed items ready if their delay is over."""
         while (first := self._delayed.first) is not None and first[0] <= now_ms:
             item = self.items[first[-1]]
-            self._ready.push(_rank(item))
+            self._ready.push(rank_of_item(item))
             self._delayed.pop()
             if item.group:
                 self.delayed_groups.discard(item.group)
@@ -297,7 +297,7 @@ class QueueIndex:
         elif item.not_before_ms > now_ms:
             self._delayed.discard((item.not_before_ms, item.id))
         else:
-            self._ready.discard(_rank(item))
+            self._ready.discard(rank_of_item(item))
 
     def _leave_group(self, item: Item, now_ms: int) -> bool:
         """Remove the item from its group. If it was the first, the next item of the group becomes ready or delayed.
@@ -346,10 +346,11 @@ class QueueIndex:
             self._delayed.push((item.not_before_ms, item.id))
             self._delay_group(item)
         else:
-            self._ready.push(_rank(item))
+            self._ready.push(rank_of_item(item))
 
 
-def _rank(item: Item) -> tuple[int, int, int]:
+def rank_of_item(item: Item) -> tuple[int, int, int]:
+    """Return a key that sorts ready items in the order of their delivery."""
     return -item.priority, item.place, item.id
 
 
