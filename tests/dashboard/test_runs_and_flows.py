@@ -81,3 +81,22 @@ async def test_the_arrows_move_through_the_nights_and_the_steps_of_a_flow(tmp_pa
         await page.click("aside dd a")  # the earlier night with the same error
         await page.wait(f"!location.hash.includes('{flow}') && !!document.querySelector('.section button + :enabled')")
         await page.says(".head .badge", "Failed at fx-rates")
+
+
+async def test_the_failed_flow_of_a_webhook_stays_on_the_home_page_until_it_is_dismissed(tmp_path, page):
+    with cluster_in(tmp_path, size=1) as cluster:
+        cluster.add_job({"name": "split", "shell": "true", "webhook": True, "overlap": "allow"})
+        ship = "test $PEERCRON_PARAM_ORDER != 1 || { echo error: no such address; exit 1; }"
+        cluster.add_job({"name": "ship", "shell": ship, "after": ["split"], "overlap": "allow"})
+        for count, order in enumerate("1123", 1):
+            cluster.request("POST", "/v1/hooks/split", {"order": order})
+            wait_for(lambda count=count: len(cluster.ledger("ship")) == count, "the end of the flow")
+        await open_on(page, cluster.nodes[0], "#/")
+        await page.says("main", "no such address")
+        for flow in cluster.request("GET", "/v1/flows?state=failed")["flows"]:
+            await go(page, f"#/flow/{quote(flow['id'], safe='')}", "split")
+            await page.click(".head button", "Dismiss")
+            await page.says("dialog", "stay undone")
+            await page.click("dialog button", "Dismiss the flow")
+            await page.says(".head .badge", "Cancelled")
+        assert cluster.request("GET", "/v1/problems")["verdict"] == "healthy"

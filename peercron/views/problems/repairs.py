@@ -70,18 +70,6 @@ class RetryFlow(_Noted):
 
 
 @dataclass(frozen=True, slots=True)
-class DismissFlow(_Noted):
-    """Give up a flow. That does no work, so it has no button."""
-
-    kind: ClassVar[RepairKind] = "look"
-    flow: str
-
-    @property
-    def command(self) -> str:
-        return _command("flow", "dismiss", self.flow)
-
-
-@dataclass(frozen=True, slots=True)
 class Backfill(_Noted):
     """Run the slots of a range that have not succeeded. Both ends are RFC 3339."""
 
@@ -233,7 +221,6 @@ SuggestedRepair = (
     RetryRun
     | RetryFailedParts
     | RetryFlow
-    | DismissFlow
     | Backfill
     | RunJob
     | ReplayQueue

@@ -19,11 +19,11 @@ from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import words
 from peercron.core.row_copies import replace
 from peercron.views.problems.problem import RUNS_AGAIN, STOPPED, ListedProblem, Standing
-from peercron.views.problems.repairs import DismissFlow, Look, RetryFlow, SuggestedRepair
+from peercron.views.problems.repairs import Look, RetryFlow, SuggestedRepair
 from peercron.views.problems.run_repairs import SLOTS_TRIED, repair_of_flow
 from peercron.views.sight import sight_of
 
-_DROPPED: Final = "they cannot be repaired; to find them: peercron run list --state failed,skipped --since …"
+_DROPPED: Final = "find their steps with peercron run list --state failed,skipped --since …"
 
 
 class _Open(NamedTuple):
@@ -108,9 +108,9 @@ def _upstream_of(state: ClusterState, key: str) -> list[str]:
 
 
 def repair_of_unrepaired(state: ClusterState, rows: list[UnrepairedFlow]) -> SuggestedRepair | None:
-    """Return the repair of the oldest flow that a request can repair. None: all of them run again now."""
+    """Return the repair of the newest flow that a request can repair. None: all of them run again now."""
     ended = [row for row in rows if row.packed]
-    waiting = ended or [row for row in rows if row.flow_id not in state.repair_flows]
+    waiting = (ended or [row for row in rows if row.flow_id not in state.repair_flows])[::-1]
     repairs = [_repair(state, row) for row in waiting[:SLOTS_TRIED] + waiting[SLOTS_TRIED:][-SLOTS_TRIED:]]
     repair = next((each for each in repairs if not isinstance(each, Look)), repairs[0] if repairs else None)
     if isinstance(repair, RetryFlow):
@@ -118,7 +118,7 @@ def repair_of_unrepaired(state: ClusterState, rows: list[UnrepairedFlow]) -> Sug
         is_one_of_many = sum(row.flow_id.startswith(f"{uid}/") for row in ended) > 1
         return replace(repair, all=is_one_of_many)
     if isinstance(repair, Look) and ended:
-        return replace(repair, note=f"to give the flow up: {DismissFlow(ended[0].flow_id).command}")
+        return replace(repair, note=f"to give the flow up: peercron flow dismiss {waiting[0].flow_id}")
     return repair
 
 
@@ -131,4 +131,4 @@ def repair_of_limit(state: ClusterState, alert: OpenAlert, rows: list[Unrepaired
     """Return the repair of a job with too many unrepaired flows: first of those that it keeps, then of the others."""
     if any(row.packed for row in rows) or not alert.run_id:
         return repair_of_unrepaired(state, rows)
-    return DismissFlow(alert.run_id, note=_DROPPED)
+    return Look(job=alert.subject, note=f"{_DROPPED}; then: peercron flow dismiss {alert.run_id}")

@@ -12,6 +12,7 @@ from peercron.core.commands.jobs import ApplyJobs, DeleteJob
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import Backfill, CancelFlow, DismissFlow, RetryFlow, RunJob
 from peercron.core.limits import FLOWS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB, UNREPAIRED_RUNS_PER_STEP_MAX
+from peercron.core.model.alerts import ProblemKind
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.policies import Overlap
 from peercron.core.model.runs import AttemptState
@@ -20,7 +21,7 @@ from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import code_of, words
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
-from peercron.views.problems.advice import advice_for
+from peercron.views.problems.advice import advice_for, repair_of_alert
 from peercron.views.problems.problem_list import Past, list_problems
 from tests.core.apply.flows.part_cluster import SLOT, PartCluster, converted
 from tests.core.builders import (
@@ -165,7 +166,10 @@ def test_dropped_flows_are_counted_and_stay_a_problem_until_they_are_dismissed(l
     for _ in range(FLOWS_KEPT_PER_JOB):
         shop.order()
     assert words(shop.state.problems["flow_limit default/split"].reason).startswith("2 flows were dropped")
-    assert shop.repairs() == {"flow_limit": f"peercron flow dismiss {flows[1]}"}
+    assert [*shop.repairs()] == ["flow_limit"]
+    assert repair_of_alert(shop.state, ProblemKind.FLOW_LIMIT, "default/split", shop.state.now_ms).note.endswith(
+        f"peercron flow dismiss {flows[1]}"
+    )
     shop.do(DismissFlow(flows[1]))
     assert shop.alerts() == set()
 
