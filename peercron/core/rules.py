@@ -275,7 +275,7 @@ LOCK_WAITERS_TAKE_ROOM: Final = from_level(7)
 OWN_QUEUE_LIMITS: Final = from_level(7)
 #: A run that has waited starts with the most urgent item of its job.
 URGENT_ITEMS: Final = from_level(7)
-#: A flow that leaves work undone is kept until it is repaired or dismissed. Without a schedule, it stays a problem.
+#: A flow that leaves work undone is kept until it is repaired or dismissed, and without a schedule stays a problem.
 UNREPAIRED_FLOWS: Final = from_level(7)
-#: The retry of a flow gives its first step the payload of its webhook call. It is refused beside too many others.
+#: The retry of a flow gives its first step the payload of its webhook call, and is refused beside too many others.
 WHOLE_FLOW_RETRIES: Final = from_level(7)

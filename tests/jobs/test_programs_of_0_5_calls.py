@@ -55,3 +55,13 @@ def test_a_job_runs_with_seconds_that_its_key_does_not_allow(key, seconds):
 
     with LocalCluster(total):
         assert total.enqueue_sync().result_sync() == 7
+
+
+def test_a_job_that_takes_dead_letters_keeps_to_its_retries():
+    class Salvage(Import):
+        queue = "files.dead"
+
+    with LocalCluster(Import, Salvage) as cluster:
+        cluster._do(PutItem("default", "files", b"99"))
+        cluster.advance("1d")
+        assert len(STARTS) == 3, "the two starts before count too"

@@ -78,7 +78,8 @@ def next_try(state: ClusterState, run: Run, outcome: RunState, item: Item, defin
     ):
         return None
     retry, of_queue = definition.retry, state.queues[state.deliveries[run.delivery].queue].max_attempts
-    has_rounds = not item.is_call and of_queue != ATTEMPTS_PER_ITEM and state.level in rules.OWN_QUEUE_LIMITS
+    is_set = of_queue != (0 if item.origin else ATTEMPTS_PER_ITEM)  # a queue of dead letters begins without a limit
+    has_rounds = not item.is_call and is_set and state.level in rules.OWN_QUEUE_LIMITS
     most = (retry.max + 1) * (of_queue if has_rounds or not retry.max else 1)
     if most and item.attempts >= most:
         return None
