@@ -265,6 +265,8 @@ HTTP_RETRY_AFTER: Final = from_level(7)
 FILLED_DISKS: Final = from_level(7)
 #: A restore or a recovery repeats no known success of the lost time, and starts none of its work with `at_most_once`.
 LOST_TIME: Final = from_level(7)
+#: An import declares the parameters of its functions, so that a step notices if a deployment has renamed one.
+DECLARED_PARAMETERS: Final = from_level(7)
 #: A Python step, also a call, leaves any JSON value for later steps, and not only an object.
 STEP_VALUES: Final = from_level(7)
 #: An item whose run has no live attempt can be cancelled and rescheduled, whatever the run waits for.

@@ -246,6 +246,8 @@ class Job:
     signature_defaults: tuple[tuple[str, str], ...] = since(6, default=())
     #: The other parameters of that signature.
     signature_names: tuple[str, ...] = since(6, default=())
+    #: The parameters of its function, as its import has declared them; see `queries.flows.taken_params`.
+    parameters: tuple[str, ...] = since(7, default=())
 
     @property
     def key(self) -> str:

@@ -28,6 +28,7 @@ from peercron.core.queries.flows.packed_flows import (
     pack_flow,
     partial_flow_of_slot,
 )
+from peercron.core.queries.flows.taken_params import takers_of
 from peercron.core.queries.runs.lookups import find_run, live_runs
 from peercron.core.queries.runs.params import given_params, with_defaults_of_run
 from peercron.core.queries.slots.admission import can_give_way, is_under_way, waits_for_resume
@@ -52,7 +53,8 @@ def begin_flow(state: ClusterState, job: Job, run_id: str, slot_ms: int, given: 
     ):
         return ""
     beside = at_once or int(policy.overlap in _WAITING)
-    state.flows[run_id] = Flow(run_id, job.uid, job.key, slot_ms, state.now_ms, given, beside)
+    takers = takers_of(state, job, given)
+    state.flows[run_id] = Flow(run_id, job.uid, job.key, slot_ms, state.now_ms, given, beside, takers=takers)
     state.live_flows[job.uid] = (*state.live_flows.get(job.uid, ()), run_id)
     return run_id
 

@@ -33,7 +33,8 @@ class KnownFlow(NamedTuple):
 def pack_flow(flow: Flow, steps: dict[str, Step]) -> bytes:
     """Pack an ended flow. The id comes first, so that `find_flow` need not unpack other flows."""
     rows = [[key, *_step_values(step)] for key, step in steps.items()]
-    values = astuple(flow) if flow.defaults else astuple(flow)[:-1]  # the same bytes as in older releases
+    end = None if flow.takers else -1 if flow.defaults else -2  # the same bytes as in older releases
+    values = astuple(flow)[:end]
     return dumps([*values, rows], ensure_ascii=False, separators=(",", ":")).encode("utf-8", "surrogatepass")
 
 

@@ -1,0 +1,35 @@
+"""Which Python steps took the params of a flow when it began.
+
+A step ignores a param that is meant for another step. So only this record tells it that a deployment has renamed or
+removed its own parameter. An import declares the parameters of each function, which need not have run yet.
+"""
+
+from __future__ import annotations
+
+from peercron.core.cluster_state import ClusterState
+from peercron.core.model.jobs import Job
+from peercron.core.model.params import Params
+from peercron.core.model.runs import Run
+from peercron.core.queries.flows.jobs_of_flow import steps_behind
+from peercron.core.validation.params import only_declared
+
+
+def takers_of(state: ClusterState, first: Job, given: Params) -> tuple[tuple[str, str], ...]:
+    """Return `Flow.takers` for a flow that begins now, with this job and these params."""
+    if not given:
+        return ()
+    steps = [first, *[state.jobs[state.job_uids[key]] for key in steps_behind(state, first.key)]]
+    return tuple([(job.uid, names) for job in steps if job.parameters and (names := _taken_by(job, given))])
+
+
+def _taken_by(job: Job, given: Params) -> str:
+    element = job.definition.for_each.param if job.definition.for_each else ""  # it replaces the flow's param
+    passed = only_declared(job.definition, given)
+    return " ".join([name for name, _ in passed if name in job.parameters and name != element])
+
+
+def taken_names(state: ClusterState, run: Run) -> tuple[str, ...]:
+    """Return the params of a live run's flow that the run's function took when the flow began."""
+    flow = state.flows.get(state.runs.get(run.parent, run).flow)
+    takers = flow.takers if flow is not None else ()
+    return tuple(next((names for uid, names in takers if uid == run.job_uid), "").split())
