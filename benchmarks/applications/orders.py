@@ -1,6 +1,6 @@
 """Sends orders through a flow in a Django shop, and checks that each is shipped and billed once.
 
-    python -m benchmarks.applications.orders    # about five minutes; needs PostgreSQL and pip install '.[bench]'
+    python -m benchmarks.applications.orders    # up to 15 minutes; needs PostgreSQL and pip install '.[bench]'
 
 The shop runs under Gunicorn with four workers, beside a PostgreSQL with its default settings. A web request stores an
 order and calls `split`. Then `ship` has a part for each item, and `bill` follows. Eight customers order at once, and a
