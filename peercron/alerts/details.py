@@ -33,7 +33,7 @@ from peercron.views.disconnected_attempts import confirm_down_advice, earliest_m
 from peercron.views.error_lines import error_line
 from peercron.views.history import nodes_in_words
 from peercron.views.name_lists import NAMES_SHOWN, first_names
-from peercron.views.problems.advice import repair_of_alert
+from peercron.views.problems.advice import repair_of_alert, with_unrepaired_flows
 from peercron.views.problems.repairs import Look, SuggestedRepair, repair_view
 from peercron.views.repair_texts import repair_text
 from peercron.views.shard_lines import SHARDS_TOLD_MAX, counts_line, group_lines
@@ -110,7 +110,7 @@ class Details:
 
 def details_of(state: ClusterState, context: Context, notice: Notice, timezone: str) -> Details:
     """Return the details of a notice. Times are given in `timezone`, slots in the zone of their job."""
-    problem = notice.problem
+    problem, flows = with_unrepaired_flows(state, notice.problem)
     since, reason = local_time(problem.since_ms, timezone), f": {sentence(problem.reason)}" * bool(problem.reason)
     reason *= problem.kind not in OF_GROUPS  # its number has changed since
     if notice.kind in OVER:
@@ -129,6 +129,7 @@ def details_of(state: ClusterState, context: Context, notice: Notice, timezone: 
         return Details(lines, closing=steps, url=url, repair=view)
     ago = f" ({span(notice.at_ms - problem.since_ms)} ago)" * (notice.at_ms - problem.since_ms >= 60_000)
     facts = [f"since {since}{ago}{reason}", *([timing.line] if timing else [])]
+    facts += [f"{flows:,} flows wait for a repair"] * (flows > 1)
     facts += _run_lines(state, problem, run, row, timezone) if row is not None else ()
     facts += _lost_node_lines(state, context, problem, timezone) if problem.kind is ProblemKind.NODE_LOST else ()
     final = run.final_attempt if run is not None else None

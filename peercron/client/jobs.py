@@ -169,9 +169,9 @@ class Jobs:
         """Cancel the active runs of a flow. Its remaining steps do not start."""
         return cast("FlowView", await call(self._connection, flows_api.CANCEL, NoFields(), _flow(flow_id)))
 
-    async def dismiss_flow(self, flow_id: str) -> None:
-        """Give up the undone steps of an ended flow, so that it is no problem any more."""
-        await call(self._connection, flows_api.DISMISS, NoFields(), _flow(flow_id))
+    async def dismiss_flow(self, flow_id: str) -> flows_api.ChangedFlow:
+        """Give up the undone steps of an ended flow. Returns the flow, or only its id if it is no longer kept."""
+        return await call(self._connection, flows_api.DISMISS, NoFields(), _flow(flow_id))
 
     async def backfill(
         self, name: str, start: datetime, end: datetime, *, force: bool = False, at_once: int = 1, dry_run: bool = False

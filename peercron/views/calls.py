@@ -12,6 +12,7 @@ from peercron.core.model.message_queues import Item
 from peercron.core.model.runs import Run
 from peercron.core.queries.queues.calls import CANCELLED, consumer_of, tries_with
 from peercron.core.queries.queues.item_runs import queue_index
+from peercron.core.queries.slots.admission import WAITS_FOR_FLOWS, waits_for_flow
 from peercron.core.reasons import words
 from peercron.views.json_rows import instant
 from peercron.views.sight import sight_of
@@ -77,7 +78,7 @@ def _pending(state: ClusterState, queue: str, item: Item, now_ms: int) -> CallVi
 def _why_held_up(state: ClusterState, queue: str, item: Item, run: Run | None, now_ms: int) -> str:
     if run is not None:
         wait = wait_of(state, run, now_ms) if sight_of(state).key(run.job_key) else None
-        return wait.sentence if wait is not None else ""
+        return wait.sentence if wait is not None else words(WAITS_FOR_FLOWS) * bool(waits_for_flow(state, run))
     job = consumer_of(state, queue) if state.pools and item.not_before_ms <= state.now_ms else None
     if job is None or state.pool_lines.get(job.definition.pool, {}).keys().isdisjoint(state.live_runs.get(job.uid, ())):
         return ""  # no run keeps the job's turn in a pool, so the obstacle is another one, such as a missing node

@@ -53,7 +53,9 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
     flow, known = known.flow, KnownFlow(known.flow, dict(known.steps))
     job, started_ms, retry = state.jobs.get(flow.job_uid), start_of_flow(state, known), retried_now(state, known)
     repair = repair_view(repair_of_kept_flow(state, known)) if retry else None
-    is_unrepaired = bool(flow.ended_ms and retry) and row_of_flow(state, flow) is not None
+    is_unrepaired = (
+        (row := row_of_flow(state, flow)) is not None and row.awaits_repair and bool(retry or row.is_problem)
+    )
     order = steps_in_order(state, known)
     after = {key: list(awaited(state, flow.job_key, key)) if key in state.job_uids else [] for key in order}
     then, steps = _with_runs_of_now(state, known), []

@@ -484,8 +484,11 @@ def rm(names: tuple[str, ...], yes: bool) -> None:
     with printed_rows(options, name="deleted") as rows:
         for key in _dependents_first({row["key"]: row for row in found}):
             name = short_name(key)
-            rows.append(options.call(api.DELETE, NoQuery(), job_parameters(name)))
-            print_message(options, f'job "{name}" deleted')
+            rows.append(deleted := options.call(api.DELETE, NoQuery(), job_parameters(name)))
+            flows = deleted.get("unrepaired_flows", 0)
+            print_message(
+                options, f'job "{name}" deleted' + f", with {counted(flows, 'unrepaired flow')}" * bool(flows)
+            )
 
 
 def _dependents_first(rows: dict[str, JobView]) -> list[str]:

@@ -59,12 +59,13 @@ from peercron.core.cluster_state import ClusterState
 from peercron.core.command_result import Done, Refusal, Verdict, refuse
 from peercron.core.commands.runs import CancelRun
 from peercron.core.limits import LIVE_RUNS_PER_JOB_MAX, POSTED_RUNS_MAX, RECENT_RUNS_KEPT, ROOM_TRIES_MAX
-from peercron.core.model.flows import ALONE, Flow
+from peercron.core.model.flows import ALONE, Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.members import Member
 from peercron.core.model.policies import ForEach, Mode, Overlap
 from peercron.core.model.repairs import Repair
 from peercron.core.model.runs import LIVE_RUN_STATES, Run, RunState
+from peercron.core.model.triggers import HookTrigger
 from peercron.core.placement import Choice
 from peercron.core.placement.edited_jobs import keeps_own_hosts, lost_checks
 from peercron.core.placement.failure_budget import is_over_budget
@@ -142,7 +143,7 @@ def admit(state: ClusterState, job: Job, request: RunRequest, *, granting: bool 
             RunState.SKIPPED,
             why_not,
             manual=request.manual,
-            flow=request.flow,
+            flow=request.flow or _flow_of_skipped_event(state, job, request),
             had_params=bool(request.params),
         )
         return False
@@ -150,6 +151,16 @@ def admit(state: ClusterState, job: Job, request: RunRequest, *, granting: bool 
         request = replace(request, flows_at_once=1)
     enqueue(state, job, request, granting=granting)
     return True
+
+
+def _flow_of_skipped_event(state: ClusterState, job: Job, request: RunRequest) -> str:
+    """Begin the flow that keeps the params of a skipped event for a repair. The caller of a webhook is told instead."""
+    is_event = request.is_first_step and not request.manual and not isinstance(job.definition.trigger, HookTrigger)
+    if not (is_event and request.params and job.key in state.followers and state.level in rules.UNREPAIRED_FLOWS):
+        return ""
+    flow_id = begin_flow(state, job, request.run_id, request.slot_ms, request.params)
+    state.flow_steps[flow_id] = {job.key: Step(request.run_id)}
+    return flow_id
 
 
 def _must_wait_for_live_flows(state: ClusterState, job: Job, *, is_retry: bool) -> bool:

@@ -30,6 +30,13 @@ class UnrepairedFlow:
     has_all_runs: bool = False
     #: The bytes that the row and its runs count against UNREPAIRED_FLOWS_BYTES.
     weight: int = 0
+    #: True: a user has cancelled one of its runs.
+    is_cancelled: bool = False
+
+    @property
+    def awaits_repair(self) -> bool:
+        """Whether a retry of all flows includes this one. A user who has cancelled a run may not want its work."""
+        return bool(self.packed) and (self.is_wrong or not self.is_cancelled)
 
     @property
     def is_problem(self) -> bool:

@@ -175,7 +175,7 @@ TEXTS: Final[dict[str, str]] = {
     "flows_dropped": "{0:flow was|flows were} dropped without a repair: a job keeps {1} unrepaired flows, and all jobs together {2} MiB",
     "flow_retry_busy": "{0} flows of {1} are being repaired, which is the limit; try again when they have ended",
     "no_flow_step": "flow {0} has no step {1}",
-    "flow_retry_item": "{0} cannot run again without its item of queue {1}; the queue repeats a failed item in a new flow, and dead letters come back with: peercron queue replay {1}",
+    "flow_retry_item": "{0} cannot run again without its item of queue {1}; the queue repeats a failed item in a new flow, and dead letters come back with: peercron queue replay {1}; if the item has succeeded, dismiss this flow and put the item again",
     "flow_retry_join": "{0} was skipped: {1}; retry the flow of that job, and {0} follows; to run it anyway, name it as the step to start from",
     "flow_step_live": "step {0} of flow {1} is still running; cancel its run first, or wait for its end",
     "flow_retry_nothing": "flow {0} has no step to run again: nothing failed, or the jobs were deleted; to repeat a step that succeeded, name it",

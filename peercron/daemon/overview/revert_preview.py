@@ -11,6 +11,7 @@ from peercron.core.model.deleted_jobs import DeletedJob
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.triggers import CronTrigger, EveryTrigger
 from peercron.core.names import short_name
+from peercron.core.queries.flows.unrepaired_flows import count_problems
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.jobs.file_pauses import is_paused_by_hand, present_pause
 from peercron.core.queries.jobs.statuses import pause_after
@@ -25,12 +26,15 @@ RUNS_NAMED: Final = 10
 
 
 def deletion(state: ClusterState, job: Job) -> Change:
-    """Return the change that deletes a job, with the runs that it cancels."""
+    """Return the change that deletes a job, with the runs that it cancels and the flows that it gives up."""
     change = Change(job=job.key, action="delete")
     if ids := [run.id for run in live_runs(state, job.uid)]:
         more = f" and {len(ids) - RUNS_NAMED} more" if len(ids) > RUNS_NAMED else ""
         change["live_runs"] = ids
         change["notes"] = [f"cancels {counted(len(ids), 'live run')}: {', '.join(ids[:RUNS_NAMED])}{more}"]
+    if count := count_problems(state, job.uid):
+        note = f"gives up {counted(count, 'unrepaired flow')}; first: peercron flow retry {short_name(job.key)} --all"
+        change["notes"] = [*change.get("notes", ()), note]
     return change
 
 

@@ -159,10 +159,14 @@ class JobList(TypedDict):
 
 
 class JobDeleted(TypedDict):
-    """The job that was deleted."""
+    """The job that was deleted.
+
+    unrepaired_flows: how many of its flows were still a problem; missing if none was
+    """
 
     deleted: Key
     uid: str
+    unrepaired_flows: NotRequired[Count]
 
 
 class Slot(TypedDict):

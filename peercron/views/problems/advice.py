@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import TIME_AHEAD_MS_MAX
-from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.alerts import OF_JOBS, OpenAlert, ProblemKind
 from peercron.core.model.jobs import Job
 from peercron.core.model.policies import Mode
 from peercron.core.model.runs import LIVE_RUN_STATES, RunState
@@ -105,6 +105,18 @@ def repair_of_alert(state: ClusterState, kind: ProblemKind, subject: str, now_ms
     if (ahead_ms := state.now_ms - now_ms) > TIME_AHEAD_MS_MAX:
         problem = with_time_ahead(problem, problem_of_time("", ahead_ms, now_ms), now_ms)
     return advice_for(state, problem, now_ms - PERIOD_MS).repair
+
+
+def with_unrepaired_flows(state: ClusterState, told: OpenAlert) -> tuple[OpenAlert, int]:
+    """Return an alert for its message, and how many unrepaired flows without a schedule stand behind it now.
+
+    The flow that has opened the alert may be repaired by now. So the message names the run that the alert has now.
+    """
+    alert, job = problem_of(state, told.kind, told.subject), _job(state, told.subject)
+    if alert is None or job is None or told.kind not in OF_JOBS or alert.since_ms != told.since_ms:
+        return told, 0
+    flows = len(unrepaired_flows_of(state, job, problem_of_alert(state, alert, {})))
+    return alert if flows else told, flows
 
 
 def _job(state: ClusterState, key: str) -> Job | None:

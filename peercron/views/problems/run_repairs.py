@@ -256,7 +256,7 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair:
     # After an edit of `after`, the problem of a flow can outlast the success of its former step.
     if lacks_input or (entry is not None and entry.outcome is RunState.SUCCEEDED):
         return Look(run=run_id)
-    if _has_refused_params(state, job, run_id):
+    if _has_refused_params(state, job, run_id) or _lacks_its_flow(state, job, run_id):
         return Look(run=run_id)
     alone = run is not None and run.flow == ALONE and not flow_to_repeat(state, job, run_id)
     if not _may_be_partly_done(state, job, run_id):
@@ -268,6 +268,13 @@ def _retry(state: ClusterState, job: Job, run_id: str) -> SuggestedRepair:
         is_shard_done(each, rules.NEWEST) and not is_shard_done(each, state.level) for each in run.ended
     )
     return Look(run=run_id) if repeats_success else RetryFailedParts(job.key, run_id, alone)
+
+
+def _lacks_its_flow(state: ClusterState, job: Job, run_id: str) -> bool:
+    """Return whether a step would not know its work: it has no slot and no params, and the results are gone."""
+    run = find_run(state, run_id)
+    is_step = bool(job.definition.after) and run is not None and "/e" in run.flow and run.given_count <= 0
+    return is_step and not has_schedule(state, job.key) and not flow_to_repeat(state, job, run_id)
 
 
 def _has_refused_params(state: ClusterState, job: Job, run_id: str) -> bool:

@@ -41,6 +41,8 @@ def _open_steps(state: ClusterState, first: Job) -> Iterator[_Open]:
         run_ids, has_failed = open_steps(state, first, row) if row.is_requested else ([], False)
         kind = ProblemKind.FAILED.value if has_failed else ProblemKind.UNFINISHED.value if row.is_wrong else STOPPED
         yield from (_Open(kind, run_id.partition("/")[0], run_id, row) for run_id in run_ids)
+        if not run_ids and row.is_problem and row.packed:  # the first job stands for steps that are gone
+            yield _Open(kind, first.uid, "", row)
 
 
 def unrepaired_problems(state: ClusterState) -> Iterator[ListedProblem | None]:
@@ -66,6 +68,7 @@ def _problem(state: ClusterState, found: list[_Open]) -> ListedProblem | None:
     reason = words(ended.reason) if ended is not None else ""
     if newest.kind != ProblemKind.FAILED:
         reason = f"{ended.state.value}: {reason}" if ended is not None else "has not run"
+        reason = reason if newest.run_id else "an undone step was deleted, or has left the flow"
     return ListedProblem(
         kind=newest.kind,
         subject=job.key,
@@ -115,8 +118,8 @@ def repair_of_unrepaired(state: ClusterState, rows: list[UnrepairedFlow]) -> Sug
     repair = next((each for each in repairs if not isinstance(each, Look)), repairs[0] if repairs else None)
     if isinstance(repair, RetryFlow):
         uid = repair.flow.partition("/")[0]
-        is_one_of_many = sum(row.flow_id.startswith(f"{uid}/") for row in ended) > 1
-        return replace(repair, all=is_one_of_many)
+        of_all = [row.flow_id for row in ended if row.flow_id.startswith(f"{uid}/") and row.awaits_repair]
+        return replace(repair, all=len(of_all) > 1 and repair.flow in of_all)
     if isinstance(repair, Look) and ended:
         return replace(repair, note=f"to give the flow up: peercron flow dismiss {waiting[0].flow_id}")
     return repair

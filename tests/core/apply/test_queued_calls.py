@@ -239,3 +239,10 @@ def test_calls_start_in_the_order_of_a_plain_queue(wait):
                 waiting.sort()
                 scene.do(finished(scene.live[0]))
                 assert scene.running == [str(waiting.pop(0)[1])], seed
+
+
+def test_a_call_says_that_it_waits_for_an_earlier_flow():
+    scene = scene_with("flow")
+    scene.do(call(0))
+    view = call_view(scene.state, "default/q", scene.do(call(1)), scene.now_ms)
+    assert view["reason"] == "waits until earlier flows of the job have ended"

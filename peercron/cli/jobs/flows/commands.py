@@ -72,6 +72,8 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
     options = options_of()
     given = {"job": job_name, "state": state, "since": since}
     filters = {key: value for key, value in given.items() if value}
+    rows: list[FlowView] = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
+    is_unique = len({(row["job"], row["slot"] // 1_000) for row in rows}) == len(rows)
     columns: tuple[Column[FlowView], ...] = (
         Column("FLOW", lambda row: short_name(row["job"])),
         Column("SLOT", lambda row: slot_text(row, options.zone)),
@@ -79,9 +81,8 @@ def list_flows(job_name: str | None, state: str | None, since: str | None, count
         Column("STEPS", _counts, priority=3),
         Column("TOOK", _took, priority=2),
         Column("WHERE IT STANDS", lambda row: in_zone(row["reason"]) or "–", below=True),
-        Column("ID", lambda row: row["id"], wide=True),
+        Column("ID", lambda row: row["id"], wide=is_unique),
     )
-    rows: list[FlowView] = list(chain.from_iterable(pages(options, "/v1/flows", "flows", filters, most=count)))
     print_rows(options, rows, columns, name="id")
     repairs = [_repair(row, _selection(options, row, rows)) for row in rows if _has_repair(row)]
     for command in repairs[:REPAIRS_NAMED]:
@@ -189,8 +190,10 @@ def _result(step: StepView) -> str:
     >>> _result({"result": {"rows": 5}, "reason": "results missing: …"})
     'rows=5; results missing: …'
     """
+    from peercron.core.error_lines import with_error_line
+
     values = ", ".join(f"{key}={_short(value)}" for key, value in (step["result"] or {}).items())
-    why = ": ".join(filter(None, (in_zone(step["reason"]), step.get("error"))))
+    why = with_error_line(in_zone(step["reason"]), step.get("error", ""))
     return "; ".join(filter(None, (values, why))) or "–"
 
 
@@ -260,7 +263,9 @@ def _with_advice(options: Options, error: Refused, name: str, tried: FlowView) -
         return error
     earlier: list[FlowView] = next(pages(options, "/v1/flows", "flows", {"job": name, "state": UNSUCCESSFUL}, most=1))
     if earlier:
-        command = f"peercron flow retry {name} --slot '{slot_argument(earlier[0], options.zone)}'"
+        slot = slot_argument(earlier[0], options.zone)
+        is_unique = find_flow(options, name, GivenTime(slot, "--slot", False))["id"] == earlier[0]["id"]
+        command = "peercron flow retry " + (f"{name} --slot '{slot}'" if is_unique else earlier[0]["id"])
         advice = f"to retry another flow ({earlier[0]['state']}): {command}"
     elif is_live:
         return error

@@ -28,7 +28,9 @@ def retry_all(options: Options, name: str, *, dry_run: bool) -> None:
     for row in rows:
         repair = row.get("repair")
         if repair is None or repair["kind"] != "retry_flow":
-            why = why or f"flow {row['id']} needs another repair: {repair_text(repair)}"
+            why = why or f"flow {row['id']} needs " + (
+                f"another repair: {repair_text(repair)}" if repair else "a dismissal"
+            )
             continue
         try:
             answer = row if dry_run else options.call(api.RETRY, api.FlowRetryBody(), {"id": row["id"]})

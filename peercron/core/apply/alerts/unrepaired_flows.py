@@ -14,7 +14,7 @@ from peercron.core.names import short_name
 from peercron.core.queries.alerts.streaks import problem_of
 from peercron.core.queries.flows.jobs_of_flow import first_job
 from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow
-from peercron.core.queries.flows.unrepaired_flows import open_steps
+from peercron.core.queries.flows.unrepaired_flows import count_problems, open_steps
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import coded, coded_again, parts_of, shortened
 from peercron.core.row_copies import replace
@@ -64,13 +64,13 @@ def _name_step(state: ClusterState, problem: OpenAlert, known: KnownFlow, run_id
     )
 
 
-def close_failures(state: ClusterState, run_ids: Sequence[str], why: str) -> None:
-    """Close the problems that name these failed runs, because another flow has done their work."""
+def close_failures(state: ClusterState, run_ids: Sequence[str], why: str, *, is_well: bool) -> None:
+    """Close the problems that name these failed runs, because their work is no longer undone."""
     for run_id in run_ids:
         job = state.jobs.get(run_id.partition("/")[0])
         problem = problem_of(state, ProblemKind.FAILED, job.key) if job is not None else None
         if problem is not None and problem.run_id == run_id:
-            close_problems(state, without_unrepaired(state, [problem]), why, is_well=True)
+            close_problems(state, without_unrepaired(state, [problem]), why, is_well=is_well)
 
 
 def note_flow_count(state: ClusterState, job_uid: str) -> None:
@@ -79,7 +79,7 @@ def note_flow_count(state: ClusterState, job_uid: str) -> None:
     if job is None:
         return
     known, most = problem_of(state, ProblemKind.FLOW_LIMIT, job.key), UNREPAIRED_FLOWS_PER_JOB_MAX
-    is_full = len(rows) >= most and sum(row.is_problem for row in rows.values()) >= most
+    is_full = len(rows) >= most and count_problems(state, job_uid) >= most
     if is_full and known is None:
         open_problem(state, ProblemKind.FLOW_LIMIT, job.key, reason=coded("flow_limit", most))
     elif not is_full and known is not None and not known.run_id:

@@ -37,7 +37,7 @@ def dismiss_flow(state: ClusterState, command: DismissFlow) -> Verdict:
     if job is None or (known is None and not is_dropped):
         return refuse(state.index, Refusal.NOT_FOUND, "no_flow", flow_id)
     keys = [key for key, step in known.steps.items() if is_left(step) and key in state.job_uids] if known else []
-    if not keys and not is_dropped:
+    if not keys and not is_dropped and (known is None or row_of_flow(state, known.flow) is None):
         return refuse(state.index, Refusal.CONFLICT, "flow_dismiss_nothing", flow_id)
     if limit is not None and is_dropped:
         close_problems(state, [limit], why, is_well=False)

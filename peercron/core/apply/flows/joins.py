@@ -46,6 +46,7 @@ from peercron.core.queries.flows.joins import (
 from peercron.core.queries.flows.next_steps import Decision, decide, origin
 from peercron.core.queries.flows.packed_flows import flows_of
 from peercron.core.queries.flows.unfinished_flows import Cause, cause_of
+from peercron.core.queries.flows.unrepaired_flows import is_join_slot_needed
 from peercron.core.queries.runs.lookups import find_entry, live_runs
 from peercron.core.queries.runs.packed_runs import is_of, slot_ms_of
 from peercron.core.queries.slots.admission import done_by
@@ -210,19 +211,22 @@ def _store_ends(state: ClusterState, job: Job, ends: Sequence[UpstreamEnd]) -> N
 
 
 def _store_join_slot(state: ClusterState, job: Job, join_slot: JoinSlot) -> None:
-    """Store a join slot, and drop the oldest ones beyond the limits. A join slot stays while its flow is live."""
+    """Store a join slot, and drop the oldest ones beyond the limits. A join slot stays while its flow is live.
+
+    One that a repair needs does not count for the number, and goes last for the bytes.
+    """
     older = [each for each in state.nights.get(job.uid, ()) if each.slot_ms != join_slot.slot_ms]
     live = {state.flows[flow_id].slot_ms for flow_id in state.live_flows.get(job.uid, ())}
     share = JOIN_ENDS_KEPT // max(1, len(state.nights)) // max(1, len(join_slot.ends))
-    excess = len(older) + 1 - min(NIGHTS_KEPT_PER_JOB, share)
+    needed = {each.slot_ms for each in older if state.unrepaired_flows and is_join_slot_needed(state, job.uid, each)}
+    excess = len(older) - len(needed) + 1 - min(NIGHTS_KEPT_PER_JOB, share)
     excess_bytes = sum([_size(each.ends) for each in (*older, join_slot)]) - JOIN_RESULTS_BYTES_MAX
-    kept = []
-    for each in older:
-        if each.slot_ms in live or (excess <= 0 and excess_bytes <= 0):
-            kept.append(each)
-        else:
+    dropped = set[int]()
+    for each in sorted(older, key=lambda each: each.slot_ms in needed):
+        if each.slot_ms not in live and (excess_bytes > 0 or (excess > 0 and each.slot_ms not in needed)):
+            dropped.add(each.slot_ms)
             excess, excess_bytes = excess - 1, excess_bytes - _size(each.ends)
-    state.nights[job.uid] = (*kept, join_slot)
+    state.nights[job.uid] = (*[each for each in older if each.slot_ms not in dropped], join_slot)
 
 
 def _update_join_slot(

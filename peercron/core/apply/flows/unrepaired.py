@@ -136,16 +136,18 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
     row = _row(state, work := work_of(job, flow))
     if not any(map(is_left, steps.values())):
         release(state, work)
+        close_failures(state, row.failed if row is not None else (), coded("over_not_needed"), is_well=False)
         for done in _same_requests(state, flow):
             failed = state.unrepaired_flows[job.uid][done].failed
             release(state, done)
-            close_failures(state, failed, coded("over_flow_succeeded", flow.id))
+            close_failures(state, failed, coded("over_flow_succeeded", flow.id), is_well=True)
         return
     undone, row = undone_steps(state, job, flow, steps), row or _new_row(state, job, flow, steps.values())
     if row is None or (row.flow_id != flow.id and not undone.failed and (row.packed or row.flow_id in state.flows)):
         return  # the earlier flow of this slot has got further
     is_known = row.is_wrong and bool(undone.failed or undone.unfinished)  # a stopped repair leaves the failure standing
     is_new = (undone.is_wrong or undone.is_stopped) if row.is_requested else bool(undone.failed)
+    before = row.failed
     not_run = {run_id.partition("/")[0] for run_id in undone.unfinished}
     row = replace(
         row,
@@ -154,12 +156,16 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
         failed=(*undone.failed, *[run_id for run_id in row.failed if run_id.partition("/")[0] in not_run]),
         unfinished=undone.unfinished,
         is_wrong=undone.is_wrong or row.is_wrong,
+        is_cancelled=undone.is_cancelled,
     )
     _store(state, work, row)
     if is_known or is_new:
         _keep_limits(state, job.uid)
     else:
         release(state, work)
+    needless = {step.run_id.partition("/")[0] for step in steps.values() if step.needless}
+    over = [run_id for run_id in before if run_id.partition("/")[0] in needless]
+    close_failures(state, over, coded("over_not_needed"), is_well=False)
 
 
 def _same_requests(state: ClusterState, flow: Flow) -> list[str]:

@@ -89,7 +89,8 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
     unsuccessful jobs and all jobs after them. If a job of the retry waits for a job that has no step in the flow yet,
     the retry also runs that missing job and all jobs after it.
 
-    A job is left out if it was deleted, or if a change of `after` has moved it to another flow.
+    A job is left out if it was deleted, or if a change of `after` has moved it to another flow. In an unrepaired
+    flow without a schedule, the jobs that the flow has never had then run instead.
     """
     first = known.flow.job_key
     if first not in state.job_uids:
@@ -104,7 +105,11 @@ def steps_to_retry(state: ClusterState, known: KnownFlow, start: str = "") -> li
                 key for key in chosen if known.steps[key].state is not RunState.SKIPPED or not known.steps[key].failed
             }
             chosen.discard(first)
-    chosen = {key for key in chosen if not has_left(state, first, key)}  # it may now come before the first job
+    staying = {key for key in chosen if not has_left(state, first, key)}  # it may now come before the first job
+    row = state.unrepaired_flows.get(known.flow.job_uid, {}).get(known.flow.id)
+    if staying != chosen and not start and row is not None and row.is_requested:  # new steps may have their work
+        staying.update(key for key in order if key not in known.steps)
+    chosen = staying
     behind: set[str] = set()
     for key in (*order, *chosen):
         # If a job is in `behind`, all jobs after it are there too, so they need no second search.

@@ -13,7 +13,7 @@ from typing import Final
 from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
-from peercron.core.model.flows import ALONE, Step
+from peercron.core.model.flows import ALONE, Flow, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import LIST_NOT_KEPT, JoinSlot
 from peercron.core.model.parts import result_of_run
@@ -193,7 +193,7 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
             is_later = run.job_uid != first_uid and first.key in steps
             _keep_list(results, state, for_each.step, find_run(state, steps[first.key].run_id) if is_later else run)
         after = tuple([key for key in after if first is None or key not in first.definition.after])
-    elif first is not None and is_join(state, first) and run.slot_ms < (flow or run).created_ms:
+    elif first is not None and is_join(state, first) and _is_past_join(state, run, flow):
         why = "the runs before the join for this slot are no longer kept, and neither are their results"
         results.note_loss(ANY_STEP, why)
         after = ()
@@ -212,6 +212,12 @@ def earlier_results(state: ClusterState, run: Run) -> EarlierResults | None:
         if key not in steps and key not in results.found and _leaves_results(state, key):
             results.missing.append(f"{results.name(key)} has not run in the flow of this run")
     return results
+
+
+def _is_past_join(state: ClusterState, run: Run, flow: Flow | None) -> bool:
+    """Return whether a flow of a join had a join slot. One without a schedule has begun at the time of its slot."""
+    is_repaired = flow is not None and run.is_repair and "/e" in flow.id and state.level in rules.UNREPAIRED_FLOWS
+    return is_repaired or run.slot_ms < (flow or run).created_ms
 
 
 def _is_repeated(state: ClusterState, run: Run, steps: dict[str, Step], key: str) -> bool:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.flows import Flow, Step
 from peercron.core.model.jobs import Job
+from peercron.core.model.joins import JoinSlot
 from peercron.core.model.policies import Mode
 from peercron.core.model.repairs import backfill_of
 from peercron.core.model.runs import RunState
@@ -25,11 +26,12 @@ _PASSING: Final = frozenset({"job_paused", "cluster_paused", "job_deleted", "flo
 
 
 class Undone(NamedTuple):
-    """The steps of an ended flow that have work left. `UnrepairedFlow` explains the first three fields."""
+    """The steps of an ended flow that have work left. `UnrepairedFlow` explains the first four fields."""
 
     failed: tuple[str, ...] = ()
     unfinished: tuple[str, ...] = ()
     is_wrong: bool = False
+    is_cancelled: bool = False
     is_stopped: bool = False
 
 
@@ -85,8 +87,10 @@ def undone_steps(state: ClusterState, job: Job, flow: Flow, steps: Mapping[str, 
         and not (job.uid in state.jobs and is_merged(state, job.key, why))
         for cause, code, why in causes
     )
-    is_stopped = not flow.cancelled and any(code in _PASSING for _, code, _ in causes)
-    return Undone(tuple(failed), tuple([step.run_id for step in left]), bool(failed) or is_cut_short, is_stopped)
+    is_cancelled = any(code == "cancelled_on_request" for _, code, _ in causes)
+    is_stopped = not flow.cancelled and (is_cancelled or any(code in _PASSING for _, code, _ in causes))
+    unfinished = tuple([step.run_id for step in left])
+    return Undone(tuple(failed), unfinished, bool(failed) or is_cut_short, is_cancelled, is_stopped)
 
 
 def is_left(step: Step) -> bool:
@@ -99,6 +103,17 @@ def row_of_flow(state: ClusterState, flow: Flow) -> UnrepairedFlow | None:
     job = state.jobs.get(flow.job_uid)
     row = state.unrepaired_flows.get(flow.job_uid, {}).get(work_of(job, flow)) if job is not None else None
     return row if row is not None and row.flow_id == flow.id else None
+
+
+def count_problems(state: ClusterState, job_uid: str) -> int:
+    """Return how many flows of a job are problems until they are repaired or dismissed."""
+    return sum(row.is_problem for row in state.unrepaired_flows.get(job_uid, {}).values())
+
+
+def is_join_slot_needed(state: ClusterState, join_uid: str, join_slot: JoinSlot) -> bool:
+    """Return whether the flow of a join slot is unrepaired, or a flow whose repair lets the join follow."""
+    works = [f"{join_uid}/{join_slot.slot_ms}", *[end.flow for end in join_slot.ends if not end.is_well]]
+    return any(work in state.unrepaired_flows.get(work.partition("/")[0], ()) for work in works)
 
 
 def open_steps(state: ClusterState, first: Job, row: UnrepairedFlow) -> tuple[list[str], bool]:

@@ -133,7 +133,7 @@ def test_the_advice_names_an_earlier_flow_that_failed(night: Shell) -> None:
     )
     refused = night("flow", "retry", "extract")
     assert refused.exit_code == 6
-    advice = "to retry another flow (failed): peercron flow retry extract --slot '2027-01-15 17:00'"
+    advice = f"to retry another flow (failed): peercron flow retry {failed['id']}"
     assert advice in refused.stderr
     do(night, RunJob("default/extract"))
     refused = night("flow", "retry", "extract")
@@ -188,3 +188,16 @@ def test_a_dismissal_guesses_no_flow(night: Shell) -> None:
     assert night.ok("flow", "dismiss", "extract", "--all", "-o", "name").split() == flows[1:]
     assert night("report").exit_code == 0
     assert "When the cause is fixed" not in night.ok("flow", "list")
+
+
+def test_flows_of_one_second_are_named_by_their_ids(night: Shell) -> None:
+    (failed,) = failed_orders(night, 1)
+    run(night)
+    assert failed in night.ok("flow", "list").splitlines()[2]
+    assert f"peercron flow retry {failed}" in night("flow", "retry", "extract").stderr
+
+
+def test_a_deletion_says_how_many_unrepaired_flows_it_gives_up(night: Shell) -> None:
+    failed_orders(night, 2)
+    said = night.ok("job", "rm", "--yes", "load", "clean_a", "clean_b", "extract")
+    assert 'job "extract" deleted, with 2 unrepaired flows' in said

@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
+from peercron.alerts.details import Context, details_of
 from peercron.core.apply import apply, incoming_payloads
 from peercron.core.apply.alerts import unrepaired_flows as alerts
-from peercron.core.apply.flows import retry_and_cancel, unrepaired
-from peercron.core.commands.external_triggers import CallHook
+from peercron.core.apply.flows import joins, retry_and_cancel, unrepaired
+from peercron.core.commands.alerts import SetChannel
+from peercron.core.commands.external_triggers import CallHook, EmitEvent
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob
 from peercron.core.commands.rewinds import RewindTime
-from peercron.core.commands.runs import Backfill, CancelFlow, DismissFlow, RetryFlow, RunJob
+from peercron.core.commands.runs import Backfill, CancelFlow, CancelRun, DismissFlow, RetryFlow, RunJob
 from peercron.core.limits import FLOWS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB, UNREPAIRED_RUNS_PER_STEP_MAX
-from peercron.core.model.alerts import ProblemKind
+from peercron.core.model.alerts import ChannelKind, ProblemKind
 from peercron.core.model.incoming_payloads import Payload
-from peercron.core.model.policies import Overlap
+from peercron.core.model.policies import Notify, Overlap, Require
 from peercron.core.model.runs import AttemptState
-from peercron.core.model.triggers import HookTrigger, ManualTrigger
+from peercron.core.model.triggers import EventTrigger, HookTrigger, ManualTrigger
 from peercron.core.queries.flows.packed_flows import find_flow
+from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import code_of, words
+from peercron.daemon.overview.revert_preview import deletion
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
+from peercron.views.flows import flow_view
 from peercron.views.problems.advice import advice_for, repair_of_alert
 from peercron.views.problems.problem_list import Past, list_problems
 from tests.core.apply.flows.part_cluster import SLOT, PartCluster, converted
@@ -30,8 +37,10 @@ from tests.core.builders import (
     cluster,
     definition,
     done,
+    drop_unrepaired_flows,
     finished,
     fired,
+    job,
     only_run,
     place,
     put,
@@ -232,11 +241,14 @@ def test_only_an_ended_flow_with_undone_steps_is_dismissed():
     assert "there is no flow" in shop.complaint(DismissFlow("x/1"))
 
 
-def test_a_deleted_step_leaves_no_problem_and_a_deleted_first_job_no_flow():
+def test_the_flows_of_a_deleted_step_wait_for_their_dismissal_and_go_with_their_first_job(limit_of_three):
     shop = Shop()
-    shop.order("ship")
+    flows = [shop.order("ship") for _ in range(3)]
     shop.do(DeleteJob("default/ship"))
-    assert shop.repairs() == {}
+    assert shop.repairs()["unfinished"] == f"peercron flow show {flows[2]}"
+    assert flow_view(shop.state, find_flow(shop.state, flows[0]))["unrepaired"]
+    shop.do(DismissFlow(flows[0]))
+    assert (shop.kept(), shop.alerts()) == (flows[1:], set())
     shop.do(DeleteJob("default/split"))
     assert (shop.kept(), shop.state.unrepaired_runs) == ([], {})
 
@@ -308,3 +320,92 @@ def test_a_job_keeps_fewer_flows_of_slots_and_has_no_further_problem():
     later_slots(parts, FLOWS_KEPT_PER_JOB + 1, "a")
     assert [*map(len, parts.state.unrepaired_flows.values())] == [FLOWS_KEPT_PER_JOB]
     assert "flow_limit default/list" not in parts.state.problems
+
+
+def test_a_failed_step_that_a_repair_makes_needless_has_no_problem():
+    shop = Shop()
+    put(shop.state, "refund", **SHIP | {"after": ("default/ship",), "require": Require.ANY_FAILED})
+    flow = shop.do(CallHook("default/split"))
+    for name, outcome in (("split", AttemptState.SUCCEEDED), ("ship", FAILED), ("refund", FAILED)):
+        shop.ends(name, outcome)
+    shop.do(RetryFlow(flow))
+    shop.finish()
+    assert (shop.alerts(), shop.repairs()) == (set(), {})
+
+
+def test_an_event_that_overlap_skips_keeps_its_params_for_a_repair():
+    shop = Shop()
+    put(shop.state, "split", trigger=EventTrigger("default", "order"))
+    for order in "12":
+        shop.do(EmitEvent("default", "order", (("order", order),)))
+    shop.finish()
+    shop.order(command=EmitEvent("default", "order", (("order", "3"),)))
+    (flow,) = shop.kept()
+    assert shop.repairs() == {"unfinished": f"peercron flow retry {flow}"}
+    shop.do(RetryFlow(flow))
+    assert only_run(shop.state, "split").params == (("order", "2"),)
+    shop.finish()
+    assert (shop.alerts(), shop.kept()) == (set(), [])
+
+
+def test_the_step_that_replaces_a_deleted_one_runs_in_the_repair():
+    shop = Shop()
+    flow = shop.order("ship")
+    shop.do(DeleteJob("default/ship"))
+    put(shop.state, "send", now_ms=shop.state.now_ms, **SHIP)
+    assert shop.repairs() == {"unfinished": f"peercron flow retry {flow}"}
+    shop.do(RetryFlow(flow))
+    assert only_run(shop.state, "send").flow == flow
+    shop.finish()
+    assert (shop.repairs(), shop.kept()) == ({}, [])
+
+
+def test_a_flow_with_a_cancelled_run_is_kept_but_not_retried_with_all_others():
+    shop = Shop()
+    flows = []
+    for _ in range(2):
+        flows.append(shop.do(CallHook("default/split")))
+        shop.ends("split")
+        shop.do(CancelRun(only_run(shop.state, "ship").id))
+        shop.ends("ship", AttemptState.CANCELLED)
+    assert shop.kept() == flows
+    assert [flow_view(shop.state, find_flow(shop.state, flow))["unrepaired"] for flow in flows] == [False, False]
+
+
+@pytest.mark.parametrize("failing", ["ship", "pay"])
+def test_a_join_keeps_the_slot_that_a_repair_needs(failing, monkeypatch):
+    monkeypatch.setattr(joins, "NIGHTS_KEPT_PER_JOB", 2)
+    shop = Shop()
+    put(shop.state, "pay", trigger=HookTrigger())
+    put(shop.state, "ship", **SHIP | {"after": ("default/split", "default/pay")})
+    for fails in (failing, "", "", ""):
+        shop.do(CallHook("default/split"))
+        shop.do(finished(only_run(shop.state, "split"), result=json.dumps({"fails": fails})))
+        shop.order(fails, CallHook("default/pay"))
+    (flow,) = shop.kept()
+    shop.do(RetryFlow(flow))
+    if failing == "pay":
+        shop.ends("pay")
+    found = earlier_results(shop.state, only_run(shop.state, "ship")).found
+    assert json.loads(found["default/split"]) == {"fails": failing}
+
+
+def test_a_waiting_alert_names_a_flow_that_is_still_unrepaired_and_counts_them():
+    shop = Shop(notify=Notify(("ops",)))
+    shop.do(SetChannel("ops", ChannelKind.COMMAND, "true"))
+    flows = [shop.order("ship") for _ in range(3)]
+    shop.do(RetryFlow(flows[0]))
+    shop.finish()
+    (notice,) = shop.state.notices["ops"].values()
+    details = details_of(shop.state, Context(), notice, "UTC")
+    assert "2 flows wait for a repair" in details.facts
+    assert find_flow(shop.state, flows[2]).steps["default/ship"].run_id in " ".join(details.closing)
+
+
+def test_no_step_is_offered_without_the_results_of_its_dropped_flow():
+    shop = Shop()
+    flow = shop.order("ship")
+    assert "gives up 1 unrepaired flow" in str(deletion(shop.state, job(shop.state, "split"))["notes"])
+    drop_unrepaired_flows(shop.state)
+    shop.state.ended_flows.clear()
+    assert (find_flow(shop.state, flow), shop.repairs()["failed"].split()[1:3]) == (None, ["run", "show"])

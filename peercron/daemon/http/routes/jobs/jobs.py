@@ -22,6 +22,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.slice_mode import is_leaderless
 from peercron.core.model.triggers import timezone_of
 from peercron.core.preconditions import ANY_REVISION
+from peercron.core.queries.flows.unrepaired_flows import count_problems
 from peercron.core.queries.jobs.deleted_jobs import returning_job
 from peercron.core.queries.nodes.job_nodes import owner
 from peercron.core.reasons import coded, words
@@ -324,8 +325,13 @@ async def _saved_job(request: web.Request, key: str, *, new: bool, status: int, 
 async def delete_job(request: web.Request, _: NoQuery) -> api.JobDeleted:
     """Delete a job, and cancel its live runs. For a while, its runs can still be read."""
     key = job_key(request)
+    state = node_of(request).state
+    given_up = count_problems(state, state.job_uids.get(key, ""))
     done = await commit(request, DeleteJob(key, revision_to_delete(request)))
-    return {"deleted": key, "uid": str(done.value)}
+    deleted: api.JobDeleted = {"deleted": key, "uid": str(done.value)}
+    if given_up:
+        deleted["unrepaired_flows"] = given_up
+    return deleted
 
 
 # Routes that run, pause, resume and fail back jobs.
