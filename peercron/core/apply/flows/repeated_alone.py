@@ -8,13 +8,13 @@ from peercron.core.apply.flows.lifecycle import flow_to_repeat, replace_ended_fl
 from peercron.core.apply.flows.unrepaired import settle_flow
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
-from peercron.core.model.flows import ALONE, End, Step
+from peercron.core.model.flows import End, Step
 from peercron.core.model.jobs import Job
 from peercron.core.model.joins import JoinSlot, UpstreamEnd
 from peercron.core.model.runs import RunState
 from peercron.core.queries.flows.joins import end_of_step, outcomes_by_slot
 from peercron.core.queries.flows.packed_flows import KnownFlow, find_flow
-from peercron.core.queries.runs.lookups import find_run
+from peercron.core.queries.flows.repeated_runs import repeated_run
 from peercron.core.queries.runs.params import with_defaults_of_run
 from peercron.core.reasons import coded, parts_of, words
 from peercron.core.row_copies import replace
@@ -26,7 +26,7 @@ def count_for_flow(state: ClusterState, end: End) -> None:
     if state.level not in rules.JOINS_BY_SLOT or end.state is not RunState.SUCCEEDED:
         return
     job = state.jobs.get(end.run_id.partition("/")[0])
-    known = find_flow(state, flow_to_repeat(state, job, _repeated_run(state, end.run_id))) if job is not None else None
+    known = find_flow(state, flow_to_repeat(state, job, repeated_run(state, end.run_id))) if job is not None else None
     old = known.steps.get(end.job_key) if known is not None else None
     if known is None or old is None or not old.ended_ms or old.state is RunState.SUCCEEDED:
         return
@@ -40,16 +40,6 @@ def count_for_flow(state: ClusterState, end: End) -> None:
     for uid in state.followers.get(end.job_key, ()):
         if uid in state.nights or uid in state.upstream_ends:
             _replace_end(state, state.jobs[uid], old.run_id, end_of_step(state, flow, steps, end.job_key))
-
-
-def _repeated_run(state: ClusterState, run_id: str) -> str:
-    """Return the id of the run or slot that this run repeats. Earlier tries with --alone are passed over."""
-    while (run := find_run(state, run_id)) is not None and run.flow == ALONE:
-        cause = parts_of(run.cause)
-        if cause[:1] != ["cause_again"]:
-            break
-        run_id = cause[1]
-    return run_id
 
 
 def _store(state: ClusterState, new: KnownFlow) -> None:
