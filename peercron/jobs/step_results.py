@@ -6,7 +6,7 @@ import inspect
 import json
 import logging
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, SupportsIndex
 
 from peercron import errors
 from peercron.core.names import ANY_STEP, RESULTS_DROPPED, RESULTS_MISSING
@@ -81,6 +81,9 @@ class StepResults(dict[str, Any]):
     def copy(self) -> dict[str, Any]:
         return self._all()
 
+    def __or__(self, other: Any) -> Any:
+        return self._all() | other
+
     def keys(self) -> Any:
         return self._all().keys()
 
@@ -117,6 +120,17 @@ class PartResults(list[Any]):
 
     def __reversed__(self) -> Iterator[Any]:
         return iter([*self][::-1])
+
+    def __add__(self, other: Any) -> Any:
+        return [*self] + other  # noqa: RUF005 - as for a list, the other must be one
+
+    def copy(self) -> list[Any]:
+        return [*self]
+
+    def pop(self, at: SupportsIndex = -1, /) -> Any:
+        if super().__len__():
+            self[at]
+        return super().pop(at)
 
 
 def results_for_run(found: dict[str, Any], variables: Mapping[str, str]) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from graphlib import TopologicalSorter
 from typing import TYPE_CHECKING, TypeVar
 
+from peercron.core import rules
 from peercron.core.cluster_state import ClusterState
 from peercron.core.model.dependencies import DISMISSED
 from peercron.core.model.flow_states import FlowState, StepState
@@ -52,10 +53,10 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
     """
     flow, known = known.flow, KnownFlow(known.flow, dict(known.steps))
     job, started_ms, retry = state.jobs.get(flow.job_uid), start_of_flow(state, known), retried_now(state, known)
-    repair = repair_view(repair_of_kept_flow(state, known)) if retry else None
     is_unrepaired = (
         (row := row_of_flow(state, flow)) is not None and row.awaits_repair and bool(retry or row.is_problem)
     )
+    repair = repair_view(repair_of_kept_flow(state, known)) if retry or is_unrepaired else None
     order = steps_in_order(state, known)
     after = {key: list(awaited(state, flow.job_key, key)) if key in state.job_uids else [] for key in order}
     then, steps = _with_runs_of_now(state, known), []
@@ -63,7 +64,7 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
         steps.append(_step_view(then, known, key, after[key]))
         yield None
     found, reason = _standing(known, steps)
-    yield {
+    view: FlowView = {
         "id": flow.id,
         "job": flow.job_key,
         "slot": flow.slot_ms,
@@ -80,8 +81,10 @@ def flow_view_in_parts(state: ClusterState, known: KnownFlow) -> Iterator[FlowVi
         "steps": steps,
         "retry": retry,
         "repair": repair,
-        "unrepaired": is_unrepaired,
     }
+    if state.level in rules.UNREPAIRED_FLOWS:
+        view["unrepaired"] = is_unrepaired
+    yield view
 
 
 def _with_runs_of_now(state: ClusterState, known: KnownFlow) -> ClusterState:

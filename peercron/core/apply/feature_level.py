@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peercron.core import rules
 from peercron.core.apply.earlier_repairs import adopt_repairs
+from peercron.core.apply.flows.unrepaired import adopt_flows
 from peercron.core.apply.pool_queues import rank_waiting_runs
 from peercron.core.apply.shared_state_history import forget_changes
 from peercron.core.cluster_state import ClusterState
@@ -25,6 +26,8 @@ def raise_level(state: ClusterState) -> None:
             rank_waiting_runs(state)
         if before not in rules.REPAIRS and state.level in rules.REPAIRS:
             adopt_repairs(state)
+        if before not in rules.UNREPAIRED_FLOWS and state.level in rules.UNREPAIRED_FLOWS:
+            adopt_flows(state)
         if before not in rules.KEY_CHANGES:
             # Until now, the cluster has recorded no changes of keys. So a watcher that resumes from an index of
             # that time must list the keys again.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from peercron.core.apply.alerts.problems import close_problems
+from peercron.core.apply.alerts.unrepaired_flows import without_unrepaired
 from peercron.core.apply.declaration import applies
 from peercron.core.apply.lost_time import end_as_done
 from peercron.core.apply.old_cluster_nodes import forget_former_holders
@@ -47,7 +48,7 @@ def record_successes(state: ClusterState, command: RecordSuccesses) -> Verdict:
         known[key] = success.run_id
         problems = [problem_of(state, kind, job.key) for kind in (ProblemKind.FAILED, ProblemKind.MISSED)]
         over = [problem for problem in problems if problem is not None and problem.slot_ms == success.slot_ms]
-        close_problems(state, over, coded("over_succeeded", success.run_id), is_well=False)
+        close_problems(state, without_unrepaired(state, over), coded("over_succeeded", success.run_id), is_well=False)
         if (run := state.runs.get(success.run_id)) is not None and awaits_lost_outcome(state, run):
             holders = [each.member for each in attempts_of(state, run)]
             end_as_done(state, run, run.id)

@@ -59,7 +59,8 @@ class FlowView(TypedDict):
     steps: the steps in dependency order: each comes after the steps that it waits for
     retry: steps that a retry would run now
     repair: the next step towards the end of the flow, which is not always its retry; null: no step needs a retry
-    unrepaired: the flow has left work undone, and is kept until it is repaired or dismissed
+    unrepaired: the flow has left work undone, and is kept until it is repaired or dismissed; missing until all
+        members run release 0.7.0
     """
 
     id: str

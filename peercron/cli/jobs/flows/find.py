@@ -77,7 +77,11 @@ def find_live_flow(options: Options, name: str, slot: GivenTime | None) -> FlowV
 def unrepaired_flows(options: Options, name: str) -> list[FlowView]:
     """Return the unrepaired flows in which a job takes part, oldest first. Raises Refused if there is no such job."""
     options.get(job_path(name))
-    return [row for row in _flows_of(options, name, UNSUCCESSFUL) if row.get("unrepaired")][::-1]
+    rows = list(_flows_of(options, name, UNSUCCESSFUL))
+    if any("unrepaired" not in row for row in rows):
+        advice = "upgrade all members to 0.7.0, or retry each flow by its id"
+        raise Conflict("the cluster cannot tell yet which flows are unrepaired", 0, advice)
+    return [row for row in reversed(rows) if row["unrepaired"]]
 
 
 def _flows_of(options: Options, name: str, state: str = "") -> Iterator[FlowView]:

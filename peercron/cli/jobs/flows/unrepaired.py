@@ -28,9 +28,7 @@ def retry_all(options: Options, name: str, *, dry_run: bool) -> None:
     for row in rows:
         repair = row.get("repair")
         if repair is None or repair["kind"] != "retry_flow":
-            why = why or f"flow {row['id']} needs " + (
-                f"another repair: {repair_text(repair)}" if repair else "a dismissal"
-            )
+            why = why or f"a retry cannot repair flow {row['id']}: {repair_text(repair)}; or dismiss it"
             continue
         try:
             answer = row if dry_run else options.call(api.RETRY, api.FlowRetryBody(), {"id": row["id"]})
@@ -42,7 +40,7 @@ def retry_all(options: Options, name: str, *, dry_run: bool) -> None:
         retried.append(cast("FlowView", answer))
         if options.for_people:
             steps = ", ".join(map(short_name, row["retry"]))
-            print_message(options, f"flow {row['id']}: {'would run' if dry_run else 'runs'} {steps}")
+            print_message(options, f"flow {row['id']}: {'would run' if dry_run else 'runs'} {steps or 'no step'}")
     if not options.for_people:
         print_rows(options, retried, (), name="id")
     elif not rows:

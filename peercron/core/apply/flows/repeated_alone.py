@@ -5,6 +5,7 @@ from __future__ import annotations
 from peercron.core import rules
 from peercron.core.apply.alerts.outcomes import note_flow, open_unfinished
 from peercron.core.apply.flows.lifecycle import flow_to_repeat, replace_ended_flow
+from peercron.core.apply.flows.results import fits_into
 from peercron.core.apply.flows.unrepaired import settle_flow
 from peercron.core.cluster_state import ClusterState
 from peercron.core.limits import RESULTS_PER_FLOW_BYTES_MAX
@@ -30,7 +31,7 @@ def count_for_flow(state: ClusterState, end: End) -> None:
     old = known.steps.get(end.job_key) if known is not None else None
     if known is None or old is None or not old.ended_ms or old.state is RunState.SUCCEEDED:
         return
-    result = end.result if known.flow.results_length + len(end.result) <= RESULTS_PER_FLOW_BYTES_MAX else ""
+    result = end.result if fits_into(known, end.job_key, end.result) else ""
     flow = replace(known.flow, results_length=known.flow.results_length + len(result))
     flow = with_defaults_of_run(state, flow, end.run_id)
     reason = end.reason if result == end.result else coded("flow_results_full", RESULTS_PER_FLOW_BYTES_MAX)

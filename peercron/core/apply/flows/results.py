@@ -11,6 +11,7 @@ from peercron.core.model.policies import Mode
 from peercron.core.model.runs import AttemptState, Run, RunState
 from peercron.core.part_names import part_name
 from peercron.core.placement.modes.parallel import shard_name
+from peercron.core.queries.flows.packed_flows import KnownFlow
 from peercron.core.reasons import coded, joined, words
 from peercron.core.run_notes import RESULT_DROPPED
 
@@ -19,9 +20,19 @@ def has_room_for_result(state: ClusterState, flow_id: str, job_key: str, result:
     """Return whether a live flow can keep this result, instead of the one that the step has left before."""
     if flow_id == ALONE:
         return True  # `repeated_alone` decides
-    step = state.flow_steps[flow_id].get(job_key)
-    others = state.flows[flow_id].results_length - (len(step.result) if step is not None else 0)
-    return others + len(result) <= RESULTS_PER_FLOW_BYTES_MAX
+    return fits_into(KnownFlow(state.flows[flow_id], state.flow_steps[flow_id]), job_key, result)
+
+
+def fits_into(known: KnownFlow, job_key: str, result: str) -> bool:
+    """Return whether a flow has room for a result. An object counts only the objects, as before other values came."""
+    step = known.steps.get(job_key)
+    excess = known.flow.results_length - (len(step.result) if step is not None else 0) + len(result)
+    excess -= RESULTS_PER_FLOW_BYTES_MAX
+    if excess > 0 and result.startswith("{"):
+        excess -= sum(
+            [len(each.result) for each in known.steps.values() if each is not step and each.result[:1] != "{"]
+        )
+    return excess <= 0 or not result
 
 
 def reason_of_success(state: ClusterState, run: Run, reason: str) -> str:

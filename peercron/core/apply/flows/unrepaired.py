@@ -24,7 +24,7 @@ from peercron.core.model.jobs import Job
 from peercron.core.model.runs import Run, RunState
 from peercron.core.model.unrepaired_flows import UnrepairedFlow
 from peercron.core.queries.flows.jobs_of_flow import first_job
-from peercron.core.queries.flows.packed_flows import pack_flow
+from peercron.core.queries.flows.packed_flows import pack_flow, unpack_flow, with_current_keys
 from peercron.core.queries.flows.unrepaired_flows import (
     first_job_of,
     is_by_hand,
@@ -42,6 +42,8 @@ from peercron.core.row_copies import replace
 #: The weight of a row, and of each run id in it, without the packed flow and runs.
 ROW_BYTES = 200
 ID_BYTES = 20
+#: A packed flow has one of these if a step has not succeeded.
+_UNWELL = (b'"failed"', b'"timed_out"', b'"lost"', b'"skipped"')
 
 
 def keep_run(state: ClusterState, run: Run, packed: bytes) -> None:
@@ -142,7 +144,9 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
             release(state, done)
             close_failures(state, failed, coded("over_flow_succeeded", flow.id), is_well=True)
         return
-    undone, row = undone_steps(state, job, flow, steps), row or _new_row(state, job, flow, steps.values())
+    undone = undone_steps(state, job, flow, steps)
+    if row is None and (row := _new_row(state, job, flow, steps.values())) is not None:
+        row = replace(row, has_all_runs=False)  # its first failure came at an older level
     if row is None or (row.flow_id != flow.id and not undone.failed and (row.packed or row.flow_id in state.flows)):
         return  # the earlier flow of this slot has got further
     is_known = row.is_wrong and bool(undone.failed or undone.unfinished)  # a stopped repair leaves the failure standing
@@ -166,6 +170,15 @@ def settle_flow(state: ClusterState, flow: Flow, steps: dict[str, Step]) -> None
     needless = {step.run_id.partition("/")[0] for step in steps.values() if step.needless}
     over = [run_id for run_id in before if run_id.partition("/")[0] in needless]
     close_failures(state, over, coded("over_not_needed"), is_well=False)
+
+
+def adopt_flows(state: ClusterState) -> None:
+    """Keep the unrepaired ones among the last flows without a schedule. Call this when the level is raised."""
+    for uid, ended in tuple(state.ended_flows.items()):
+        if any(mark in each for each in ended for mark in _UNWELL):
+            for flow, steps in [with_current_keys(state, unpack_flow(each)) for each in ended]:
+                if is_requested(state, state.jobs[uid], flow):
+                    settle_flow(state, flow, steps)
 
 
 def _same_requests(state: ClusterState, flow: Flow) -> list[str]:

@@ -15,6 +15,7 @@ from peercron.core.limits import RESULT_BYTES_MAX
 from peercron.core.model.jobs import Definition, Job
 from peercron.core.model.parts import elements_of
 from peercron.core.model.policies import ForEach
+from peercron.core.model.repairs import work_key
 from peercron.core.model.runs import Run, RunState, Shard
 from peercron.core.names import short_name
 from peercron.core.queries.attempts.late_results import is_shard_done
@@ -162,4 +163,12 @@ def is_success_outdated(state: ClusterState, for_each: ForEach, run: Run) -> boo
     last, source = _run_before(state, run, ()), _source(for_each, earlier_results(state, run))
     if last is None:
         return False
-    return last.state is not RunState.SUCCEEDED or bool(source and source[:1] != last.list_source[:1])
+    has_failed_since = last.state is not RunState.SUCCEEDED and not _precedes_lost_success(state, last, run)
+    return has_failed_since or bool(source and source[:1] != last.list_source[:1])
+
+
+def _precedes_lost_success(state: ClusterState, last: Run, run: Run) -> bool:
+    """Return whether a restore has brought back the failure `last`, although the lost time has done the run's work."""
+    work = work_key(run.job_uid, run.slot_ms, run.origin)
+    is_known = work in state.merged_successes or work in state.lost_successes
+    return is_known and (last.finished_ms or 0) <= state.took_over_ms and state.level in rules.LOST_TIME

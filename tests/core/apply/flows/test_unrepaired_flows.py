@@ -9,22 +9,27 @@ import pytest
 from peercron.alerts.details import Context, details_of
 from peercron.core.apply import apply, incoming_payloads
 from peercron.core.apply.alerts import unrepaired_flows as alerts
-from peercron.core.apply.flows import joins, retry_and_cancel, unrepaired
+from peercron.core.apply.feature_level import raise_level
+from peercron.core.apply.flows import joins, results, retry_and_cancel, unrepaired
 from peercron.core.commands.alerts import SetChannel
 from peercron.core.commands.external_triggers import CallHook, EmitEvent
 from peercron.core.commands.jobs import ApplyJobs, DeleteJob
+from peercron.core.commands.merged_histories import RecordSuccesses
 from peercron.core.commands.rewinds import RewindTime
 from peercron.core.commands.runs import Backfill, CancelFlow, CancelRun, DismissFlow, RetryFlow, RunJob
 from peercron.core.limits import FLOWS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB, UNREPAIRED_RUNS_PER_STEP_MAX
 from peercron.core.model.alerts import ChannelKind, ProblemKind
+from peercron.core.model.flows import Step
 from peercron.core.model.incoming_payloads import Payload
 from peercron.core.model.policies import Notify, Overlap, Require
+from peercron.core.model.repairs import Success
 from peercron.core.model.runs import AttemptState
 from peercron.core.model.triggers import EventTrigger, HookTrigger, ManualTrigger
 from peercron.core.queries.flows.packed_flows import find_flow
 from peercron.core.queries.flows.step_results import earlier_results
 from peercron.core.queries.runs.lookups import find_run
 from peercron.core.reasons import code_of, words
+from peercron.core.row_copies import replace
 from peercron.daemon.overview.revert_preview import deletion
 from peercron.formats.wire.snapshot import blocks, freeze, read_snapshot
 from peercron.views.flows import flow_view
@@ -409,3 +414,38 @@ def test_no_step_is_offered_without_the_results_of_its_dropped_flow():
     drop_unrepaired_flows(shop.state)
     shop.state.ended_flows.clear()
     assert (find_flow(shop.state, flow), shop.repairs()["failed"].split()[1:3]) == (None, ["run", "show"])
+
+
+def test_the_upgrade_keeps_the_flows_that_are_still_unrepaired():
+    shop = Shop()
+    shop.state.level = 6
+    repaired, failed = shop.order("ship"), shop.order("ship")
+    shop.do(RetryFlow(repaired))
+    shop.finish()
+    for fails in ("ship", ""):
+        shop.order(fails, RunJob("default/split", (("order", "1"),)))
+    assert "unrepaired" not in flow_view(shop.state, find_flow(shop.state, failed))
+    raise_level(shop.state)
+    assert not violations(shop.state)
+    assert (shop.kept(), shop.repairs()) == ([failed], {"failed": f"peercron flow retry {failed}"})
+
+
+def test_a_repair_of_parts_that_a_restore_has_lost_is_not_repeated():
+    parts = PartCluster()
+    parts.lists(["a", "b"])
+    parts.converts("b")
+    parts.state.took_over_ms = parts.state.now_ms + 1
+    uids = [job(parts.state, name).uid for name in ("convert", "publish")]
+    parts.do(RecordSuccesses(tuple(Success(f"{uid}/e900", SLOT) for uid in uids)))
+    parts.do(RetryFlow(parts.flow))
+    assert (parts.state.runs, parts.state.unrepaired_flows) == ({}, {})
+
+
+def test_values_that_are_no_objects_take_no_room_from_objects(monkeypatch):
+    monkeypatch.setattr(results, "RESULTS_PER_FLOW_BYTES_MAX", 20)
+    shop = Shop()
+    flow = shop.do(CallHook("default/split"))
+    shop.state.flow_steps[flow]["default/text"] = Step("9/e1", result=json.dumps("x" * 15))
+    shop.state.flows[flow] = replace(shop.state.flows[flow], results_length=17)
+    assert results.has_room_for_result(shop.state, flow, "default/split", '{"rows":5}')
+    assert not results.has_room_for_result(shop.state, flow, "default/split", "[1,2,3]")

@@ -310,7 +310,7 @@ def test_a_step_gets_no_result_of_another_flow_of_its_millisecond() -> None:
 
 @pytest.mark.parametrize("reason", ["", "result dropped: no JSON"])
 def test_a_step_is_told_of_a_result_that_a_retry_alone_has_lost(reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("peercron.core.apply.flows.repeated_alone.RESULTS_PER_FLOW_BYTES_MAX", 5)
+    monkeypatch.setattr("peercron.core.apply.flows.results.RESULTS_PER_FLOW_BYTES_MAX", 5)
     state = cluster("n1")
     put(state, "split", trigger=HookTrigger())
     put(state, "ship", trigger=ManualTrigger(), after=("default/split",))
