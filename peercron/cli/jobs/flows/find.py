@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 #: A message lists at most this many slots.
 SLOTS_NAMED = 5
+#: A node chooses the repair of each failed flow in a page, so larger pages can take longer than a client waits.
+FLOWS_PER_PAGE = 100
 #: States of flows that can be retried without --from.
 UNSUCCESSFUL = "failed,cancelled,skipped"
 
@@ -85,7 +87,7 @@ def unrepaired_flows(options: Options, name: str) -> list[FlowView]:
 
 
 def _flows_of(options: Options, name: str, state: str = "") -> Iterator[FlowView]:
-    filters = {"job": name} | ({"state": state} if state else {})
+    filters = {"job": name, "limit": FLOWS_PER_PAGE} | ({"state": state} if state else {})
     return chain.from_iterable(pages(options, "/v1/flows", "flows", filters))
 
 
