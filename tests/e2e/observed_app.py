@@ -66,6 +66,11 @@ def exception_of(call):
         return failed.exception
 
 
+class InMemory(sentry_sdk.Transport):
+    def capture_envelope(self, envelope):
+        pass  # `keep` has seen the event, and nothing leaves the process
+
+
 def main():
     events = []
 
@@ -74,7 +79,7 @@ def main():
 
     logging.basicConfig()
     integrations = [LoggingIntegration(event_level=logging.ERROR)]
-    sentry_sdk.init("http://key@127.0.0.1:9/1", before_send=keep, integrations=integrations, send_client_reports=False)
+    sentry_sdk.init("http://key@sentry.invalid/1", transport=InMemory, before_send=keep, integrations=integrations)
     peercron.start_in_thread(jobs=[charge], in_process=True)
     with tracing.tracer.start_as_current_span("request") as request:
         calls = [each.enqueue_sync() for each in (in_the_loop, in_a_thread, in_a_process)]

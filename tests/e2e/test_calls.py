@@ -93,8 +93,12 @@ def keep(event, _):
     with open("events", "a") as file:
         print(json.dumps([each["stacktrace"]["frames"][-1]["function"] for each in errors]), file=file)
 
+class InMemory(sentry_sdk.Transport):
+    def capture_envelope(self, envelope):
+        pass  # `keep` has seen the event, and nothing leaves the process
+
 integrations = [LoggingIntegration(event_level=logging.ERROR)]
-sentry_sdk.init("http://key@127.0.0.1:9/1", before_send=keep, integrations=integrations, send_client_reports=False)
+sentry_sdk.init("http://key@sentry.invalid/1", transport=InMemory, before_send=keep, integrations=integrations)
 
 @peercron.job(timeout="1m", retry=0)
 def fails(crashes: bool):

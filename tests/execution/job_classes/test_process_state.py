@@ -69,7 +69,15 @@ from peercron.execution.job_classes.process_state import ProcessState
 settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": sys.argv[1]}})
 django.setup()
 events, used = [], []
-sentry_sdk.init("http://a@127.0.0.1:1/1", before_send=lambda event, _: events.append(event), default_integrations=False)
+
+class InMemory(sentry_sdk.Transport):
+    def capture_envelope(self, envelope):
+        pass
+
+def keep(event, _):
+    events.append(event)
+
+sentry_sdk.init("http://a@sentry.invalid/1", transport=InMemory, before_send=keep, default_integrations=False)
 sentry_sdk.set_tag("shop", "north")
 
 @peercron.job(timeout="1m")
